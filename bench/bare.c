@@ -19,29 +19,29 @@
 #include "device.h"
 #include "wire/messages.h"
 
-enum { CALLERS_MAX = 128, REQUEST_ROOM = 4 * KIB, ANSWER_ROOM = 512 };
+enum { CALLERS_MAX = 128, REQUEST_SPACE = 4 * KIB, RESPONSE_SPACE = 512 };
 
-struct caller {
+struct connection {
     int fd;
-    size_t heard;         /* Bytes received into `request`. */
+    size_t received;      /* Bytes received into `request`. */
     uint64_t correlation; /* Correlation id of the pending append. */
-    uint8_t request[REQUEST_ROOM];
+    uint8_t request[REQUEST_SPACE];
 };
 
 struct server {
     int listener;
     int epoll;
     struct device device;
-    struct caller *waiting[CALLERS_MAX]; /* Connections waiting for the next write. */
+    struct connection *waiting[CALLERS_MAX]; /* Connections waiting for the next write. */
     uint32_t waiting_count;
     size_t bytes; /* Total size of their requests. */
     uint32_t caller_count;
-    struct caller callers[CALLERS_MAX];
+    struct connection connections[CALLERS_MAX];
 };
 
-static void watch(const struct server *server, int fd, struct caller *caller)
+static void watch(const struct server *server, int fd, struct connection *connection)
 {
-    struct epoll_event event = {.events = EPOLLIN, .data.ptr = caller};
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = connection};
     if (epoll_ctl(server->epoll, EPOLL_CTL_ADD, fd, &event) != 0) {
         bench_fail("epoll: %s", strerror(errno));
     }
@@ -55,64 +55,64 @@ static void accept_one(struct server *server)
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0) {
         bench_fail("the minimal server cannot accept another connection");
     }
-    struct caller *caller = &server->callers[server->caller_count++];
-    caller->fd = fd;
-    watch(server, fd, caller);
+    struct connection *connection = &server->connections[server->caller_count++];
+    connection->fd = fd;
+    watch(server, fd, connection);
 }
 
-/* Read from @caller. Appends are queued for the next write; a hello gets no response. */
-static void hear(struct server *server, struct caller *caller)
+/* Read from @connection. Appends are queued for the next write; a hello gets no response. */
+static void receive_requests(struct server *server, struct connection *connection)
 {
-    ssize_t count =
-        recv(caller->fd, caller->request + caller->heard, REQUEST_ROOM - caller->heard, 0);
+    ssize_t count = recv(connection->fd, connection->request + connection->received,
+                         REQUEST_SPACE - connection->received, 0);
     if (count <= 0) {
-        (void)close(caller->fd); /* This also removes it from epoll. */
+        (void)close(connection->fd); /* This also removes it from epoll. */
         return;
     }
-    caller->heard += (size_t)count;
+    connection->received += (size_t)count;
     size_t at = 0;
     struct frame_header header;
     struct pyr_error error;
-    while (caller->heard - at >= FRAME_HEADER_BYTES) {
-        struct bytes rest = {caller->request + at, caller->heard - at};
-        bench_must(frame_peek(rest, REQUEST_ROOM, &header, &error), &error, "a request");
+    while (connection->received - at >= FRAME_HEADER_BYTES) {
+        struct bytes rest = {connection->request + at, connection->received - at};
+        bench_must(frame_peek(rest, REQUEST_SPACE, &header, &error), &error, "a request");
         if (header.bytes > rest.count) {
             break;
         }
         if (header.kind == WIRE_PRODUCE) {
-            caller->correlation = header.correlation;
-            server->waiting[server->waiting_count++] = caller;
+            connection->correlation = header.correlation;
+            server->waiting[server->waiting_count++] = connection;
             server->bytes += header.bytes;
         }
         at += header.bytes;
     }
-    memmove(caller->request, caller->request + at, caller->heard - at);
-    caller->heard -= at;
+    memmove(connection->request, connection->request + at, connection->received - at);
+    connection->received -= at;
 }
 
-static void answer(const struct caller *caller)
+static void send_response(const struct connection *connection)
 {
-    uint8_t frame[ANSWER_ROOM];
+    uint8_t frame[RESPONSE_SPACE];
     size_t bytes = 0;
     struct pyr_error error;
     const struct wire_message message = {
-        .kind = WIRE_PRODUCE_ANSWER,
-        .version = WIRE_VERSION_LEAST,
-        .correlation = caller->correlation,
-        .as.produce_answer = {.copies_memory = 1, .copies_durable = 1}};
+        .kind = WIRE_PRODUCE_RESPONSE,
+        .version = WIRE_VERSION_MIN,
+        .correlation = connection->correlation,
+        .as.produce_response = {.replicas_in_memory = 1, .replicas_durable = 1}};
     bench_must(wire_encode(&message, (struct bytes_mut){frame, sizeof frame}, &bytes, &error),
                &error, "encode response");
-    (void)send(caller->fd, frame, bytes, MSG_NOSIGNAL); /* The client may have disconnected. */
+    (void)send(connection->fd, frame, bytes, MSG_NOSIGNAL); /* The client may have disconnected. */
 }
 
-static void gather(struct server *server)
+static void poll_connections(struct server *server)
 {
     struct epoll_event events[CALLERS_MAX];
     int ready = epoll_wait(server->epoll, events, CALLERS_MAX, -1);
     for (int index = 0; index < ready; index++) {
-        struct caller *caller = events[index].data.ptr;
-        if (caller) {
-            hear(server, caller);
+        struct connection *connection = events[index].data.ptr;
+        if (connection) {
+            receive_requests(server, connection);
         } else {
             accept_one(server);
         }
@@ -123,13 +123,13 @@ static void gather(struct server *server)
 static _Noreturn void serve(struct server *server)
 {
     for (;;) {
-        gather(server);
+        poll_connections(server);
         if (server->waiting_count > 0) {
             size_t blocks = (server->bytes + BLOCK_BYTES - 1) / BLOCK_BYTES;
             (void)device_write(&server->device, blocks * BLOCK_BYTES);
         }
         for (uint32_t index = 0; index < server->waiting_count; index++) {
-            answer(server->waiting[index]);
+            send_response(server->waiting[index]);
         }
         server->waiting_count = 0;
         server->bytes = 0;

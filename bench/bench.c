@@ -20,10 +20,10 @@
 #include "base/strbuf.h"
 #include "io/io.h"
 
-enum { LINE_BYTES_MAX = 2048, OPEN_FOLDERS = 16, EXIT_USAGE = 2 };
+enum { LINE_BYTES_MAX = 2048, OPEN_DIRS = 16, EXIT_USAGE = 2 };
 
-#define NS_A_SECOND 1e9
-#define NS_A_US     1e3
+#define NS_PER_SECOND_F 1e9
+#define NS_A_US         1e3
 
 #define PROFILER_VARIABLE "PYRALOG_BENCH_PROFILER"
 
@@ -42,8 +42,7 @@ static const char *option_value(const char *argument, const char *name)
 
 static int usage(const char *program)
 {
-    (void)fprintf(stderr, "usage: %s [--case=NAME] [--dir=PATH] [--seconds=N] [--list]\n",
-                  program);
+    (void)fprintf(stderr, "usage: %s [--case=NAME] [--dir=PATH] [--seconds=N] [--list]\n", program);
     return EXIT_USAGE;
 }
 
@@ -85,7 +84,7 @@ static bool read_argument(const char *argument, struct bench_options *options, c
     }
     value = option_value(argument, "--dir");
     if (value) {
-        options->folder = value;
+        options->dir = value;
         return true;
     }
     value = option_value(argument, "--seconds");
@@ -100,7 +99,7 @@ int bench_main(int argument_count,
                const struct bench_case *cases,
                size_t case_count)
 {
-    struct bench_options options = {.folder = ".", .seconds = 2};
+    struct bench_options options = {.dir = ".", .seconds = 2};
     const char *wanted = NULL;
     if (argument_count == 2 && strcmp(arguments[1], "--list") == 0) {
         for (size_t row = 0; row < case_count; row++) {
@@ -116,7 +115,7 @@ int bench_main(int argument_count,
     return run_cases(&options, wanted, cases, case_count);
 }
 
-void bench_print(const struct bench_figure *figure)
+void bench_print(const struct bench_result *figure)
 {
     ASSERT(figure->name);
     ASSERT(figure->unit);
@@ -144,7 +143,7 @@ void bench_print(const struct bench_figure *figure)
         text_format(&text, ",\"against_value\":%.6g", figure->against_value);
     }
     text_put(&text, "}");
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
     (void)puts(line);
     (void)fflush(stdout);
 }
@@ -157,7 +156,7 @@ uint64_t bench_now_ns(void)
 }
 
 /* Send @command to the profiler that bench/run attached, if any. */
-static void tell_profiler(const char *command)
+static void control_profiler(const char *command)
 {
     const char *path = getenv(PROFILER_VARIABLE);
     int fd = path ? open(path, O_WRONLY | O_NONBLOCK | O_CLOEXEC) : -1;
@@ -172,20 +171,20 @@ static void tell_profiler(const char *command)
 
 uint64_t bench_begin(void)
 {
-    tell_profiler("enable\n");
+    control_profiler("enable\n");
     return bench_now_ns();
 }
 
 uint64_t bench_end(uint64_t begin_ns)
 {
     uint64_t spent_ns = bench_now_ns() - begin_ns;
-    tell_profiler("disable\n");
+    control_profiler("disable\n");
     return spent_ns;
 }
 
 double bench_rate(uint64_t count, uint64_t ns)
 {
-    return ns == 0 ? 0.0 : (double)count * NS_A_SECOND / (double)ns;
+    return ns == 0 ? 0.0 : (double)count * NS_PER_SECOND_F / (double)ns;
 }
 
 uint8_t *bench_memory(size_t bytes_count)
@@ -258,9 +257,9 @@ void bench_use(uint64_t value)
 
 void bench_path(const struct bench_options *options, const char *name, char *path, size_t bytes)
 {
-    int count = snprintf(path, bytes, "%s/%s", options->folder, name);
+    int count = snprintf(path, bytes, "%s/%s", options->dir, name);
     if (count < 0 || (size_t)count >= bytes) {
-        bench_fail("--dir: '%s' is too long", options->folder);
+        bench_fail("--dir: '%s' is too long", options->dir);
     }
 }
 
@@ -276,7 +275,7 @@ void bench_remove(const struct bench_options *options, const char *name)
 {
     char path[PATH_BYTES_MAX];
     bench_path(options, name, path, sizeof path);
-    if (nftw(path, remove_entry, OPEN_FOLDERS, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT) {
+    if (nftw(path, remove_entry, OPEN_DIRS, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT) {
         bench_fail("remove '%s': %s", path, strerror(errno));
     }
 }

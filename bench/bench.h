@@ -23,12 +23,12 @@
 
 /* Command-line options. */
 struct bench_options {
-    const char *folder; /* Existing directory on the device to measure. */
-    double seconds;     /* Measurement time per case. */
+    const char *dir; /* Existing directory on the device to measure. */
+    double seconds;  /* Measurement time per case. */
 };
 
 /* One result. */
-struct bench_figure {
+struct bench_result {
     const char *name; /* Name of the case, or of this result within it. */
     double value;
     const char *unit; /* "records/s", "bytes/s", "us". */
@@ -55,7 +55,7 @@ int bench_main(int argument_count,
                size_t case_count);
 
 /** Print @figure to stdout, one line of JSON. */
-void bench_print(const struct bench_figure *figure);
+void bench_print(const struct bench_result *figure);
 
 /** Return the monotonic time in nanoseconds. Any thread. */
 uint64_t bench_now_ns(void);

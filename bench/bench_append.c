@@ -62,7 +62,7 @@ static void always_one(const char *name, const struct bench_options *options)
     }
     (void)bench_end(start_ns);
 
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(ours->count, ours->sum),
                                        .unit = "records/s",
                                        .sync = "always",
@@ -99,7 +99,7 @@ static void run_team(const char *name,
                                 .ctx = &embedded};
     uint64_t spent_ns = team_run(&team, latency);
     uint64_t records = latency->count * wanted->record_count;
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(records, spent_ns),
                                        .unit = "records/s",
                                        .sync = embedded_sync_name(wanted->log.sync),
@@ -143,20 +143,20 @@ static void os_gathered(const char *name, const struct bench_options *options)
 static void os_at_once(const char *name, const struct bench_options *options)
 {
     struct embedded_options wanted = embedded_defaults(PYR_SYNC_OS);
-    wanted.log.hand_over_at_once = true;
+    wanted.log.write_through = true;
     run_team(name, options, &wanted, 1);
 }
 
 /* -- Pipelined appends -- */
 
-struct started {
+struct pending_append {
     uint64_t start_ns;
     int64_t offset_end;
 };
 
 /* Ring buffer of one thread's outstanding appends, oldest first. */
 struct window {
-    struct started appends[OUTSTANDING];
+    struct pending_append appends[OUTSTANDING];
     size_t appends_max;
     uint64_t first;
     uint64_t end;
@@ -166,7 +166,7 @@ static void window_wait_oldest(struct window *window,
                                struct embedded *embedded,
                                struct histogram *latency)
 {
-    const struct started *oldest = &window->appends[window->first % window->appends_max];
+    const struct pending_append *oldest = &window->appends[window->first % window->appends_max];
     struct pyr_error error;
     bench_must(pyr_log_wait(embedded->log, oldest->offset_end, -1, &error), &error, "wait");
     histogram_record(latency, bench_now_ns() - oldest->start_ns, 1);
@@ -175,7 +175,7 @@ static void window_wait_oldest(struct window *window,
 
 static void window_start(struct window *window, struct embedded *embedded)
 {
-    struct started *next = &window->appends[window->end % window->appends_max];
+    struct pending_append *next = &window->appends[window->end % window->appends_max];
     struct pyr_receipt receipt;
     struct pyr_error error;
     next->start_ns = bench_now_ns();
@@ -212,7 +212,7 @@ static void run_window(const char *name,
     spent_ns = bench_end(start_ns);
 
     bench_print(
-        &(struct bench_figure){.name = name,
+        &(struct bench_result){.name = name,
                                .value = bench_rate(latency->count * wanted->record_count, spent_ns),
                                .unit = "records/s",
                                .sync = embedded_sync_name(wanted->log.sync),

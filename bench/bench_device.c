@@ -36,7 +36,7 @@ static void one_outstanding(const char *name, const struct bench_options *option
     }
     uint64_t spent_ns = bench_end(start_ns);
 
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(latency->count * bytes, spent_ns),
                                        .unit = "bytes/s",
                                        .sync = "always",
@@ -100,7 +100,7 @@ static void two_outstanding(const char *name, const struct bench_options *option
         (void)reap(&ring, bytes);
     }
 
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(latency->count * bytes, spent_ns),
                                        .unit = "bytes/s",
                                        .sync = "always",

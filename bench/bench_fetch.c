@@ -22,13 +22,13 @@ enum {
     BATCH_RECORDS = 1000,
     BATCHES = 1000,
     SINGLES = 20000,
-    UNDER_WAY = 8,
-    PATIENCE_MS = 60000,
+    IN_FLIGHT = 8,
+    WAIT_MS = 60000,
     PINGS = 2000,
     LEVEL_LEADER = 1,
 };
 
-#define BATCH_ROOM ((size_t)BATCH_RECORDS * 128 + 128)
+#define BATCH_SPACE ((size_t)BATCH_RECORDS * 128 + 128)
 
 struct run {
     struct io *io;
@@ -50,7 +50,7 @@ static void run_open(struct run *run)
     bench_must(client_open(&(struct client_options){.io = run->io, .addresses = address},
                            &run->client, &error),
                &error, "client");
-    bench_must(client_topic_open(run->client, "bench", PATIENCE_MS, &run->topic, &error), &error,
+    bench_must(client_topic_open(run->client, "bench", WAIT_MS, &run->topic, &error), &error,
                "topic");
     run->partition = client_topic_partition(run->client, run->topic, 0);
 }
@@ -74,7 +74,7 @@ static void fill(struct run *run, int batches, int records)
                &error, "producer");
     for (int batch_number = 0; batch_number < batches; batch_number++) {
         struct client_batch batch;
-        bench_must(client_batch_begin(run->client, BATCH_ROOM, &batch, &error), &error, "batch");
+        bench_must(client_batch_begin(run->client, BATCH_SPACE, &batch, &error), &error, "batch");
         for (int index = 0; index < records; index++) {
             const struct record record = {.timestamp = 1, .value = {value, sizeof value}};
             bench_must(builder_add(&batch.builder, &record, &error), &error, "record");
@@ -82,9 +82,9 @@ static void fill(struct run *run, int batches, int records)
         bench_must(client_produce(producer, &batch, NULL, &error), &error, "produce");
     }
     client_producer_close(producer);
-    bench_must(
-        client_find(run->client, run->partition, CLIENT_PLACE_END, 0, &run->offset_end, &error),
-        &error, "find the end");
+    bench_must(client_find_offset(run->client, run->partition, CLIENT_POSITION_END, 0,
+                                  &run->offset_end, &error),
+               &error, "find the end");
 }
 
 static struct client_reader *reader_open(struct run *run)
@@ -104,11 +104,11 @@ static uint64_t read_records(struct run *run)
     struct record_view view;
     struct pyr_error error;
     uint64_t records = 0;
-    enum pyr_err err = client_reader_next(reader, PATIENCE_MS, &view, &error);
+    enum pyr_err err = client_reader_next(reader, WAIT_MS, &view, &error);
     while (err == PYR_OK) {
         bench_use(view.value.data[view.value.count - 1]);
         records++;
-        err = client_reader_next(reader, PATIENCE_MS, &view, &error);
+        err = client_reader_next(reader, WAIT_MS, &view, &error);
     }
     if (err != PYR_ERR_NOT_FOUND) {
         bench_must(err, &error, "read");
@@ -124,7 +124,7 @@ static uint64_t read_batches(struct run *run)
     struct pyr_error error;
     while (client_reader_offset(reader) < run->offset_end) {
         struct bytes batches;
-        bench_must(client_reader_batches(reader, PATIENCE_MS, &batches, &error), &error, "read");
+        bench_must(client_reader_batches(reader, WAIT_MS, &batches, &error), &error, "read");
         bench_use(batches.data[batches.count - 1]);
         run->bytes += batches.count;
     }
@@ -152,7 +152,7 @@ static void measure(const char *name,
         }
         records += more;
     }
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
         .value = bench_rate(run.bytes > 0 ? run.bytes : records, bench_end(begin_ns)),
         .unit = run.bytes > 0 ? "bytes/s" : "records/s"});
@@ -170,14 +170,14 @@ static void whole(const char *name, const struct bench_options *options)
 }
 
 /* Send @message to the leader and return the response time. */
-static uint64_t ask_ns(struct run *run, struct wire_message *message)
+static uint64_t time_request(struct run *run, struct wire_message *message)
 {
     struct client_call call = {.target = CLIENT_LEADER,
                                .partition = run->partition,
-                               .is_safe = true};
+                               .is_idempotent = true};
     struct pyr_error error;
     uint64_t begin_ns = bench_now_ns();
-    bench_must(client_ask(run->client, &call, message, NULL, &error), &error, "ask");
+    bench_must(client_call_sync(run->client, &call, message, NULL, &error), &error, "ask");
     uint64_t took_ns = bench_now_ns() - begin_ns;
     client_call_release(run->client, &call);
     return took_ns;
@@ -194,7 +194,7 @@ static void single(const char *name, const struct bench_options *options)
     fill(&run, SINGLES, 1);
     struct wire_message ping = {.kind = WIRE_PING};
     for (int count = 0; count < PINGS; count++) {
-        histogram_record(pings, ask_ns(&run, &ping), 1);
+        histogram_record(pings, time_request(&run, &ping), 1);
     }
     uint64_t begin_ns = bench_begin();
     uint64_t end_ns = begin_ns + (uint64_t)(options->seconds * 1e9);
@@ -205,11 +205,11 @@ static void single(const char *name, const struct bench_options *options)
                          .offset = prng_between(&prng, 0, SINGLES - 1),
                          .bytes_max = 1,
                          .level = LEVEL_LEADER}};
-        histogram_record(reads, ask_ns(&run, &fetch), 1);
+        histogram_record(reads, time_request(&run, &fetch), 1);
     }
     (void)bench_end(begin_ns);
     bench_print(
-        &(struct bench_figure){.name = name,
+        &(struct bench_result){.name = name,
                                .value = (double)histogram_percentile(reads, 50) / 1e3,
                                .unit = "us",
                                .latency = reads,

@@ -28,7 +28,7 @@ struct key_case {
     const char *name;
     const char *against; /* The option's other value. */
     const char *unit;
-    trial_question question;
+    trial_fn question;
     setting both;    /* Settings for both stores. */
     setting changed; /* The setting under test, applied to one store. */
 };
@@ -74,7 +74,7 @@ static void os_text(struct trial *trial)
     trial->is_text = true;
 }
 
-static void small_journal(struct trial *trial)
+static void small_wal(struct trial *trial)
 {
     always_batches(trial);
     trial->wanted.store.wal_file_bytes = 8 * MIB_BYTES;
@@ -131,12 +131,12 @@ static void buffer_time_short(struct trial *trial)
     trial->wanted.store.max_buffer_time_ms = 10;
 }
 
-static void journal_file_small(struct trial *trial)
+static void wal_file_small(struct trial *trial)
 {
     trial->wanted.store.wal_file_bytes = 4 * MIB_BYTES;
 }
 
-static void journal_files_few(struct trial *trial)
+static void wal_files_few(struct trial *trial)
 {
     trial->wanted.store.wal_files_max = 2;
 }
@@ -168,7 +168,7 @@ static void interval_long(struct trial *trial)
 
 static void hand_over(struct trial *trial)
 {
-    trial->wanted.log.hand_over_at_once = true;
+    trial->wanted.log.write_through = true;
 }
 
 static void synced_on_write(struct trial *trial)
@@ -226,16 +226,16 @@ static const struct key_case KEYS[] = {
     {"max_buffer_time_ms = 10: writes to segments, 1000 appends/s", "1000", "calls/s",
      trial_write_calls, always, buffer_time_short},
     {"max_buffer_time_ms = 10: append", "1000", "us", trial_append_us, always, buffer_time_short},
-    {"wal_file_bytes = 4 MiB: WAL on the disk after 64 MiB", "64 MiB", "MiB", trial_journal_mib,
-     always_batches, journal_file_small},
+    {"wal_file_bytes = 4 MiB: WAL on the disk after 64 MiB", "64 MiB", "MiB", trial_wal_mib,
+     always_batches, wal_file_small},
     {"wal_file_bytes = 4 MiB: open an empty store", "64 MiB", "ms", trial_open_ms, always,
-     journal_file_small},
+     wal_file_small},
     {"wal_file_bytes = 4 MiB: open after a kill, 256 MiB appended", "64 MiB", "ms",
-     trial_recovery_ms, always_batches, journal_file_small},
+     trial_recovery_ms, always_batches, wal_file_small},
     {"wal_files_max = 2: burst of 256 MiB, files of 8 MiB", "16", "MiB/s", trial_burst_mib_s,
-     small_journal, journal_files_few},
+     small_wal, wal_files_few},
     {"wal_files_max = 2: open after a kill, files of 8 MiB", "16", "ms", trial_recovery_ms,
-     small_journal, journal_files_few},
+     small_wal, wal_files_few},
     {"scrub_bytes_per_s = 32 MiB: read by the scrub", "4 MiB", "MiB/s", trial_scrub_mib_s,
      os_batches_scrubbed, scrub_fast},
     {"scrub_bytes_per_s = 0: read by the scrub", "4 MiB", "MiB/s", trial_scrub_mib_s,
@@ -244,13 +244,13 @@ static const struct key_case KEYS[] = {
      trial_scrub_passes, always, scrub_at_once},
     {"shards = 4: append by 64 threads, one log", "1", "records/s", trial_team_rate, always,
      shards_four},
-    {"shards = 4: WALs on the disk after 64 MiB", "1", "MiB", trial_journal_mib, always_batches,
+    {"shards = 4: WALs on the disk after 64 MiB", "1", "MiB", trial_wal_mib, always_batches,
      shards_four},
     {"sync = batch: append", "always", "us", trial_append_us, always, batch},
     {"sync = os: append", "always", "us", trial_append_us, always, os},
     {"sync_interval_ms = 50: at risk, 1000 appends/s", "5", "records", trial_at_risk, batch,
      interval_long},
-    {"hand_over_at_once = true: append, os", "false", "us", trial_append_us, os, hand_over},
+    {"write_through = true: append, os", "false", "us", trial_append_us, os, hand_over},
     {"sync_on_write = true: append, cache off", "false", "us", trial_append_us, always_uncached,
      synced_on_write},
     {"use_mmap = true: random read of a record", "false", "us", trial_read_random_us, os_batches,
@@ -296,9 +296,9 @@ static void run(const char *name, const struct bench_options *options)
     struct trial other = trial_of(key, options);
     struct trial changed = trial_of(key, options);
     key->changed(&changed);
-    double other_value = trial_ask(&other, key->question);
-    double changed_value = trial_ask(&changed, key->question);
-    bench_print(&(struct bench_figure){.name = name,
+    double other_value = trial_run(&other, key->question);
+    double changed_value = trial_run(&changed, key->question);
+    bench_print(&(struct bench_result){.name = name,
                                        .value = changed_value,
                                        .unit = key->unit,
                                        .sync = embedded_sync_name(changed.wanted.log.sync),

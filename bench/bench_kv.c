@@ -15,98 +15,102 @@
 #include "base/limits.h"
 #include "contender.h"
 
-#define FOLDER_NAME      "kv"
+#define DIR_NAME         "kv"
 #define TABLE_BYTES(k)   ((k)*400 + ((uint64_t)64 << 20))
 #define LOG_BYTES_A_KEY  200
 #define WARM_BYTES_A_KEY 180
 #define SETTLE_NS        500000000 /* Time for a new store to create its reserve WAL files. */
 
-struct ours {
+struct pyralog_table {
     struct pyr_store *store;
     struct pyr_kv *kv;
     struct contender_plan plan;
 };
 
-static void open_table(struct ours *ours, const struct bench_options *options, uint64_t warm_bytes)
+static void open_table(struct pyralog_table *pyralog_table,
+                       const struct bench_options *options,
+                       uint64_t warm_bytes)
 {
     char path[PATH_BYTES_MAX];
-    bench_path(options, FOLDER_NAME, path, sizeof path);
+    bench_path(options, DIR_NAME, path, sizeof path);
     struct pyr_kv_options kv_options;
     pyr_kv_options_init(&kv_options);
-    kv_options.sync = ours->plan.sync;
-    kv_options.memory_max_size = TABLE_BYTES(ours->plan.keys);
-    kv_options.is_ordered = ours->plan.is_ordered;
+    kv_options.sync = pyralog_table->plan.sync;
+    kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
+    kv_options.is_ordered = pyralog_table->plan.is_ordered;
     kv_options.memory_warm_bytes = warm_bytes;
     struct pyr_error error;
-    bench_must(pyr_store_open(path, NULL, &ours->store, &error), &error, "open");
-    bench_must(pyr_kv_open(ours->store, "bench", &kv_options, &ours->kv, &error), &error, "open");
+    bench_must(pyr_store_open(path, NULL, &pyralog_table->store, &error), &error, "open");
+    bench_must(pyr_kv_open(pyralog_table->store, "bench", &kv_options, &pyralog_table->kv, &error),
+               &error, "open");
 }
 
 static void *ours_open(const struct bench_options *options, struct contender_plan plan)
 {
-    struct ours *ours = calloc(1, sizeof *ours);
-    if (!ours) {
+    struct pyralog_table *pyralog_table = calloc(1, sizeof *pyralog_table);
+    if (!pyralog_table) {
         bench_fail("no memory");
     }
-    bench_remove(options, FOLDER_NAME);
-    ours->plan = plan;
-    open_table(ours, options, plan.keys * WARM_BYTES_A_KEY);
+    bench_remove(options, DIR_NAME);
+    pyralog_table->plan = plan;
+    open_table(pyralog_table, options, plan.keys * WARM_BYTES_A_KEY);
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
     bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
-    return ours;
+    return pyralog_table;
 }
 
 static void ours_shut(void *store)
 {
-    const struct ours *ours = store;
-    pyr_kv_close(ours->kv);
-    pyr_store_close(ours->store);
+    const struct pyralog_table *pyralog_table = store;
+    pyr_kv_close(pyralog_table->kv);
+    pyr_store_close(pyralog_table->store);
 }
 
 static void ours_reopen(void *store, const struct bench_options *options)
 {
-    struct ours *ours = store;
-    open_table(ours, options, 0);
+    struct pyralog_table *pyralog_table = store;
+    open_table(pyralog_table, options, 0);
 }
 
 static void ours_close(void *store, const struct bench_options *options)
 {
-    struct ours *ours = store;
-    pyr_kv_close(ours->kv);
-    pyr_store_close(ours->store);
-    bench_remove(options, FOLDER_NAME);
-    free(ours);
+    struct pyralog_table *pyralog_table = store;
+    pyr_kv_close(pyralog_table->kv);
+    pyr_store_close(pyralog_table->store);
+    bench_remove(options, DIR_NAME);
+    free(pyralog_table);
 }
 
 static void ours_put(void *store, const uint8_t *key, const uint8_t *value)
 {
-    const struct ours *ours = store;
+    const struct pyralog_table *pyralog_table = store;
     struct pyr_error error;
-    bench_must(pyr_kv_put(ours->kv, key, CONTENDER_KEY_BYTES, value, CONTENDER_VALUE_BYTES, &error),
+    bench_must(pyr_kv_put(pyralog_table->kv, key, CONTENDER_KEY_BYTES, value, CONTENDER_VALUE_BYTES,
+                          &error),
                &error, "put");
 }
 
 static void ours_settle(void *store)
 {
-    const struct ours *ours = store;
+    const struct pyralog_table *pyralog_table = store;
     struct pyr_error error;
-    bench_must(pyr_log_sync(pyr_kv_log(ours->kv), &error), &error, "sync");
+    bench_must(pyr_log_sync(pyr_kv_log(pyralog_table->kv), &error), &error, "sync");
 }
 
 static uint64_t ours_bytes(void *store)
 {
-    const struct ours *ours = store;
+    const struct pyralog_table *pyralog_table = store;
     struct pyr_kv_stat stat;
-    pyr_kv_stat(ours->kv, &stat);
+    pyr_kv_stat(pyralog_table->kv, &stat);
     return stat.bytes;
 }
 
 static void *ours_reader_open(void *store)
 {
-    const struct ours *ours = store;
+    const struct pyralog_table *pyralog_table = store;
     struct pyr_kv_reader *reader = NULL;
     struct pyr_error error;
-    bench_must(pyr_kv_reader_open(ours->kv, &reader, &error), &error, "open a reader");
+    bench_must(pyr_kv_reader_open(pyralog_table->kv, &reader, &error), &error, "open a reader");
     return reader;
 }
 
@@ -143,10 +147,10 @@ static void ours_put_alone(void *store,
                            const uint8_t *value,
                            size_t value_bytes)
 {
-    const struct ours *ours = store;
+    const struct pyralog_table *pyralog_table = store;
     struct pyr_error error;
-    bench_must(pyr_kv_put(ours->kv, key, CONTENDER_KEY_BYTES, value, value_bytes, &error), &error,
-               "put");
+    bench_must(pyr_kv_put(pyralog_table->kv, key, CONTENDER_KEY_BYTES, value, value_bytes, &error),
+               &error, "put");
 }
 
 static uint64_t ours_scan_some(void *reader, const uint8_t *key, uint64_t count)
@@ -178,7 +182,7 @@ static uint64_t ours_scan(void *reader, bool is_back)
 
 int main(int argument_count, char **arguments)
 {
-    static const struct contender ours = {
+    static const struct contender pyralog_table = {
         .open = ours_open,
         .close = ours_close,
         .put = ours_put,
@@ -194,5 +198,5 @@ int main(int argument_count, char **arguments)
         .put_alone = ours_put_alone,
         .scan_some = ours_scan_some,
     };
-    return contender_main(argument_count, arguments, &ours);
+    return contender_main(argument_count, arguments, &pyralog_table);
 }

@@ -20,7 +20,7 @@ enum { TURN_BATCHES = 256, BURST_BATCHES = 32, BATCH_RECORDS = 64 };
 
 /* Segment writes are considered finished after this long without growth. */
 #define QUIET_NS UINT64_C(20000000)
-#define LOOK_NS  1000000
+#define POLL_NS  1000000
 
 #define BATCH_BYTES ((size_t)1 << 20)
 /* Leaves space for the record header. */
@@ -77,7 +77,7 @@ static uint64_t wait_for_segments(struct stage *stage)
             bytes_before = stat.bytes;
             changed_ns = bench_now_ns();
         }
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = LOOK_NS}, NULL);
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = POLL_NS}, NULL);
     }
     return changed_ns;
 }
@@ -160,7 +160,7 @@ static void run(const char *name,
 
     uint64_t bytes = stage.batches * BATCH_BYTES;
     bool is_device_limit = stage.raw_ns > stage.budget_ns;
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
         .value = bench_rate(bytes, stage.ours_ns),
         .unit = "bytes/s",

@@ -33,18 +33,18 @@ static void measure(const char *name,
 {
     bench_warm_memory(options, 2 * FILE_PIECES * PIECE_BYTES);
     uint64_t limit_ns = (uint64_t)(options->seconds * 1e9);
-    size_t steps_a_look = bytes < PIECE_BYTES ? PIECE_BYTES / bytes : 1;
+    size_t steps_per_check = bytes < PIECE_BYTES ? PIECE_BYTES / bytes : 1;
     uint64_t round = 0;
     uint64_t start_ns = bench_begin();
     uint64_t spent_ns = 0;
     while (spent_ns < limit_ns) {
-        for (size_t index = 0; index < steps_a_look; index++) {
+        for (size_t index = 0; index < steps_per_check; index++) {
             one(ctx, round++);
         }
         spent_ns = bench_now_ns() - start_ns;
     }
     (void)bench_end(start_ns);
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(round * bytes, spent_ns),
                                        .unit = "bytes/s"});
 }

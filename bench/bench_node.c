@@ -41,8 +41,8 @@ enum {
     WINDOW = 8,
     WINDOW_MAX = 16,
     VALUE_BYTES = 100,
-    BATCH_ROOM = 160 * KIB,
-    ANSWER_ROOM = 8 * KIB,
+    BATCH_SPACE = 160 * KIB,
+    RESPONSE_SPACE = 8 * KIB,
     ACKS_LEADER = 1,
     ACKS_ALL = 2,
     LEVEL_LEADER = 1,
@@ -74,13 +74,13 @@ struct load {
 /* One connection. A request's correlation id is its index in sent_ns. */
 struct client {
     int fd;
-    size_t heard; /* Bytes in the receive buffer. */
+    size_t received_bytes; /* Bytes in the receive buffer. */
     uint64_t sent_ns[WINDOW_MAX];
-    uint64_t due_ns; /* When rate-limited: the scheduled time of the next batch. */
-    bool is_idle;    /* No request is in flight. */
-    size_t said;     /* Bytes in the send buffer. */
-    uint8_t answers[ANSWER_ROOM];
-    uint8_t requests[BATCH_ROOM + KIB];
+    uint64_t due_ns;   /* When rate-limited: the scheduled time of the next batch. */
+    bool is_idle;      /* No request is in flight. */
+    size_t send_bytes; /* Bytes in the send buffer. */
+    uint8_t responses[RESPONSE_SPACE];
+    uint8_t requests[BATCH_SPACE + KIB];
 };
 
 struct run {
@@ -90,7 +90,7 @@ struct run {
     uint64_t pace_ns;
     struct histogram *latency;
     uint64_t counted_from_ns;
-    uint64_t answered; /* Responses since counted_from_ns. */
+    uint64_t response_count; /* Responses since counted_from_ns. */
     uint64_t pongs;
     bool is_reading;
     int64_t offset_last; /* Offset of the last acknowledged append. */
@@ -141,41 +141,41 @@ static int connect_to(const char *address)
     return fd;
 }
 
-/* Add @message, whose payload is at most BATCH_ROOM bytes, to the send buffer of @client. */
-static void say(struct client *client, const struct wire_message *message)
+/* Add @message, whose payload is at most BATCH_SPACE bytes, to the send buffer of @client. */
+static void queue_message(struct client *client, const struct wire_message *message)
 {
     struct pyr_error error;
     size_t bytes = 0;
-    ASSERT(client->said + KIB + message->payload.count <= sizeof client->requests);
-    bench_must(wire_encode(message, (struct bytes_mut){client->requests + client->said, KIB},
+    ASSERT(client->send_bytes + KIB + message->payload.count <= sizeof client->requests);
+    bench_must(wire_encode(message, (struct bytes_mut){client->requests + client->send_bytes, KIB},
                            &bytes, &error),
                &error, "encode");
     if (message->payload.count > 0) {
-        memcpy(client->requests + client->said + bytes, message->payload.data,
+        memcpy(client->requests + client->send_bytes + bytes, message->payload.data,
                message->payload.count);
     }
-    client->said += bytes + message->payload.count;
+    client->send_bytes += bytes + message->payload.count;
 }
 
 static void send_all(struct client *client)
 {
-    for (size_t sent = 0; sent < client->said;) {
+    for (size_t sent = 0; sent < client->send_bytes;) {
         ssize_t count =
-            send(client->fd, client->requests + sent, client->said - sent, MSG_NOSIGNAL);
+            send(client->fd, client->requests + sent, client->send_bytes - sent, MSG_NOSIGNAL);
         if (count < 0) {
             bench_fail("send: %s", strerror(errno));
         }
         sent += (size_t)count;
     }
-    client->said = 0;
+    client->send_bytes = 0;
 }
 
 /* Issue the next request. Appends are sent immediately; reads are sent together after the pending
  * responses are handled. */
-static void ask(struct run *run, struct client *client, uint64_t place)
+static void issue_request(struct run *run, struct client *client, uint64_t slot)
 {
-    struct wire_message message = {.version = WIRE_VERSION_LEAST, .correlation = place};
-    client->sent_ns[place] = bench_now_ns();
+    struct wire_message message = {.version = WIRE_VERSION_MIN, .correlation = slot};
+    client->sent_ns[slot] = bench_now_ns();
     if (run->is_reading) {
         int64_t first = run->offset_last > READ_RECORDS ? run->offset_last - READ_RECORDS : 0;
         message.kind = WIRE_FETCH;
@@ -184,7 +184,7 @@ static void ask(struct run *run, struct client *client, uint64_t place)
                                 .offset = prng_between(&run->prng, first, run->offset_last),
                                 .bytes_max = 1,
                                 .level = LEVEL_LEADER};
-        say(client, &message);
+        queue_message(client, &message);
         return;
     }
     message.kind = WIRE_PRODUCE;
@@ -194,38 +194,38 @@ static void ask(struct run *run, struct client *client, uint64_t place)
                                                .timeout_ms = TIMEOUT_MS,
                                                .token = -1,
                                                .expected_end = -1};
-    say(client, &message);
+    queue_message(client, &message);
     send_all(client);
 }
 
 /* Return whether @message is a produce or fetch response. Exit if it reports a failure. */
-static bool is_answer(struct run *run, const struct wire_message *message)
+static bool is_response(struct run *run, const struct wire_message *message)
 {
-    const struct wire_produce_answer *answer = &message->as.produce_answer;
-    if (message->kind == WIRE_FETCH_ANSWER && message->payload.count == 0) {
-        bench_fail("fetch returned no data, error %d", (int)message->as.fetch_answer.error);
+    const struct wire_produce_response *response = &message->as.produce_response;
+    if (message->kind == WIRE_FETCH_RESPONSE && message->payload.count == 0) {
+        bench_fail("fetch returned no data, error %d", (int)message->as.fetch_response.error);
     }
-    if (message->kind != WIRE_PRODUCE_ANSWER) {
-        return message->kind == WIRE_FETCH_ANSWER;
+    if (message->kind != WIRE_PRODUCE_RESPONSE) {
+        return message->kind == WIRE_FETCH_RESPONSE;
     }
-    if (answer->error != PYR_OK || (run->is_synced && answer->copies_durable == 0)) {
-        bench_fail("produce: error %d, %u durable copies: %.*s", (int)answer->error,
-                   answer->copies_durable, (int)answer->message.count,
-                   (const char *)answer->message.data);
+    if (response->error != PYR_OK || (run->is_synced && response->replicas_durable == 0)) {
+        bench_fail("produce: error %d, %u durable copies: %.*s", (int)response->error,
+                   response->replicas_durable, (int)response->message.count,
+                   (const char *)response->message.data);
     }
-    run->offset_last = answer->offset;
+    run->offset_last = response->offset;
     return true;
 }
 
 /* Count the response in @frame and issue the next request. */
-static void take(struct run *run, struct client *client, struct bytes frame)
+static void handle_response(struct run *run, struct client *client, struct bytes frame)
 {
-    struct wire_room room = {0};
+    struct wire_arena space = {0};
     struct wire_message message;
     struct pyr_error error;
-    bench_must(wire_decode(frame, &room, &message, &error), &error, "decode");
+    bench_must(wire_decode(frame, &space, &message, &error), &error, "decode");
     run->pongs += message.kind == WIRE_PONG;
-    if (!is_answer(run, &message)) {
+    if (!is_response(run, &message)) {
         return; /* A response to the hello or to a ping. */
     }
     ASSERT(message.correlation < WINDOW_MAX);
@@ -233,44 +233,44 @@ static void take(struct run *run, struct client *client, struct bytes frame)
     uint64_t now_ns = bench_now_ns();
     if (now_ns >= run->counted_from_ns) {
         histogram_record(run->latency, now_ns - client->sent_ns[message.correlation], 1);
-        run->answered++;
+        run->response_count++;
     }
     if (run->pace_ns == 0) {
-        ask(run, client, message.correlation);
+        issue_request(run, client, message.correlation);
     }
 }
 
 /* Receive and handle all complete responses. */
-static void hear(struct run *run, struct client *client)
+static void receive_responses(struct run *run, struct client *client)
 {
-    ssize_t count =
-        recv(client->fd, client->answers + client->heard, ANSWER_ROOM - client->heard, 0);
+    ssize_t count = recv(client->fd, client->responses + client->received_bytes,
+                         RESPONSE_SPACE - client->received_bytes, 0);
     if (count <= 0) {
         bench_fail("the node has closed the connection: %s", strerror(errno));
     }
-    client->heard += (size_t)count;
+    client->received_bytes += (size_t)count;
     size_t at = 0;
-    while (client->heard - at >= sizeof(uint32_t)) {
+    while (client->received_bytes - at >= sizeof(uint32_t)) {
         uint32_t rest = 0;
-        memcpy(&rest, client->answers + at, sizeof rest);
+        memcpy(&rest, client->responses + at, sizeof rest);
         size_t bytes = sizeof rest + rest;
-        if (bytes > client->heard - at) {
+        if (bytes > client->received_bytes - at) {
             break;
         }
         if (rest > 0) { /* An empty frame is a keepalive. */
-            take(run, client, (struct bytes){client->answers + at, bytes});
+            handle_response(run, client, (struct bytes){client->responses + at, bytes});
         }
         at += bytes;
     }
-    memmove(client->answers, client->answers + at, client->heard - at);
-    client->heard -= at;
+    memmove(client->responses, client->responses + at, client->received_bytes - at);
+    client->received_bytes -= at;
     send_all(client);
 }
 
 /* Build a batch of @records records in static memory. */
 static struct bytes batch_of(uint32_t records)
 {
-    static uint8_t memory[BATCH_ROOM];
+    static uint8_t memory[BATCH_SPACE];
     static const uint8_t value[VALUE_BYTES] = "a record of a hundred bytes";
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
@@ -282,14 +282,14 @@ static struct bytes batch_of(uint32_t records)
                                 .value = {value, sizeof value}};
         bench_must(builder_add(&builder, &record, &error), &error, "batch");
     }
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     struct bytes_mut batch = builder_seal(&builder, &stamp);
     return (struct bytes){batch.data, batch.count};
 }
 
 /* Send the batches that are due, and return the time until the next one. Latency is measured from
  * the scheduled time. */
-static uint64_t clients_pace(struct run *run, uint32_t count)
+static uint64_t send_due_batches(struct run *run, uint32_t count)
 {
     uint64_t now_ns = bench_now_ns();
     uint64_t next_ns = now_ns + WARM_NS;
@@ -297,7 +297,7 @@ static uint64_t clients_pace(struct run *run, uint32_t count)
         struct client *client = &run->clients[index];
         if (client->is_idle && client->due_ns <= now_ns) {
             client->is_idle = false;
-            ask(run, client, 0);
+            issue_request(run, client, 0);
             client->sent_ns[0] = client->due_ns;
             client->due_ns += run->pace_ns;
         }
@@ -306,10 +306,11 @@ static uint64_t clients_pace(struct run *run, uint32_t count)
     return next_ns > now_ns ? next_ns - now_ns : 0;
 }
 
-static void clients_hear(struct run *run, int epoll, uint32_t count)
+static void poll_clients(struct run *run, int epoll, uint32_t count)
 {
     struct epoll_event events[CLIENTS_MAX];
-    uint64_t wait_ns = run->pace_ns > 0 ? clients_pace(run, count) : (uint64_t)TIMEOUT_MS * NS_A_MS;
+    uint64_t wait_ns =
+        run->pace_ns > 0 ? send_due_batches(run, count) : (uint64_t)TIMEOUT_MS * NS_A_MS;
     const struct timespec wait = {.tv_sec = (time_t)(wait_ns / NS_A_SECOND),
                                   .tv_nsec = (long)(wait_ns % NS_A_SECOND)};
     int ready = epoll_pwait2(epoll, events, CLIENTS_MAX, &wait, NULL);
@@ -317,7 +318,7 @@ static void clients_hear(struct run *run, int epoll, uint32_t count)
         bench_fail("no response within %d ms", TIMEOUT_MS);
     }
     for (int index = 0; index < ready; index++) {
-        hear(run, events[index].data.ptr);
+        receive_responses(run, events[index].data.ptr);
     }
 }
 
@@ -331,7 +332,7 @@ static void clients_serve(struct run *run, const struct load *load, uint64_t end
         }
     }
     while (bench_now_ns() < end_ns) {
-        clients_hear(run, epoll, load->clients);
+        poll_clients(run, epoll, load->clients);
     }
     (void)close(epoll);
 }
@@ -339,10 +340,10 @@ static void clients_serve(struct run *run, const struct load *load, uint64_t end
 static void client_open(struct run *run, uint32_t index)
 {
     run->clients[index].fd = connect_to(setting("PYRALOG_NODE"));
-    say(&run->clients[index],
-        &(struct wire_message){.kind = WIRE_CLIENT_HELLO,
-                               .version = WIRE_VERSION_LEAST,
-                               .as.client_hello = {.version_least = 1, .version_most = 1}});
+    queue_message(&run->clients[index],
+                  &(struct wire_message){.kind = WIRE_CLIENT_HELLO,
+                                         .version = WIRE_VERSION_MIN,
+                                         .as.client_hello = {.version_min = 1, .version_max = 1}});
     send_all(&run->clients[index]);
 }
 
@@ -367,8 +368,8 @@ static double load_run(const struct bench_options *options,
         client_open(&run, index);
         run.clients[index].due_ns = bench_now_ns() + load.pace_ns * index / load.clients;
         run.clients[index].is_idle = true;
-        for (uint32_t place = 0; place < load.window && load.pace_ns == 0; place++) {
-            ask(&run, &run.clients[index], place);
+        for (uint32_t slot = 0; slot < load.window && load.pace_ns == 0; slot++) {
+            issue_request(&run, &run.clients[index], slot);
         }
         send_all(&run.clients[index]);
     }
@@ -380,7 +381,7 @@ static double load_run(const struct bench_options *options,
     for (uint32_t index = 0; index < load.clients; index++) {
         (void)close(run.clients[index].fd);
     }
-    return bench_rate(run.answered * load.records, span_ns);
+    return bench_rate(run.response_count * load.records, span_ns);
 }
 
 static void measure(const char *name,
@@ -390,7 +391,7 @@ static void measure(const char *name,
 {
     struct histogram *latency = bench_histogram();
     double rate = load_run(options, load, latency);
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = rate,
                                        .unit = "records/s",
                                        .sync = setting("PYRALOG_SYNC"),
@@ -411,11 +412,12 @@ static uint64_t ping_ns(void)
     client_open(&run, 0);
     for (int count = 0; count < PINGS; count++) {
         uint64_t begin_ns = bench_now_ns();
-        say(client, &(struct wire_message){.kind = WIRE_PING, .version = WIRE_VERSION_LEAST});
+        queue_message(client,
+                      &(struct wire_message){.kind = WIRE_PING, .version = WIRE_VERSION_MIN});
         send_all(client);
         run.pongs = 0;
         while (run.pongs == 0) {
-            hear(&run, client);
+            receive_responses(&run, client);
         }
         histogram_record(times, bench_now_ns() - begin_ns, 1);
     }
@@ -459,7 +461,7 @@ static void one(const char *name, const struct bench_options *options)
 {
     struct histogram *latency = bench_histogram();
     uint64_t best_ns = write_ns(options, 50) + ping_ns();
-    struct bench_figure figure = {.name = name,
+    struct bench_result figure = {.name = name,
                                   .unit = "records/s",
                                   .sync = setting("PYRALOG_SYNC"),
                                   .latency = latency};
@@ -553,7 +555,7 @@ static void half(const char *name, const struct bench_options *options)
     load.is_early = true;
     (void)load_run(options, load, latencies[2]);
     uint64_t early_ns = histogram_percentile(latencies[2], 99);
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
         .value = (double)histogram_percentile(latencies[1], 99) / 1e3,
         .unit = "us",

@@ -35,7 +35,7 @@ struct side {
     uint64_t spent_ns;
 };
 
-static void life_begin(struct side *side, const char *path)
+static void open_store(struct side *side, const char *path)
 {
     struct embedded_options wanted = embedded_defaults(PYR_SYNC_ALWAYS);
     struct pyr_error error;
@@ -47,7 +47,7 @@ static void life_begin(struct side *side, const char *path)
     }
 }
 
-static void life_end(struct side *side)
+static void close_store(struct side *side)
 {
     for (uint64_t index = 0; index < side->log_count; index++) {
         pyr_log_close(side->logs[index]);
@@ -84,17 +84,17 @@ static void side_open(struct side *side,
     side->latency = bench_histogram();
     atomic_init(&side->next, 0);
     side->spent_ns = 0;
-    life_begin(side, path);
+    open_store(side, path);
     for (uint64_t index = 0; index < log_count; index++) {
         append_step(side, 0, index);
     }
-    life_end(side);
-    life_begin(side, path);
+    close_store(side);
+    open_store(side, path);
 }
 
 static void side_close(struct side *side, const struct bench_options *options)
 {
-    life_end(side);
+    close_store(side);
     bench_remove(options, side->name);
     free(bytes_unconst(side->record.value));
     free(side->latency);
@@ -107,7 +107,7 @@ static void side_turn(struct side *side, double seconds, uint64_t rate)
                                 .seconds = seconds,
                                 .step = append_step,
                                 .ctx = side,
-                                .steps_a_second = rate};
+                                .steps_per_second = rate};
     side->spent_ns += team_run(&team, side->latency);
 }
 
@@ -127,7 +127,7 @@ static void run_turns(struct side *many, struct side *one, double seconds, uint6
     }
 }
 
-static void as_fast_as_they_can(const char *name, const struct bench_options *options)
+static void max_throughput(const char *name, const struct bench_options *options)
 {
     struct side many;
     struct side one;
@@ -135,7 +135,7 @@ static void as_fast_as_they_can(const char *name, const struct bench_options *op
     side_open(&one, options, "one", 1);
     run_turns(&many, &one, options->seconds, 0);
     bench_print(
-        &(struct bench_figure){.name = name,
+        &(struct bench_result){.name = name,
                                .value = bench_rate(many.latency->count, many.spent_ns),
                                .unit = "records/s",
                                .sync = "always",
@@ -146,14 +146,14 @@ static void as_fast_as_they_can(const char *name, const struct bench_options *op
     side_close(&one, options);
 }
 
-static void at_one_rate(const char *name, const struct bench_options *options)
+static void fixed_rate(const char *name, const struct bench_options *options)
 {
     struct side many;
     struct side one;
     side_open(&many, options, "many", PARTITIONS);
     side_open(&one, options, "one", 1);
     run_turns(&many, &one, options->seconds, RATE);
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
         .value = (double)histogram_percentile(many.latency, 50) / NS_A_US,
         .unit = "us",
@@ -168,8 +168,8 @@ static void at_one_rate(const char *name, const struct bench_options *options)
 int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
-        {"always, 1000 partitions, 64 appenders, 100 B", as_fast_as_they_can},
-        {"always, 1000 partitions, 40000 records/s, p50", at_one_rate},
+        {"always, 1000 partitions, 64 appenders, 100 B", max_throughput},
+        {"always, 1000 partitions, 40000 records/s, p50", fixed_rate},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

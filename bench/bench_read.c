@@ -81,7 +81,7 @@ static void run_passes(const char *name,
     }
     (void)bench_end(start_ns);
     bench_print(
-        &(struct bench_figure){.name = name, .value = bench_rate(count, spent_ns), .unit = unit});
+        &(struct bench_result){.name = name, .value = bench_rate(count, spent_ns), .unit = unit});
     embedded_close(&embedded, options, &wanted);
 }
 
@@ -107,7 +107,7 @@ static void random_reads(const char *name,
     wanted.record_count = batch_records;
     wanted.log.use_mmap = use_mmap;
     /* Otherwise single records are merged into larger batches. */
-    wanted.log.hand_over_at_once = true;
+    wanted.log.write_through = true;
     open_filled(&embedded, options, &wanted, batches);
     (void)embedded_pass_bytes(&embedded);
     struct pyr_reader *reader = embedded_reader(&embedded, PYR_READ_FIRST);
@@ -132,7 +132,7 @@ static void random_reads(const char *name,
         histogram_record(latency, now_ns - begin_ns, 1);
     }
     (void)bench_end(start_ns);
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(latency->count, now_ns - start_ns),
                                        .unit = "records/s",
                                        .latency = latency});
@@ -166,7 +166,7 @@ static void tail_records(const char *name, const struct bench_options *options)
 {
     struct embedded embedded;
     struct embedded_options wanted = embedded_defaults(PYR_SYNC_OS);
-    wanted.log.hand_over_at_once = true;
+    wanted.log.write_through = true;
     embedded_open(&embedded, options, &wanted);
     embedded_warm(&embedded, options, TAIL_WARM_BYTES);
     struct pyr_reader *reader = embedded_reader(&embedded, PYR_READ_END);
@@ -186,7 +186,7 @@ static void tail_records(const char *name, const struct bench_options *options)
         spent_ns += taken_ns;
     }
     (void)bench_end(start_ns);
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(latency->count, spent_ns),
                                        .unit = "records/s",
                                        .latency = latency});

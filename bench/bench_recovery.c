@@ -41,7 +41,7 @@ enum {
 
 enum { MANY_LOGS = 1000 };
 
-enum { WAL_FILES = 24, OPEN_FOLDERS = 16, NEVER_MS = 3600 * 1000 };
+enum { WAL_FILES = 24, OPEN_DIRS = 16, NEVER_MS = 3600 * 1000 };
 
 #define CACHE_BYTES       (UINT64_C(4) << 30)
 #define PIECE_BYTES       ((size_t)1 << 20)
@@ -99,14 +99,14 @@ static _Noreturn void make_logs_and_die(const struct bench_options *options)
 }
 
 static void crash(const struct bench_options *options,
-                  void (*live_and_die)(const struct bench_options *options))
+                  void (*child_main)(const struct bench_options *options))
 {
     pid_t child = fork();
     if (child < 0) {
         bench_fail("fork: %s", strerror(errno));
     }
     if (child == 0) {
-        live_and_die(options);
+        child_main(options);
     }
     int status = 0;
     if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
@@ -169,11 +169,11 @@ static void check_readable(struct pyr_store *store, const struct embedded_option
 
 /* Read, checksum and copy up to @count_max bytes of the WAL file at @path to @to. Return the byte
  * count. */
-static size_t straight_file(const char *path,
-                            int flags,
-                            uint8_t *piece,
-                            uint8_t *to,
-                            size_t count_max)
+static size_t reference_copy_file(const char *path,
+                                  int flags,
+                                  uint8_t *piece,
+                                  uint8_t *to,
+                                  size_t count_max)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | flags);
     if (fd < 0) {
@@ -197,27 +197,28 @@ static size_t straight_file(const char *path,
 }
 
 /* Return the seconds that one thread takes to read, checksum and copy the store's WAL. */
-static double straight(const char *folder, int flags)
+static double reference(const char *dir, int flags)
 {
-    size_t room_bytes = align_up((size_t)RECOVERED_BYTES, LARGE_PAGE_BYTES);
+    size_t space_bytes = align_up((size_t)RECOVERED_BYTES, LARGE_PAGE_BYTES);
     uint8_t *piece = bench_memory(STRAIGHT_BYTES);
     uint64_t start_ns = bench_now_ns();
-    uint8_t *room = aligned_alloc(LARGE_PAGE_BYTES, room_bytes);
-    if (!room) {
-        bench_fail("no memory for %zu bytes", room_bytes);
+    uint8_t *space = aligned_alloc(LARGE_PAGE_BYTES, space_bytes);
+    if (!space) {
+        bench_fail("no memory for %zu bytes", space_bytes);
     }
-    (void)madvise(room, room_bytes, MADV_HUGEPAGE); /* The write cache also uses huge pages. */
+    (void)madvise(space, space_bytes, MADV_HUGEPAGE); /* The write cache also uses huge pages. */
     size_t done = 0;
     for (unsigned slot = 0; done < (size_t)RECOVERED_BYTES; slot++) {
         char path[PATH_BYTES_MAX];
-        int count = snprintf(path, sizeof path, "%s/wal/1.0/%08u.wal", folder, slot);
+        int count = snprintf(path, sizeof path, "%s/wal/1.0/%08u.wal", dir, slot);
         if (count < 0 || (size_t)count >= sizeof path) {
-            bench_fail("--dir: '%s' is too long", folder);
+            bench_fail("--dir: '%s' is too long", dir);
         }
-        done += straight_file(path, flags, piece, room + done, (size_t)RECOVERED_BYTES - done);
+        done +=
+            reference_copy_file(path, flags, piece, space + done, (size_t)RECOVERED_BYTES - done);
     }
     uint64_t spent_ns = bench_now_ns() - start_ns;
-    free(room);
+    free(space);
     free(piece);
     return (double)spent_ns / NS_A_SECOND;
 }
@@ -232,7 +233,7 @@ struct source {
 
 struct seconds {
     double opening;
-    double straight;
+    double reference;
 };
 
 /* Crash, prepare the page cache, then time the reference and the recovery. */
@@ -242,9 +243,9 @@ static struct seconds recover(const struct bench_options *options, const struct 
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);
-    (void)nftw(path, source->prepare, OPEN_FOLDERS, FTW_PHYS);
+    (void)nftw(path, source->prepare, OPEN_DIRS, FTW_PHYS);
     bench_warm_memory(options, WARM_MEMORY_BYTES);
-    struct seconds seconds = {.straight = straight(path, source->flags)};
+    struct seconds seconds = {.reference = reference(path, source->flags)};
     bench_warm_memory(options, WARM_MEMORY_BYTES);
 
     struct pyr_store *store = NULL;
@@ -268,12 +269,12 @@ static void from_memory(const char *name, const struct bench_options *options)
 {
     struct seconds seconds = recover(options, &(struct source){.prepare = read_file});
     double recovered_gib = RECOVERED_BYTES / (double)GIB;
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = recovered_gib / seconds.opening,
                                        .unit = "GiB/s",
                                        .sync = "always",
                                        .against = STRAIGHT_NAME,
-                                       .against_value = recovered_gib / seconds.straight});
+                                       .against_value = recovered_gib / seconds.reference});
 }
 
 static void from_device(const char *name, const struct bench_options *options)
@@ -281,12 +282,12 @@ static void from_device(const char *name, const struct bench_options *options)
     const struct source source = {.prepare = drop_file, .flags = O_DIRECT};
     struct seconds seconds = recover(options, &source);
     double recovered_gb = RECOVERED_BYTES / BYTES_A_GB;
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = seconds.opening / recovered_gb,
                                        .unit = "s per GB",
                                        .sync = "always",
                                        .against = STRAIGHT_NAME,
-                                       .against_value = seconds.straight / recovered_gb});
+                                       .against_value = seconds.reference / recovered_gb});
 }
 
 /* -- Many logs -- */
@@ -297,7 +298,7 @@ static void many_logs(const char *name, const struct bench_options *options, __n
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);
-    (void)nftw(path, prepare, OPEN_FOLDERS, FTW_PHYS);
+    (void)nftw(path, prepare, OPEN_DIRS, FTW_PHYS);
     bench_warm_memory(options, WARM_MEMORY_BYTES);
 
     struct pyr_store *store = NULL;
@@ -313,7 +314,7 @@ static void many_logs(const char *name, const struct bench_options *options, __n
         bench_fail("recovery found %llu records only", (unsigned long long)recovery.records);
     }
     bench_print(
-        &(struct bench_figure){.name = name, .value = seconds, .unit = "s", .sync = "always"});
+        &(struct bench_result){.name = name, .value = seconds, .unit = "s", .sync = "always"});
 }
 
 static void many_logs_from_memory(const char *name, const struct bench_options *options)

@@ -33,7 +33,7 @@ enum {
 #define WARM_MEMORY_BYTES ((size_t)512 << 20)
 
 /* Result names and reference write for one sync policy. */
-struct question {
+struct scenario {
     enum pyr_sync sync;
     const char *name_worst;
     const char *name_p999;
@@ -96,33 +96,33 @@ static void side_close(struct side *side, const struct bench_options *options)
     embedded_close(&side->embedded, options, &side->wanted);
 }
 
-static void print(const struct question *question,
+static void print(const struct scenario *scenario,
                   const struct side *rolling,
                   const struct side *steady,
                   const struct bare *bare)
 {
     double worse_ns = (double)rolling->latency->max - (double)steady->latency->max;
-    bench_print(&(struct bench_figure){.name = question->name_worst,
+    bench_print(&(struct bench_result){.name = scenario->name_worst,
                                        .value = worse_ns / NS_A_MS,
                                        .unit = "ms",
-                                       .sync = embedded_sync_name(question->sync),
+                                       .sync = embedded_sync_name(scenario->sync),
                                        .latency = rolling->latency});
-    bench_print(&(struct bench_figure){
-        .name = question->name_p999,
+    bench_print(&(struct bench_result){
+        .name = scenario->name_p999,
         .value = (double)histogram_percentile(rolling->latency, 99.9) / NS_A_MS,
         .unit = "ms",
-        .sync = embedded_sync_name(question->sync),
+        .sync = embedded_sync_name(scenario->sync),
         .latency = rolling->latency,
-        .against = question->name_bare,
+        .against = scenario->name_bare,
         .against_value = (double)histogram_percentile(bare->latency, 99.9) / NS_A_MS});
 }
 
-static void run(const struct bench_options *options, const struct question *question)
+static void run(const struct bench_options *options, const struct scenario *scenario)
 {
     struct side rolling;
     struct side steady;
-    struct bare bare = {.write = question->write, .latency = bench_histogram()};
-    enum pyr_sync sync = question->sync;
+    struct bare bare = {.write = scenario->write, .latency = bench_histogram()};
+    enum pyr_sync sync = scenario->sync;
     side_open(&rolling, options, "rolling", sync, SEGMENT_BYTES);
     side_open(&steady, options, "steady", sync, (uint64_t)SEGMENT_BYTES_MAX);
 
@@ -150,7 +150,7 @@ static void run(const struct bench_options *options, const struct question *ques
                    (unsigned long long)stat.segments, (unsigned long long)stat.bytes,
                    (unsigned long long)rolling.latency->count);
     }
-    print(question, &rolling, &steady, &bare);
+    print(scenario, &rolling, &steady, &bare);
     side_close(&rolling, options);
     side_close(&steady, options);
     device_close(&bare.device, options);
@@ -159,7 +159,7 @@ static void run(const struct bench_options *options, const struct question *ques
 
 static void always(const char *name, const struct bench_options *options)
 {
-    run(options, &(struct question){.sync = PYR_SYNC_ALWAYS,
+    run(options, &(struct scenario){.sync = PYR_SYNC_ALWAYS,
                                     .name_worst = name,
                                     .name_p999 = "always, p99.9 with rotation",
                                     .name_bare = "raw device write, 12 KiB, p99.9",
@@ -168,7 +168,7 @@ static void always(const char *name, const struct bench_options *options)
 
 static void os(const char *name, const struct bench_options *options)
 {
-    run(options, &(struct question){.sync = PYR_SYNC_OS,
+    run(options, &(struct scenario){.sync = PYR_SYNC_OS,
                                     .name_worst = name,
                                     .name_p999 = "os, p99.9 with rotation",
                                     .name_bare = "pwrite, 12 KiB, p99.9",

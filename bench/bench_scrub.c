@@ -62,7 +62,7 @@ static void fill(struct embedded *embedded)
 static void side_turn(struct side *side, const struct bench_options *options, uint64_t limit_ns)
 {
     struct embedded embedded;
-    embedded_again(&embedded, options, &side->wanted);
+    embedded_reopen(&embedded, options, &side->wanted);
     uint64_t opened_ns = bench_now_ns();
     for (int append = 0; append < WARM_UP_APPENDS; append++) {
         embedded_append(&embedded);
@@ -78,12 +78,12 @@ static void side_turn(struct side *side, const struct bench_options *options, ui
     (void)bench_end(start_ns);
     struct pyr_store_stat stat;
     pyr_store_stat(embedded.store, &stat);
-    if (stat.scrub_damages + stat.scrub_errors > 0) {
-        bench_fail("the scrub found damage: %s", stat.scrub_first);
+    if (stat.scrub_corruptions + stat.scrub_errors > 0) {
+        bench_fail("the scrub found damage: %s", stat.scrub_first_error);
     }
     side->scrubbed_bytes += stat.scrub_bytes;
     side->open_ns += bench_now_ns() - opened_ns;
-    embedded_leave(&embedded);
+    embedded_close_keeping_files(&embedded);
 }
 
 static void print(const char *name,
@@ -91,7 +91,7 @@ static void print(const char *name,
                   const struct side *without,
                   double percentile)
 {
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
         .value = (double)histogram_percentile(side->latency, percentile) / NS_A_US,
         .unit = "us",
@@ -111,7 +111,8 @@ static void run(const char *name,
     struct embedded embedded;
     embedded_open(&embedded, options, &without.wanted);
     fill(&embedded);
-    embedded_leave(&embedded); /* Closing syncs the data to segments, which the scrubber reads. */
+    embedded_close_keeping_files(
+        &embedded); /* Closing syncs the data to segments, which the scrubber reads. */
     uint64_t limit_ns = (uint64_t)(options->seconds * 1e9 / (2 * TURNS));
     for (int turn = 0; turn < TURNS; turn++) {
         side_turn(&scrubbed, options, limit_ns);

@@ -48,17 +48,17 @@ enum { ECHO = 1, SINK = 2, ACK = 3 };
 
 /* One transport per backend, nng first. */
 #define CARRIERS 2
-static struct transport *fars[CARRIERS];
-static struct transport_buffer *far_ack;
+static struct transport *servers[CARRIERS];
+static struct transport_buffer *server_ack;
 
-static void far_on_frame(void *ctx,
-                         const struct transport_from *from,
-                         struct transport_buffer *frame)
+static void on_server_frame(void *ctx,
+                            const struct transport_from *from,
+                            struct transport_buffer *frame)
 {
-    struct transport **far = ctx;
+    struct transport **server = ctx;
     if (frame->data[4] != SINK) {
-        struct transport_buffer *answer = frame->data[4] == ACK ? far_ack : frame;
-        enum pyr_err err = transport_answer(*far, from->connection, TRANSPORT_BULK, answer);
+        struct transport_buffer *response = frame->data[4] == ACK ? server_ack : frame;
+        enum pyr_err err = transport_send_on(*server, from->connection, TRANSPORT_BULK, response);
         (void)err; /* The client may have disconnected. */
     }
     transport_buffer_release(frame);
@@ -93,7 +93,7 @@ static bool socket_write(int fd, const uint8_t *data, size_t bytes)
 
 /* Serve the plain connection @fd until it closes. Assume that each frame is as long as the previous
  * one, so that it takes one read. */
-static void far_plain_serve(int fd, uint8_t *frame)
+static void serve_plain_connection(int fd, uint8_t *frame)
 {
     size_t known = 4;
 
@@ -106,13 +106,13 @@ static void far_plain_serve(int fd, uint8_t *frame)
         if (frame[4] == ECHO && !socket_write(fd, frame, bytes)) {
             return;
         }
-        if (frame[4] == ACK && !socket_write(fd, far_ack->data, ACK_BYTES)) {
+        if (frame[4] == ACK && !socket_write(fd, server_ack->data, ACK_BYTES)) {
             return;
         }
     }
 }
 
-static void *far_plain(void *arg)
+static void *run_plain_server(void *arg)
 {
     int listener = *(int *)arg;
     uint8_t *frame = bench_memory(2 * MIB);
@@ -124,7 +124,7 @@ static void *far_plain(void *arg)
             bench_fail("accept failed on the plain socket");
         }
         (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-        far_plain_serve(fd, frame);
+        serve_plain_connection(fd, frame);
         (void)close(fd);
     }
     return NULL;
@@ -146,7 +146,7 @@ static struct transport *make(void (*on_frame)(void *,
                                                const struct transport_from *,
                                                struct transport_buffer *),
                               void *ctx,
-                              enum transport_carrier carrier)
+                              enum transport_backend backend)
 {
     struct io *io = NULL;
     struct transport *transport = NULL;
@@ -154,14 +154,14 @@ static struct transport *make(void (*on_frame)(void *,
     bench_must(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, &error), &error,
                "io");
     struct transport_options options = {.io = io,
-                                        .carrier = carrier,
+                                        .backend = backend,
                                         .callbacks = {.ctx = ctx, .on_frame = on_frame}};
     bench_must(transport_create(&options, &transport, &error), &error, "transport");
     return transport;
 }
 
 /* Write the listening addresses to @port_fd, then serve until @until_fd is closed. */
-static _Noreturn void far_run(int port_fd, int until_fd)
+static _Noreturn void run_server(int port_fd, int until_fd)
 {
     int listener = -1;
     pthread_t thread;
@@ -169,19 +169,19 @@ static _Noreturn void far_run(int port_fd, int until_fd)
     struct pyr_error error;
     uint16_t port = plain_listen(&listener);
     for (uint32_t i = 0; i < CARRIERS; i++) {
-        fars[i] = make(far_on_frame, &fars[i], TRANSPORT_CARRIER_NNG + i);
-        bench_must(transport_listen(fars[i], TRANSPORT_CLIENT, "127.0.0.1:0", &error), &error,
+        servers[i] = make(on_server_frame, &servers[i], TRANSPORT_BACKEND_NNG + i);
+        bench_must(transport_listen(servers[i], TRANSPORT_CLIENT, "127.0.0.1:0", &error), &error,
                    "listen");
     }
-    far_ack = transport_buffer_acquire(fars[0], ACK_BYTES);
-    memset(far_ack->data, ACK, ACK_BYTES);
-    put_le32(far_ack->data, ACK_BYTES - 4);
-    if (pthread_create(&thread, NULL, far_plain, &listener) != 0) {
+    server_ack = transport_buffer_acquire(servers[0], ACK_BYTES);
+    memset(server_ack->data, ACK, ACK_BYTES);
+    put_le32(server_ack->data, ACK_BYTES - 4);
+    if (pthread_create(&thread, NULL, run_plain_server, &listener) != 0) {
         bench_fail("cannot create a thread");
     }
     int count = snprintf(text, sizeof text, "%u %s %s\n", port,
-                         transport_address(fars[0], TRANSPORT_CLIENT),
-                         transport_address(fars[1], TRANSPORT_CLIENT));
+                         transport_address(servers[0], TRANSPORT_CLIENT),
+                         transport_address(servers[1], TRANSPORT_CLIENT));
     (void)socket_write(port_fd, (const uint8_t *)text, (size_t)count);
     (void)close(port_fd);
     while (read(until_fd, text, 1) > 0) {
@@ -191,12 +191,12 @@ static _Noreturn void far_run(int port_fd, int until_fd)
 
 /* -- Client process -- */
 
-struct near {
+struct client {
     int plain; /* The plain TCP socket. */
     struct transport *transport;
     struct connection_id id;
     struct transport_buffer *frame; /* The frame that both methods send. */
-    bool gathers;                   /* The transport may coalesce writes. */
+    bool coalesces;                 /* The transport may coalesce writes. */
     sem_t is_done;
 
     /* Used by the callback during round trips. */
@@ -205,44 +205,45 @@ struct near {
     struct histogram *latency;
 };
 
-static void near_send(struct near *near, struct transport_buffer *frame)
+static void send_frame(struct client *client, struct transport_buffer *frame)
 {
-    enum pyr_err err = near->gathers
-                           ? transport_answer_soon(near->transport, near->id, TRANSPORT_BULK, frame)
-                           : transport_answer(near->transport, near->id, TRANSPORT_BULK, frame);
+    enum pyr_err err =
+        client->coalesces
+            ? transport_send_on_deferred(client->transport, client->id, TRANSPORT_BULK, frame)
+            : transport_send_on(client->transport, client->id, TRANSPORT_BULK, frame);
     if (err != PYR_OK) {
         bench_fail("the connection is closed or its send queue is full");
     }
 }
 
-static void near_on_frame(void *ctx,
-                          const struct transport_from *from,
-                          struct transport_buffer *frame)
+static void on_client_frame(void *ctx,
+                            const struct transport_from *from,
+                            struct transport_buffer *frame)
 {
-    struct near *near = ctx;
+    struct client *client = ctx;
     uint64_t now_ns = bench_now_ns();
     bool is_ack = frame->data[4] == ACK;
     (void)from;
 
     transport_buffer_release(frame);
     if (is_ack) {
-        (void)sem_post(&near->is_done);
+        (void)sem_post(&client->is_done);
         return;
     }
-    histogram_record(near->latency, now_ns - near->sent_ns, 1);
-    if (now_ns >= near->until_ns) {
-        (void)sem_post(&near->is_done);
+    histogram_record(client->latency, now_ns - client->sent_ns, 1);
+    if (now_ns >= client->until_ns) {
+        (void)sem_post(&client->is_done);
         return;
     }
-    near->sent_ns = bench_now_ns();
-    near_send(near, near->frame);
+    client->sent_ns = bench_now_ns();
+    send_frame(client, client->frame);
 }
 
 /* The listening addresses that the server process reported. */
-static char far_ports[300];
+static char server_ports[300];
 
 /* Fork the server process. Call this before creating threads. */
-static void far_begin(void)
+static void start_server(void)
 {
     int ports[2];
     int until[2];
@@ -251,71 +252,71 @@ static void far_begin(void)
     }
     if (fork() == 0) {
         (void)close(until[1]);
-        far_run(ports[1], until[0]);
+        run_server(ports[1], until[0]);
     }
     (void)close(ports[1]);
     (void)close(until[0]);
     size_t count = 0;
-    while (count < sizeof far_ports - 1 && read(ports[0], far_ports + count, 1) == 1) {
+    while (count < sizeof server_ports - 1 && read(ports[0], server_ports + count, 1) == 1) {
         count++;
     }
-    far_ports[strcspn(far_ports, "\n")] = 0;
+    server_ports[strcspn(server_ports, "\n")] = 0;
     (void)close(ports[0]);
 }
 
 /* Connect to the server by plain TCP and by the transport, to send frames of @bytes. */
-static struct near *near_begin(enum transport_carrier carrier, size_t bytes)
+static struct client *connect_client(enum transport_backend backend, size_t bytes)
 {
     struct pyr_error error;
-    struct near *near = calloc(1, sizeof *near);
+    struct client *client = calloc(1, sizeof *client);
     struct sockaddr_in to = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     int on = 1;
-    const char *first = strchr(far_ports, ' ');
+    const char *first = strchr(server_ports, ' ');
     const char *second = first ? strchr(first + 1, ' ') : NULL;
-    char address[sizeof far_ports];
+    char address[sizeof server_ports];
     if (!second) {
         bench_fail("the other process did not start");
     }
     (void)snprintf(address, sizeof address, "%s",
-                   (carrier == TRANSPORT_CARRIER_NNG ? first : second) + 1);
+                   (backend == TRANSPORT_BACKEND_NNG ? first : second) + 1);
     address[strcspn(address, " ")] = 0;
-    to.sin_port = htons((uint16_t)strtoul(far_ports, NULL, 10));
-    near->plain = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (connect(near->plain, (struct sockaddr *)&to, sizeof to) != 0) {
+    to.sin_port = htons((uint16_t)strtoul(server_ports, NULL, 10));
+    client->plain = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (connect(client->plain, (struct sockaddr *)&to, sizeof to) != 0) {
         bench_fail("cannot connect to the server process");
     }
-    (void)setsockopt(near->plain, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    (void)sem_init(&near->is_done, 0, 0);
-    near->transport = make(near_on_frame, near, carrier);
-    bench_must(transport_connect(near->transport, address, 10000, &near->id, &error), &error,
+    (void)setsockopt(client->plain, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    (void)sem_init(&client->is_done, 0, 0);
+    client->transport = make(on_client_frame, client, backend);
+    bench_must(transport_connect(client->transport, address, 10000, &client->id, &error), &error,
                "connect");
-    near->frame = transport_buffer_acquire(near->transport, bytes);
-    memset(near->frame->data, SINK, bytes);
-    put_le32(near->frame->data, (uint32_t)bytes - 4);
-    return near;
+    client->frame = transport_buffer_acquire(client->transport, bytes);
+    memset(client->frame->data, SINK, bytes);
+    put_le32(client->frame->data, (uint32_t)bytes - 4);
+    return client;
 }
 
 /* Close the connections, so that the server is idle for the next case. */
-static void near_end(struct near *near)
+static void close_client(struct client *client)
 {
-    (void)close(near->plain);
-    transport_buffer_release(near->frame);
-    transport_destroy(near->transport);
-    free(near);
+    (void)close(client->plain);
+    transport_buffer_release(client->frame);
+    transport_destroy(client->transport);
+    free(client);
 }
 
 /* -- The cases -- */
 
 /* Time round trips on the plain socket for one round. */
-static void plain_trips(struct near *near, uint8_t *back, struct histogram *latency)
+static void plain_trips(struct client *client, uint8_t *back, struct histogram *latency)
 {
-    uint32_t bytes = near->frame->count;
+    uint32_t bytes = client->frame->count;
     uint64_t sent_ns = bench_now_ns();
     uint64_t until_ns = sent_ns + TURN_NS;
 
     while (sent_ns < until_ns) {
-        if (!socket_write(near->plain, near->frame->data, bytes) ||
-            !socket_read(near->plain, back, bytes)) {
+        if (!socket_write(client->plain, client->frame->data, bytes) ||
+            !socket_read(client->plain, back, bytes)) {
             bench_fail("the plain connection is gone");
         }
         histogram_record(latency, bench_now_ns() - sent_ns, 1);
@@ -325,53 +326,53 @@ static void plain_trips(struct near *near, uint8_t *back, struct histogram *late
 
 static void round_trip(const char *name,
                        const struct bench_options *options,
-                       enum transport_carrier carrier,
+                       enum transport_backend backend,
                        size_t bytes)
 {
-    struct near *near = near_begin(carrier, bytes);
+    struct client *client = connect_client(backend, bytes);
     struct histogram *plain = bench_histogram();
     uint8_t *back = bench_memory(2 * MIB);
-    near->latency = bench_histogram();
-    near->frame->data[4] = ECHO;
+    client->latency = bench_histogram();
+    client->frame->data[4] = ECHO;
 
     uint64_t start_ns = bench_begin();
     uint64_t end_ns = start_ns + (uint64_t)(options->seconds * 1e9);
     while (bench_now_ns() < end_ns) {
-        plain_trips(near, back, plain);
-        near->until_ns = bench_now_ns() + TURN_NS;
-        near->sent_ns = bench_now_ns();
-        near_send(near, near->frame);
-        (void)sem_wait(&near->is_done);
+        plain_trips(client, back, plain);
+        client->until_ns = bench_now_ns() + TURN_NS;
+        client->sent_ns = bench_now_ns();
+        send_frame(client, client->frame);
+        (void)sem_wait(&client->is_done);
     }
     (void)bench_end(start_ns);
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
-        .value = (double)histogram_percentile(near->latency, 50) / 1e3,
+        .value = (double)histogram_percentile(client->latency, 50) / 1e3,
         .unit = "us",
-        .latency = near->latency,
+        .latency = client->latency,
         .against = "plain TCP",
         .against_value = (double)histogram_percentile(plain, 50) / 1e3,
     });
     free(back);
     free(plain);
-    free(near->latency);
-    near_end(near);
+    free(client->latency);
+    close_client(client);
 }
 
 /* Send @count frames by the plain socket and wait until the last has arrived. */
-static uint64_t plain_turn(struct near *near, uint32_t count)
+static uint64_t plain_turn(struct client *client, uint32_t count)
 {
     uint8_t back[ACK_BYTES];
     uint64_t start_ns = bench_now_ns();
-    uint32_t bytes = near->frame->count;
+    uint32_t bytes = client->frame->count;
 
     for (uint32_t i = 0; i < count; i++) {
-        near->frame->data[4] = i + 1 < count ? SINK : ACK;
-        if (!socket_write(near->plain, near->frame->data, bytes)) {
+        client->frame->data[4] = i + 1 < count ? SINK : ACK;
+        if (!socket_write(client->plain, client->frame->data, bytes)) {
             bench_fail("the plain connection is gone");
         }
     }
-    if (!socket_read(near->plain, back, sizeof back)) {
+    if (!socket_read(client->plain, back, sizeof back)) {
         bench_fail("the plain connection is gone");
     }
     return bench_now_ns() - start_ns;
@@ -379,26 +380,28 @@ static uint64_t plain_turn(struct near *near, uint32_t count)
 
 /* Send @count frames through the transport, requesting periodic acknowledgements, and wait for the
  * last. */
-static uint64_t near_turn(struct near *near, uint32_t count, struct transport_buffer *marked)
+static uint64_t transport_turn(struct client *client,
+                               uint32_t count,
+                               struct transport_buffer *marked)
 {
     uint64_t start_ns = bench_now_ns();
-    uint32_t stride = FLIGHT_BYTES / near->frame->count;
+    uint32_t stride = FLIGHT_BYTES / client->frame->count;
     uint32_t waiting = 0;
 
     for (uint32_t i = 1; i <= count; i++) {
         bool is_marked = i % stride == 0 || i == count;
-        near_send(near, is_marked ? marked : near->frame);
+        send_frame(client, is_marked ? marked : client->frame);
         waiting += is_marked;
         if (i % ROW == 0 || is_marked) {
-            transport_flush(near->transport);
+            transport_flush(client->transport);
         }
         if (waiting > FLIGHTS) {
-            (void)sem_wait(&near->is_done);
+            (void)sem_wait(&client->is_done);
             waiting--;
         }
     }
     for (; waiting > 0; waiting--) {
-        (void)sem_wait(&near->is_done);
+        (void)sem_wait(&client->is_done);
     }
     return bench_now_ns() - start_ns;
 }
@@ -407,43 +410,43 @@ static uint64_t near_turn(struct near *near, uint32_t count, struct transport_bu
 static void throughput(const char *name,
                        const struct bench_options *options,
                        size_t bytes,
-                       bool is_in_rows)
+                       bool is_coalesced)
 {
-    struct near *near = near_begin(TRANSPORT_CARRIER_SOCKET, bytes);
-    near->gathers = is_in_rows;
+    struct client *client = connect_client(TRANSPORT_BACKEND_SOCKET, bytes);
+    client->coalesces = is_coalesced;
     uint32_t count = TURN_BYTES / (uint32_t)bytes;
     uint64_t plain_ns = 0;
-    uint64_t near_ns = 0;
+    uint64_t transport_ns = 0;
     uint64_t frames = 0;
     count = count < FRAMES_MAX ? count : FRAMES_MAX;
-    struct transport_buffer *marked = transport_buffer_acquire(near->transport, bytes);
-    memcpy(marked->data, near->frame->data, bytes);
+    struct transport_buffer *marked = transport_buffer_acquire(client->transport, bytes);
+    memcpy(marked->data, client->frame->data, bytes);
     marked->data[4] = ACK;
 
     uint64_t start_ns = bench_begin();
     uint64_t end_ns = start_ns + (uint64_t)(options->seconds * 1e9);
     while (bench_now_ns() < end_ns) {
-        plain_ns += plain_turn(near, count);
-        near->frame->data[4] = SINK;
-        near_ns += near_turn(near, count, marked);
+        plain_ns += plain_turn(client, count);
+        client->frame->data[4] = SINK;
+        transport_ns += transport_turn(client, count, marked);
         frames += count;
     }
     (void)bench_end(start_ns);
-    bench_print(&(struct bench_figure){
+    bench_print(&(struct bench_result){
         .name = name,
-        .value = bench_rate(frames * bytes, near_ns),
+        .value = bench_rate(frames * bytes, transport_ns),
         .unit = "bytes/s",
         .against = "plain TCP",
         .against_value = bench_rate(frames * bytes, plain_ns),
     });
     transport_buffer_release(marked);
-    near_end(near);
+    close_client(client);
 }
 
 #define CASES(suffix, bytes)                                                               \
     static void round_trip_##suffix(const char *name, const struct bench_options *options) \
     {                                                                                      \
-        round_trip(name, options, TRANSPORT_CARRIER_SOCKET, bytes);                        \
+        round_trip(name, options, TRANSPORT_BACKEND_SOCKET, bytes);                        \
     }                                                                                      \
     static void throughput_##suffix(const char *name, const struct bench_options *options) \
     {                                                                                      \
@@ -457,7 +460,7 @@ CASES(1m, 1 * MIB)
 
 static void round_trip_nng(const char *name, const struct bench_options *options)
 {
-    round_trip(name, options, TRANSPORT_CARRIER_NNG, 64);
+    round_trip(name, options, TRANSPORT_BACKEND_NNG, 64);
 }
 
 static void throughput_rows(const char *name, const struct bench_options *options)
@@ -475,6 +478,6 @@ static const struct bench_case cases[] = {
 
 int main(int argument_count, char **arguments)
 {
-    far_begin();
+    start_server();
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

@@ -20,7 +20,7 @@
 struct budget {
     uint8_t *batches; /* Source data, larger than the last-level cache. */
     uint8_t *cache;   /* Models the write cache; same size. */
-    uint8_t *journal; /* Models the WAL's buffers. */
+    uint8_t *wal;     /* Models the WAL's buffers. */
     uint8_t *segment; /* Models the segment's direct-write buffer. */
     uint64_t next;    /* Index of the next batch. */
 };

@@ -13,7 +13,7 @@
 #include "base/endian.h"
 #include "team.h"
 
-enum { THREADS = 2, CROWD = 64, SLICE = 12800, MIXED = 5 };
+enum { THREADS = 2, MANY_THREADS = 64, SLICE = 12800, MIXED = 5 };
 
 #define ZIPF 0.99
 
@@ -59,7 +59,7 @@ static uint64_t processor_ns(void)
 /* Print a rate. @single is the single-threaded rate to compare with, or 0. */
 static void print(const char *name, double rate, double single, const char *sync)
 {
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = rate,
                                        .unit = "keys/s",
                                        .sync = sync,
@@ -104,7 +104,7 @@ static struct draws draws_make(uint64_t keys, double skew)
 /* Process SLICE key numbers and return the number of operations. */
 typedef uint64_t (*slice_fn)(void *store, void *reader, const uint32_t *numbers);
 
-struct asker {
+struct worker {
     void *store;
     struct draws draws;
     double seconds;
@@ -167,41 +167,42 @@ static uint64_t mix(void *store, void *reader, const uint32_t *numbers)
     return SLICE;
 }
 
-static void *ask(void *ctx)
+static void *run_worker(void *ctx)
 {
-    struct asker *asker = ctx;
-    void *reader = contender->reader_open(asker->store);
-    uint64_t begin_ns = asker->now_ns();
+    struct worker *worker = ctx;
+    void *reader = contender->reader_open(worker->store);
+    uint64_t begin_ns = worker->now_ns();
     uint64_t spent_ns = 0;
     uint64_t seen = 0;
-    for (uint64_t at = asker->first; (double)spent_ns < asker->seconds * 1e9; at += SLICE) {
-        seen += asker->slice(asker->store, reader, asker->draws.numbers + at % asker->draws.count);
-        spent_ns = asker->now_ns() - begin_ns;
+    for (uint64_t at = worker->first; (double)spent_ns < worker->seconds * 1e9; at += SLICE) {
+        seen +=
+            worker->slice(worker->store, reader, worker->draws.numbers + at % worker->draws.count);
+        spent_ns = worker->now_ns() - begin_ns;
     }
-    asker->rate = bench_rate(seen, spent_ns);
+    worker->rate = bench_rate(seen, spent_ns);
     contender->reader_close(reader);
     return NULL;
 }
 
-/* Run @slice on @threads copies of @asker and return their total rate. */
-static double rate_of(struct asker asker, slice_fn slice, uint64_t threads)
+/* Run @slice on @threads copies of @worker and return their total rate. */
+static double rate_of(struct worker worker, slice_fn slice, uint64_t threads)
 {
-    struct asker askers[THREADS];
+    struct worker workers[THREADS];
     pthread_t running[THREADS];
     double rate = 0;
-    asker.slice = slice;
-    asker.now_ns = slice == mix ? bench_now_ns : processor_ns;
+    worker.slice = slice;
+    worker.now_ns = slice == mix ? bench_now_ns : processor_ns;
     uint64_t begin_ns = bench_begin();
     for (uint64_t index = 0; index < threads; index++) {
-        askers[index] = asker;
-        askers[index].first = index * asker.draws.count / THREADS;
-        if (pthread_create(&running[index], NULL, ask, &askers[index]) != 0) {
+        workers[index] = worker;
+        workers[index].first = index * worker.draws.count / THREADS;
+        if (pthread_create(&running[index], NULL, run_worker, &workers[index]) != 0) {
             bench_fail("cannot create a thread");
         }
     }
     for (uint64_t index = 0; index < threads; index++) {
         (void)pthread_join(running[index], NULL);
-        rate += askers[index].rate;
+        rate += workers[index].rate;
     }
     (void)bench_end(begin_ns);
     return rate;
@@ -241,7 +242,7 @@ static double fill(void *store, uint64_t keys)
 static void put_step(void *store, uint64_t member, uint64_t round)
 {
     uint8_t key[CONTENDER_KEY_BYTES];
-    key_of((round * CROWD + member) % (MILLION + 1), key);
+    key_of((round * MANY_THREADS + member) % (MILLION + 1), key);
     contender->put_alone(store, key, value, sizeof value);
 }
 
@@ -257,7 +258,7 @@ static void policies(const char *name, const struct bench_options *options)
     } rows[] = {
         {"put, always", "always", PYR_SYNC_ALWAYS, 1},
         {"put, always, 2 threads", "always", PYR_SYNC_ALWAYS, THREADS},
-        {"put, always, 64 threads", "always", PYR_SYNC_ALWAYS, CROWD},
+        {"put, always, 64 threads", "always", PYR_SYNC_ALWAYS, MANY_THREADS},
         {"put, batch", "batch", PYR_SYNC_BATCH, 1},
         {"put, batch, 2 threads", "batch", PYR_SYNC_BATCH, THREADS},
         {"put, os", "os", PYR_SYNC_OS, 1},
@@ -289,20 +290,22 @@ static void *open_unsynced(const struct bench_options *options, uint64_t keys, b
 }
 
 /* Report the time to reopen @store and its memory overhead per key. */
-static void weigh(void *store, const struct bench_options *options, uint64_t keys)
+static void report_reopen_and_memory(void *store,
+                                     const struct bench_options *options,
+                                     uint64_t keys)
 {
     if (contender->reopen) {
         contender->shut(store);
         uint64_t begin_ns = bench_begin();
         contender->reopen(store, options);
-        bench_print(&(struct bench_figure){.name = "open again",
+        bench_print(&(struct bench_result){.name = "open again",
                                            .value = (double)bench_end(begin_ns) / 1e9,
                                            .unit = "s"});
     }
     if (contender->bytes) {
         uint64_t bytes =
             contender->bytes(store) - keys * (CONTENDER_KEY_BYTES + CONTENDER_VALUE_BYTES);
-        bench_print(&(struct bench_figure){.name = "memory beside key and value",
+        bench_print(&(struct bench_result){.name = "memory beside key and value",
                                            .value = (double)bytes / (double)keys,
                                            .unit = "bytes a key"});
     }
@@ -312,11 +315,11 @@ static void run(const struct bench_options *options, uint64_t keys)
 {
     void *store = open_unsynced(options, keys, false);
     print("put", fill(store, keys), 0, "os");
-    weigh(store, options, keys);
-    struct asker even = {.store = store,
-                         .draws = draws_make(keys, 0),
-                         .seconds = options->seconds / 2};
-    struct asker zipf = even;
+    report_reopen_and_memory(store, options, keys);
+    struct worker even = {.store = store,
+                          .draws = draws_make(keys, 0),
+                          .seconds = options->seconds / 2};
+    struct worker zipf = even;
     zipf.draws = draws_make(keys, ZIPF);
 
     (void)rate_of(even, get_singly, THREADS); /* Warm the store's cache, if it has one. */
@@ -423,7 +426,7 @@ static void mix_sizes(const char *name, const struct bench_options *options)
         (void)pthread_join(running[index], NULL);
         count += mixers[index].count;
     }
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(count, bench_end(begin_ns)),
                                        .unit = "operations/s",
                                        .sync = "os"});
@@ -450,7 +453,7 @@ static void large_values(const char *name, const struct bench_options *options)
         key_of(count++ % LARGE_KEYS, key);
         bench_use(checksum_hash64(0, (struct bytes){contender->get(reader, key), LARGE_BYTES}));
     }
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(count * LARGE_BYTES, spent_ns),
                                        .unit = "bytes/s"});
     contender->reader_close(reader);

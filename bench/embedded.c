@@ -33,12 +33,12 @@ void embedded_open(struct embedded *embedded,
                    const struct embedded_options *wanted)
 {
     bench_remove(options, wanted->name);
-    embedded_again(embedded, options, wanted);
+    embedded_reopen(embedded, options, wanted);
 }
 
-void embedded_again(struct embedded *embedded,
-                    const struct bench_options *options,
-                    const struct embedded_options *wanted)
+void embedded_reopen(struct embedded *embedded,
+                     const struct bench_options *options,
+                     const struct embedded_options *wanted)
 {
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted->name, path, sizeof path);
@@ -138,11 +138,11 @@ void embedded_close(struct embedded *embedded,
                     const struct bench_options *options,
                     const struct embedded_options *wanted)
 {
-    embedded_leave(embedded);
+    embedded_close_keeping_files(embedded);
     bench_remove(options, wanted->name);
 }
 
-void embedded_leave(struct embedded *embedded)
+void embedded_close_keeping_files(struct embedded *embedded)
 {
     pyr_log_close(embedded->log);
     pyr_store_close(embedded->store);

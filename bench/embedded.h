@@ -46,11 +46,11 @@ void embedded_open(struct embedded *embedded,
                    const struct bench_options *options,
                    const struct embedded_options *wanted);
 
-/** Open like embedded_open(), but keep the existing data. Release with embedded_leave() or
+/** Open like embedded_open(), but keep the existing data. Release with embedded_close_keeping_files() or
  * embedded_close(). */
-void embedded_again(struct embedded *embedded,
-                    const struct bench_options *options,
-                    const struct embedded_options *wanted);
+void embedded_reopen(struct embedded *embedded,
+                     const struct bench_options *options,
+                     const struct embedded_options *wanted);
 
 /** Bring the log to a steady state: append until its cache and WAL are fully allocated, wait for
  * the writes, then warm memory for @bytes_expected bytes of segments. */
@@ -76,7 +76,7 @@ void embedded_close(struct embedded *embedded,
                     const struct embedded_options *wanted);
 
 /** Close the store and keep its directory. */
-void embedded_leave(struct embedded *embedded);
+void embedded_close_keeping_files(struct embedded *embedded);
 
 /** Return the name of the sync policy @sync. */
 const char *embedded_sync_name(enum pyr_sync sync);

@@ -15,7 +15,7 @@
 
 enum { PUTS_A_TRANSACTION = 1000 };
 
-#define FOLDER_NAME "lmdb"
+#define DIR_NAME "lmdb"
 
 /* Generous, because a concurrent reader pins old pages. The file is sparse. */
 #define MAP_BYTES_A_KEY 16000
@@ -56,8 +56,8 @@ static void *lmdb_open(const struct bench_options *options, struct contender_pla
         bench_fail("no memory");
     }
     char path[PATH_BYTES_MAX];
-    bench_remove(options, FOLDER_NAME);
-    bench_path(options, FOLDER_NAME, path, sizeof path);
+    bench_remove(options, DIR_NAME);
+    bench_path(options, DIR_NAME, path, sizeof path);
     must(mdb_env_create(&lmdb->env));
     must(mdb_env_set_mapsize(lmdb->env, plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
     unsigned unsynced = plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
@@ -79,8 +79,8 @@ static void lmdb_close(void *store, const struct bench_options *options)
     struct lmdb *lmdb = store;
     commit(lmdb);
     mdb_env_close(lmdb->env);
-    bench_remove(options, FOLDER_NAME);
-    bench_remove(options, FOLDER_NAME "-lock");
+    bench_remove(options, DIR_NAME);
+    bench_remove(options, DIR_NAME "-lock");
     free(lmdb);
 }
 

@@ -17,7 +17,7 @@
 enum { KEY_BYTES = 8, VALUE_BYTES = 92, BATCH_RECORDS = 1000 };
 
 #define MEMTABLE_BYTES ((size_t)1 << 30)
-#define FOLDER_NAME    "rocksdb"
+#define DIR_NAME       "rocksdb"
 
 struct peer {
     rocksdb_options_t *options;
@@ -37,8 +37,8 @@ static void must(char *message)
 static void peer_open(struct peer *peer, const struct bench_options *options)
 {
     char path[PATH_BYTES_MAX];
-    bench_path(options, FOLDER_NAME, path, sizeof path);
-    bench_remove(options, FOLDER_NAME);
+    bench_path(options, DIR_NAME, path, sizeof path);
+    bench_remove(options, DIR_NAME);
     peer->options = rocksdb_options_create();
     rocksdb_options_set_create_if_missing(peer->options, 1);
     rocksdb_options_increase_parallelism(peer->options, 2);
@@ -59,7 +59,7 @@ static void peer_close(struct peer *peer, const struct bench_options *options)
     rocksdb_writeoptions_destroy(peer->durable);
     rocksdb_close(peer->db);
     rocksdb_options_destroy(peer->options);
-    bench_remove(options, FOLDER_NAME);
+    bench_remove(options, DIR_NAME);
 }
 
 static void put_one(void *ctx, uint64_t member, uint64_t round)
@@ -108,7 +108,7 @@ static void run(const char *name,
                                                         .ctx = &peer},
                                  latency);
     bench_print(
-        &(struct bench_figure){.name = name,
+        &(struct bench_result){.name = name,
                                .value = bench_rate(latency->count * records_a_step, spent_ns),
                                .unit = "records/s",
                                .sync = "always",

@@ -13,7 +13,7 @@
 
 enum { FILTER_BITS = 10 };
 
-#define FOLDER_NAME       "rocksdb-kv"
+#define DIR_NAME          "rocksdb-kv"
 #define CACHE_BYTES_A_KEY 300
 #define MEMTABLE_BYTES    ((size_t)64 << 20)
 
@@ -43,8 +43,8 @@ static void *rocks_open(const struct bench_options *options, struct contender_pl
         bench_fail("no memory");
     }
     char path[PATH_BYTES_MAX];
-    bench_remove(options, FOLDER_NAME);
-    bench_path(options, FOLDER_NAME, path, sizeof path);
+    bench_remove(options, DIR_NAME);
+    bench_path(options, DIR_NAME, path, sizeof path);
     rocksdb_block_based_table_options_t *table = rocksdb_block_based_options_create();
     rocksdb_block_based_options_set_block_cache(
         table, rocksdb_cache_create_lru(plan.keys * CACHE_BYTES_A_KEY + MEMTABLE_BYTES));
@@ -72,7 +72,7 @@ static void rocks_close(void *store, const struct bench_options *options)
     rocksdb_readoptions_destroy(rocks->reading);
     rocksdb_close(rocks->db);
     rocksdb_options_destroy(rocks->options);
-    bench_remove(options, FOLDER_NAME);
+    bench_remove(options, DIR_NAME);
     free(rocks);
 }
 

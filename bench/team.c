@@ -40,26 +40,26 @@ static uint64_t wait_until(uint64_t due_ns, uint64_t now_ns)
 
 static void *member_run(void *ctx)
 {
-    struct member *member = ctx;
-    const struct team_options *options = member->team->options;
-    (void)pthread_barrier_wait(&member->team->start);
+    struct member *replica = ctx;
+    const struct team_options *options = replica->team->options;
+    (void)pthread_barrier_wait(&replica->team->start);
     uint64_t start_ns = bench_now_ns();
     uint64_t limit_ns = start_ns + (uint64_t)(options->seconds * 1e9);
-    bool is_paced = options->steps_a_second > 0;
-    uint64_t pace_ns = is_paced ? NS_A_SECOND * options->members / options->steps_a_second : 0;
+    bool is_paced = options->steps_per_second > 0;
+    uint64_t pace_ns = is_paced ? NS_A_SECOND * options->members / options->steps_per_second : 0;
     /* Stagger the workers across the first interval. */
-    uint64_t due_ns = start_ns + pace_ns * member->number / options->members;
+    uint64_t due_ns = start_ns + pace_ns * replica->number / options->members;
 
     uint64_t now_ns = start_ns;
     for (uint64_t round = 0; now_ns < limit_ns; round++) {
         /* Without a rate limit, reuse the previous step's end time to save a clock read. */
         uint64_t begin_ns = is_paced ? wait_until(due_ns, now_ns) : now_ns;
-        options->step(options->ctx, member->number, round);
+        options->step(options->ctx, replica->number, round);
         now_ns = bench_now_ns();
-        histogram_record(member->latency, now_ns > begin_ns ? now_ns - begin_ns : 0, 1);
+        histogram_record(replica->latency, now_ns > begin_ns ? now_ns - begin_ns : 0, 1);
         due_ns += pace_ns;
     }
-    member->end_ns = now_ns;
+    replica->end_ns = now_ns;
     return NULL;
 }
 

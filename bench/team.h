@@ -24,7 +24,7 @@ struct team_options {
     team_step step;
     void *ctx;
     /* Total rate, with latency measured from the scheduled start; 0 is unlimited. */
-    uint64_t steps_a_second;
+    uint64_t steps_per_second;
 };
 
 /** Run the workers, add each step's nanoseconds to @ret_latency, and return the elapsed

@@ -45,7 +45,7 @@ enum {
 
 /* -- Opening -- */
 
-static void rest(uint64_t ns)
+static void sleep_ns(uint64_t ns)
 {
     struct timespec time = {.tv_sec = (time_t)(ns / UINT64_C(1000000000)),
                             .tv_nsec = (long)(ns % UINT64_C(1000000000))};
@@ -106,14 +106,14 @@ static uint64_t trial_reopen(struct trial *trial)
     return bench_now_ns() - begin_ns;
 }
 
-double trial_ask(struct trial *trial, trial_question question)
+double trial_run(struct trial *trial, trial_fn question)
 {
     trial->seconds = (trial->options->seconds < 1 ? trial->options->seconds : 1) / 2;
     trial->latency = bench_histogram();
     trial_open(trial);
-    double answer = question(trial);
+    double response = question(trial);
     embedded_close(&trial->embedded, trial->options, &trial->wanted);
-    return answer;
+    return response;
 }
 
 /* -- Appending -- */
@@ -167,7 +167,7 @@ static uint64_t append_paced(struct trial *trial, int count)
     uint64_t at_risk_max = 0;
     struct pyr_error error;
     for (int append = 0; append < count; append++) {
-        rest(PACE_NS);
+        sleep_ns(PACE_NS);
         bench_must(pyr_log_append(trial->embedded.log, trial->embedded.records, NULL, &error),
                    &error, "append");
         struct pyr_log_stat stat;
@@ -252,7 +252,7 @@ static double io_counter(const char *name)
 }
 
 /* Return the increase per second of the counter @name during rate-limited appends. */
-static double counted_a_second(struct trial *trial, const char *name)
+static double counter_rate(struct trial *trial, const char *name)
 {
     (void)append_paced(trial, PACED_WARM_APPENDS);
     double before = io_counter(name);
@@ -264,7 +264,7 @@ static double counted_a_second(struct trial *trial, const char *name)
 
 double trial_write_calls(struct trial *trial)
 {
-    return counted_a_second(trial, "syscw");
+    return counter_rate(trial, "syscw");
 }
 
 double trial_at_risk(struct trial *trial)
@@ -291,7 +291,7 @@ static uint64_t disk_bytes(char *path)
     return bytes_total;
 }
 
-double trial_journal_mib(struct trial *trial)
+double trial_wal_mib(struct trial *trial)
 {
     fill(trial);
     char name[PATH_BYTES_MAX];
@@ -391,7 +391,7 @@ static uint64_t pass_bytes(struct trial *trial)
 
 /* Fill and reopen the log so that reads use segments, then repeat @pass and return its rate per
  * second. */
-static double passes_a_second(struct trial *trial, uint64_t (*pass)(struct trial *trial))
+static double pass_rate(struct trial *trial, uint64_t (*pass)(struct trial *trial))
 {
     fill(trial);
     (void)trial_reopen(trial);
@@ -410,12 +410,12 @@ static double passes_a_second(struct trial *trial, uint64_t (*pass)(struct trial
 
 double trial_read_rate(struct trial *trial)
 {
-    return passes_a_second(trial, pass_records);
+    return pass_rate(trial, pass_records);
 }
 
 double trial_read_mib_s(struct trial *trial)
 {
-    return passes_a_second(trial, pass_bytes) / BYTES_A_MIB;
+    return pass_rate(trial, pass_bytes) / BYTES_A_MIB;
 }
 
 double trial_read_random_us(struct trial *trial)
@@ -454,7 +454,7 @@ double trial_scrub_mib_s(struct trial *trial)
     struct pyr_store_stat before;
     pyr_store_stat(trial->embedded.store, &before);
     uint64_t begin_ns = bench_begin();
-    rest((uint64_t)(2 * trial->seconds * NS_A_SECOND));
+    sleep_ns((uint64_t)(2 * trial->seconds * NS_A_SECOND));
     struct pyr_store_stat after;
     pyr_store_stat(trial->embedded.store, &after);
     double spent_s = (double)bench_end(begin_ns) / NS_A_SECOND;
@@ -465,7 +465,7 @@ double trial_scrub_passes(struct trial *trial)
 {
     embedded_append(&trial->embedded);
     (void)trial_reopen(trial);
-    rest((uint64_t)(2 * trial->seconds * NS_A_SECOND));
+    sleep_ns((uint64_t)(2 * trial->seconds * NS_A_SECOND));
     struct pyr_store_stat stat;
     pyr_store_stat(trial->embedded.store, &stat);
     return (double)stat.scrub_passes;

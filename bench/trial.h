@@ -27,11 +27,11 @@ struct trial {
 };
 
 /* Measure a store and return the result. */
-typedef double (*trial_question)(struct trial *trial);
+typedef double (*trial_fn)(struct trial *trial);
 
 /** Run @question on a new store and return its result. The caller sets options, wanted, is_text and
  * has_keys in @trial, and must free() its latency afterward. */
-double trial_ask(struct trial *trial, trial_question question);
+double trial_run(struct trial *trial, trial_fn question);
 
 /** Return the median time of an append, in microseconds. */
 double trial_append_us(struct trial *trial);
@@ -56,7 +56,7 @@ double trial_write_calls(struct trial *trial);
 double trial_at_risk(struct trial *trial);
 
 /** Return the WAL's disk use in MiB. */
-double trial_journal_mib(struct trial *trial);
+double trial_wal_mib(struct trial *trial);
 
 /** Return the milliseconds that opening an empty store took. */
 double trial_open_ms(struct trial *trial);

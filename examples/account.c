@@ -18,10 +18,10 @@
 enum { RECORD_BYTES = 24 };
 
 /* Read to the end of the log, add each change to @balance, and store the end offset in @end. */
-static enum pyr_err read_on(struct pyr_consumer *consumer,
-                            long *balance,
-                            int64_t *end,
-                            struct pyr_error *error)
+static enum pyr_err read_to_end(struct pyr_consumer *consumer,
+                                long *balance,
+                                int64_t *end,
+                                struct pyr_error *error)
 {
     struct pyr_batch batch;
     do {
@@ -49,7 +49,7 @@ static enum pyr_err change(struct pyr_producer *producer,
     int64_t end = 0;
     enum pyr_err err = PYR_ERR_CONDITION;
     while (err == PYR_ERR_CONDITION) {
-        err = read_on(consumer, &balance, &end, error);
+        err = read_to_end(consumer, &balance, &end, error);
         if (err == PYR_OK && balance + amount < 0) {
             printf("refused: there are only %ld\n", balance);
             return PYR_OK;

@@ -13,13 +13,13 @@
 
 int main(int argument_count, char **arguments)
 {
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
 
     /* A log is a directory. It is created if missing, and recovered after a crash. Every error has
      * a code to act on and a message to display. */
     struct pyr_error error;
     struct pyr_log *log;
-    if (pyr_log_open(folder, NULL, &log, &error) != PYR_OK) {
+    if (pyr_log_open(dir, NULL, &log, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }
@@ -30,7 +30,7 @@ int main(int argument_count, char **arguments)
     enum pyr_err err = pyr_log_append(log, &record, &receipt, &error);
     if (err == PYR_OK) {
         printf("offset %lld, copies on stable storage: %u\n", (long long)receipt.offset,
-               receipt.copies_durable);
+               receipt.replicas_durable);
     } else {
         fprintf(stderr, "%s\n", error.message);
     }

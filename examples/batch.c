@@ -37,7 +37,7 @@ static enum pyr_err append_all(struct pyr_log *log, long count, struct pyr_error
         }
     }
     printf("all were started; known to be on stable storage before the wait: %s\n",
-           receipt.copies_durable > 0 ? "all" : "not all");
+           receipt.replicas_durable > 0 ? "all" : "not all");
 
     /* A negative timeout waits forever. */
     return pyr_log_wait(log, receipt.offset_end, -1, error);
@@ -45,11 +45,11 @@ static enum pyr_err append_all(struct pyr_log *log, long count, struct pyr_error
 
 int main(int argument_count, char **arguments)
 {
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
     long count = argument_count > 2 ? strtol(arguments[2], NULL, 10) : 1000;
     struct pyr_error error;
     struct pyr_log *log;
-    if (pyr_log_open(folder, NULL, &log, &error) != PYR_OK) {
+    if (pyr_log_open(dir, NULL, &log, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }

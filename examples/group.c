@@ -9,14 +9,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-static void given(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
 {
     (void)ctx;
     fprintf(stderr, "assigned %s-%u at offset %lld\n", topic, partition,
             (long long)(offset >= 0 ? offset : 0));
 }
 
-static void taken(void *ctx, bool is_lost)
+static void on_revoked(void *ctx, bool is_lost)
 {
     (void)ctx;
     fprintf(stderr, is_lost ? "partitions lost\n" : "partitions revoked\n");
@@ -46,8 +46,8 @@ int main(int argument_count, char **arguments)
     pyr_group_options_init(&options);
     options.topics = topics;
     options.topic_count = 1;
-    options.given = given;
-    options.taken = taken;
+    options.on_assigned = on_assigned;
+    options.on_revoked = on_revoked;
 
     enum pyr_err err = pyr_client_open(addresses, NULL, &client, &error);
     if (err == PYR_OK) {

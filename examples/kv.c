@@ -66,12 +66,12 @@ static bool rename_key(struct pyr_kv_txn *txn, void *arg)
     return true;
 }
 
-static enum pyr_err obey(struct pyr_kv *kv,
-                         struct pyr_kv_reader *reader,
-                         const char *verb,
-                         const char *key,
-                         const char *value,
-                         struct pyr_error *error)
+static enum pyr_err run_command(struct pyr_kv *kv,
+                                struct pyr_kv_reader *reader,
+                                const char *verb,
+                                const char *key,
+                                const char *value,
+                                struct pyr_error *error)
 {
     size_t key_bytes = strlen(key);
     struct pyr_kv_entry entry;
@@ -99,7 +99,7 @@ static enum pyr_err obey(struct pyr_kv *kv,
 
 int main(int argument_count, char **arguments)
 {
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
     const char *verb = argument_count > 2 ? arguments[2] : "list";
     const char *key = argument_count > 3 ? arguments[3] : "";
     const char *value = argument_count > 4 ? arguments[4] : "";
@@ -111,7 +111,7 @@ int main(int argument_count, char **arguments)
     pyr_kv_options_init(&options);
     options.is_ordered = true;
 
-    enum pyr_err err = pyr_store_open(folder, NULL, &store, &error);
+    enum pyr_err err = pyr_store_open(dir, NULL, &store, &error);
     if (err == PYR_OK) {
         err = pyr_kv_open(store, "example", &options, &kv, &error);
     }
@@ -119,7 +119,7 @@ int main(int argument_count, char **arguments)
         err = pyr_kv_reader_open(kv, &reader, &error);
     }
     if (err == PYR_OK) {
-        err = obey(kv, reader, verb, key, value, &error);
+        err = run_command(kv, reader, verb, key, value, &error);
     }
     if (err != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);

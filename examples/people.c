@@ -53,7 +53,7 @@ static enum pyr_err list(struct pyr_kv *kv,
 
 int main(int argument_count, char **arguments)
 {
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
     const char *verb = argument_count > 2 ? arguments[2] : "age";
     const char *name = argument_count > 3 ? arguments[3] : "";
     const char *value = argument_count > 4 ? arguments[4] : "{}";
@@ -65,7 +65,7 @@ int main(int argument_count, char **arguments)
     options.indexes = indexes;
     options.index_count = sizeof indexes / sizeof indexes[0];
 
-    enum pyr_err err = pyr_store_open(folder, NULL, &store, &error);
+    enum pyr_err err = pyr_store_open(dir, NULL, &store, &error);
     if (err == PYR_OK) {
         err = pyr_kv_open(store, "people", &options, &kv, &error);
     }

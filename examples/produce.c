@@ -22,7 +22,7 @@ static enum pyr_err append_lines(struct pyr_producer *producer, struct pyr_error
     enum pyr_err err = pyr_producer_append(producer, 0, &record, &receipt, error);
     if (err == PYR_OK) {
         printf("offset %lld, copies on stable storage: %u, in memory: %u\n",
-               (long long)receipt.offset, receipt.copies_durable, receipt.copies_memory);
+               (long long)receipt.offset, receipt.replicas_durable, receipt.replicas_in_memory);
     }
 
     /* The record is copied, so the line buffer can be reused when the call returns. */

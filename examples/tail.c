@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { RECORDS = 10, PATIENCE_MS = 30000 };
+enum { RECORDS = 10, TIMEOUT_MS = 30000 };
 
 /* A log may be shared by any number of threads; a reader belongs to one thread at a time. */
 static void *write_records(void *context)
@@ -47,7 +47,7 @@ static enum pyr_err follow(struct pyr_log *log, struct pyr_error *error)
     }
     for (int seen = 0; seen < RECORDS && err == PYR_OK; seen++) {
         struct pyr_record record;
-        err = pyr_reader_next(reader, PATIENCE_MS, &record, error);
+        err = pyr_reader_next(reader, TIMEOUT_MS, &record, error);
         if (err == PYR_OK) {
             printf("%lld: %.*s\n", (long long)record.offset, (int)record.value_bytes,
                    (const char *)record.value);
@@ -62,8 +62,8 @@ int main(int argument_count, char **arguments)
 {
     struct pyr_error error;
     struct pyr_log *log;
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
-    if (pyr_log_open(folder, NULL, &log, &error) != PYR_OK) {
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
+    if (pyr_log_open(dir, NULL, &log, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }

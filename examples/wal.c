@@ -110,7 +110,9 @@ static enum pyr_err change(struct pyr_log *log,
 
 /* Write all totals and delete the older records. A crash between the two steps leaves extra records
  * but loses nothing. */
-static enum pyr_err cut(struct pyr_log *log, struct counters *counters, struct pyr_error *error)
+static enum pyr_err checkpoint(struct pyr_log *log,
+                               struct counters *counters,
+                               struct pyr_error *error)
 {
     struct pyr_record records[COUNTERS_MAX];
     for (int index = 0; index < counters->count; index++) {
@@ -130,14 +132,14 @@ static enum pyr_err cut(struct pyr_log *log, struct counters *counters, struct p
     return err;
 }
 
-static enum pyr_err obey(struct pyr_log *log,
-                         struct counters *counters,
-                         char *line,
-                         struct pyr_error *error)
+static enum pyr_err run_command(struct pyr_log *log,
+                                struct counters *counters,
+                                char *line,
+                                struct pyr_error *error)
 {
     line[strcspn(line, "\n")] = '\0';
     if (strcmp(line, "!") == 0) {
-        return cut(log, counters, error);
+        return checkpoint(log, counters, error);
     }
     if (strcmp(line, "?") == 0) {
         for (int index = 0; index < counters->count; index++) {
@@ -157,8 +159,8 @@ int main(int argument_count, char **arguments)
 {
     struct pyr_error error;
     struct pyr_log *log;
-    const char *folder = argument_count > 1 ? arguments[1] : "./data";
-    if (pyr_log_open(folder, NULL, &log, &error) != PYR_OK) {
+    const char *dir = argument_count > 1 ? arguments[1] : "./data";
+    if (pyr_log_open(dir, NULL, &log, &error) != PYR_OK) {
         fprintf(stderr, "%s\n", error.message);
         return 1;
     }
@@ -167,7 +169,7 @@ int main(int argument_count, char **arguments)
     enum pyr_err err = recover(log, &counters, &error);
     char line[LINE_BYTES_MAX];
     while (err == PYR_OK && fgets(line, sizeof line, stdin)) {
-        err = obey(log, &counters, line, &error);
+        err = run_command(log, &counters, line, &error);
         fflush(stdout);
     }
     if (err != PYR_OK) {

@@ -23,19 +23,19 @@ struct message {
     struct bytes reply;
 };
 
-/* Parse the first line of @heard; return false if it is incomplete. */
-static bool line_read(struct bytes heard, struct message *ret_message)
+/* Parse the first line of @received; return false if it is incomplete. */
+static bool line_read(struct bytes received, struct message *ret_message)
 {
-    const uint8_t *end = heard.count > 0 ? memchr(heard.data, '\n', heard.count) : NULL;
+    const uint8_t *end = received.count > 0 ? memchr(received.data, '\n', received.count) : NULL;
     if (!end) {
         return false;
     }
-    struct message message = {.head = (size_t)(end - heard.data) + 1};
-    bool has_headers = heard.data[0] == 'H';
-    message.is_message = has_headers || heard.data[0] == 'M';
+    struct message message = {.head = (size_t)(end - received.data) + 1};
+    bool has_headers = received.data[0] == 'H';
+    message.is_message = has_headers || received.data[0] == 'M';
     struct bytes words[WORDS_MAX] = {{NULL, 0}};
     size_t count = 0;
-    const uint8_t *at = heard.data;
+    const uint8_t *at = received.data;
     while (message.is_message && at < end && count < WORDS_MAX) {
         const uint8_t *stop = memchr(at, ' ', (size_t)(end - at));
         stop = stop ? stop : end - 1;
@@ -47,8 +47,8 @@ static bool line_read(struct bytes heard, struct message *ret_message)
         message.bytes = stream_number(words[count - 1]);
         message.headers = has_headers ? stream_number(words[count - 2]) : 0;
         message.reply = count == (has_headers ? 6 : 5) ? words[3] : (struct bytes){NULL, 0};
-    } else if (heard.data[0] == '-') {
-        bench_fail("nats: %.*s", (int)message.head, (const char *)heard.data);
+    } else if (received.data[0] == '-') {
+        bench_fail("nats: %.*s", (int)message.head, (const char *)received.data);
     }
     *ret_message = message;
     return true;
@@ -57,22 +57,23 @@ static bool line_read(struct bytes heard, struct message *ret_message)
 static void greet(struct stream_link *link)
 {
     (void)stream_line(link); /* INFO */
-    stream_say(link, "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true,"
+    stream_send_text(link,
+                     "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true,"
                      "\"no_responders\":true,\"protocol\":1,\"lang\":\"c\",\"version\":\"0\"}\r\n"
                      "PING\r\n");
     while (memcmp(stream_line(link).data, "PONG", 4) != 0) {
     }
-    stream_say(link, "SUB _I.%u 1\r\n", link->number);
+    stream_send_text(link, "SUB _I.%u 1\r\n", link->number);
 }
 
 /* Consume the response to a request, and exit if it is an error. */
-static void answer_take(struct stream_link *link)
+static void expect_response(struct stream_link *link)
 {
     struct message message = {.is_message = false};
     while (!message.is_message) {
         link->used += message.head;
         while (!line_read(stream_need(link, 1), &message)) {
-            (void)stream_hear(link);
+            (void)stream_receive(link);
         }
     }
     struct bytes whole = stream_need(link, message.head + message.bytes + 2);
@@ -87,9 +88,9 @@ static void create(struct stream_link *link)
     static const char body[] =
         "{\"name\":\"s\",\"subjects\":[\"s.a\"],\"storage\":\"file\",\"retention\":\"limits\","
         "\"max_msgs\":-1,\"max_bytes\":-1,\"num_replicas\":1,\"duplicate_window\":1000000000}";
-    stream_say(link, "PUB $JS.API.STREAM.CREATE.s _I.%u %zu\r\n%s\r\n", link->number,
-               sizeof body - 1, body);
-    answer_take(link);
+    stream_send_text(link, "PUB $JS.API.STREAM.CREATE.s _I.%u %zu\r\n%s\r\n", link->number,
+                     sizeof body - 1, body);
+    expect_response(link);
 }
 
 static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32_t count)
@@ -108,24 +109,25 @@ static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32
     return (size_t)(at - out);
 }
 
-static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret_acked)
+static size_t take(struct stream_link *link, struct bytes responses, uint32_t *ret_acked)
 {
     struct message message;
-    if (!line_read(answers, &message)) {
+    if (!line_read(responses, &message)) {
         return 0;
     }
     if (!message.is_message) {
-        if (answers.data[1] == 'I') { /* PING */
-            stream_say(link, "PONG\r\n");
+        if (responses.data[1] == 'I') { /* PING */
+            stream_send_text(link, "PONG\r\n");
         }
         return message.head;
     }
     size_t bytes = message.head + message.bytes + 2;
-    if (bytes > answers.count) {
+    if (bytes > responses.count) {
         return 0;
     }
-    if (message.headers > 0 || memmem(answers.data + message.head, message.bytes, "\"error\"", 7)) {
-        bench_fail("nats: %.*s", (int)bytes, (const char *)answers.data);
+    if (message.headers > 0 ||
+        memmem(responses.data + message.head, message.bytes, "\"error\"", 7)) {
+        bench_fail("nats: %.*s", (int)bytes, (const char *)responses.data);
     }
     *ret_acked = 1;
     return bytes;
@@ -133,9 +135,9 @@ static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret
 
 /* Respond to a flow control request, whose subject is in the reply field or the
  * Nats-Consumer-Stalled header. */
-static void flow_answer(const struct stream_link *link,
-                        const struct message *message,
-                        struct bytes headers)
+static void respond_to_flow_control(const struct stream_link *link,
+                                    const struct message *message,
+                                    struct bytes headers)
 {
     static const char stalled[] = "Nats-Consumer-Stalled: ";
     struct bytes reply = message->reply;
@@ -147,7 +149,7 @@ static void flow_answer(const struct stream_link *link,
         reply = (struct bytes){at, (size_t)(end - at)};
     }
     if (reply.count > 0) {
-        stream_say(link, "PUB %.*s 0\r\n\r\n", (int)reply.count, (const char *)reply.data);
+        stream_send_text(link, "PUB %.*s 0\r\n\r\n", (int)reply.count, (const char *)reply.data);
     }
 }
 
@@ -158,26 +160,27 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
         "\"deliver_policy\":\"all\",\"replay_policy\":\"instant\",\"flow_control\":true,"
         "\"idle_heartbeat\":5000000000,\"max_deliver\":1,\"num_replicas\":1,\"mem_storage\":true}}";
     uint64_t bytes = 0;
-    stream_say(link, "SUB _D 2\r\nPUB $JS.API.CONSUMER.CREATE.s _I.%u %zu\r\n%s\r\n", link->number,
-               sizeof body - 1, body);
-    answer_take(link);
+    stream_send_text(link, "SUB _D 2\r\nPUB $JS.API.CONSUMER.CREATE.s _I.%u %zu\r\n%s\r\n",
+                     link->number, sizeof body - 1, body);
+    expect_response(link);
     for (uint64_t done = 0; done < count;) {
         struct message message;
         while (!line_read(stream_need(link, 1), &message)) {
-            (void)stream_hear(link);
+            (void)stream_receive(link);
         }
         size_t whole = message.head + (message.is_message ? message.bytes + 2 : 0);
-        struct bytes heard = stream_need(link, whole);
-        (void)line_read(heard, &message); /* The buffer may have moved. */
-        bool is_record = message.is_message && message.headers == 0 && heard.data[4] == 's';
+        struct bytes received = stream_need(link, whole);
+        (void)line_read(received, &message); /* The buffer may have moved. */
+        bool is_record = message.is_message && message.headers == 0 && received.data[4] == 's';
         if (is_record) {
-            bench_use(heard.data[message.head + message.bytes - 1]);
+            bench_use(received.data[message.head + message.bytes - 1]);
             bytes += message.bytes;
             done++;
         } else if (message.is_message && message.headers > 0) {
-            flow_answer(link, &message, (struct bytes){heard.data + message.head, message.headers});
-        } else if (!message.is_message && heard.data[1] == 'I') {
-            stream_say(link, "PONG\r\n");
+            respond_to_flow_control(link, &message,
+                                    (struct bytes){received.data + message.head, message.headers});
+        } else if (!message.is_message && received.data[1] == 'I') {
+            stream_send_text(link, "PONG\r\n");
         }
         link->used += whole;
     }
@@ -185,8 +188,8 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
 }
 
 const struct stream_peer stream_nats = {.name = "nats",
-                                        .greet = greet,
+                                        .handshake = greet,
                                         .create = create,
                                         .put = put,
-                                        .take = take,
+                                        .parse_response = take,
                                         .read = stream_read};

@@ -25,7 +25,7 @@ enum {
     KEY_AUTHENTICATE = 0x13,
     KEY_TUNE = 0x14,
     KEY_OPEN = 0x15,
-    KEY_ANSWER = 0x8000,
+    KEY_RESPONSE = 0x8000,
     CODE_OK = 1,
     FRAME_BYTES_MAX = 1 << 20,
     FRAME_RECORDS = 100,
@@ -93,17 +93,17 @@ static void frame_send(const struct stream_link *link, struct frame *frame)
 static struct bytes frame_take(struct stream_link *link)
 {
     size_t bytes = get_be32(stream_need(link, sizeof(uint32_t)).data);
-    struct bytes heard = stream_need(link, sizeof(uint32_t) + bytes);
+    struct bytes received = stream_need(link, sizeof(uint32_t) + bytes);
     ASSERT(bytes >= sizeof(uint32_t));
     link->used += sizeof(uint32_t) + bytes;
-    return (struct bytes){heard.data + sizeof(uint32_t), bytes};
+    return (struct bytes){received.data + sizeof(uint32_t), bytes};
 }
 
 /* Wait for the response to @key, and exit unless it is OK. */
 static void expect(struct stream_link *link, uint16_t key)
 {
     struct bytes frame = frame_take(link);
-    while (get_be16(frame.data) != (key | KEY_ANSWER)) {
+    while (get_be16(frame.data) != (key | KEY_RESPONSE)) {
         frame = frame_take(link);
     }
     ASSERT(frame.count >= 10);
@@ -185,21 +185,21 @@ static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32
     return (size_t)(at - out);
 }
 
-static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret_acked)
+static size_t take(struct stream_link *link, struct bytes responses, uint32_t *ret_acked)
 {
-    if (answers.count < sizeof(uint32_t)) {
+    if (responses.count < sizeof(uint32_t)) {
         return 0;
     }
-    size_t bytes = sizeof(uint32_t) + get_be32(answers.data);
-    if (bytes > answers.count) {
+    size_t bytes = sizeof(uint32_t) + get_be32(responses.data);
+    if (bytes > responses.count) {
         return 0;
     }
-    uint16_t key = get_be16(answers.data + 4);
+    uint16_t key = get_be16(responses.data + 4);
     if (key == KEY_PUBLISH_ERROR) {
         bench_fail("rabbit, connection %u: a record was refused", link->number);
     }
     if (key == KEY_CONFIRM) {
-        *ret_acked = get_be32(answers.data + 9);
+        *ret_acked = get_be32(responses.data + 9);
     }
     return bytes;
 }
@@ -232,12 +232,12 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
     frame_send(link, &frame);
     uint64_t bytes = 0;
     for (uint64_t done = 0; done < count;) {
-        struct bytes heard = frame_take(link);
-        if (get_be16(heard.data) != KEY_DELIVER) {
+        struct bytes received = frame_take(link);
+        if (get_be16(received.data) != KEY_DELIVER) {
             continue;
         }
         uint64_t records = 0;
-        uint64_t more = chunk_read((struct bytes){heard.data + 5, heard.count - 5}, &records);
+        uint64_t more = chunk_read((struct bytes){received.data + 5, received.count - 5}, &records);
         bytes += more;
         done += records;
         frame = frame_of(KEY_CREDIT, false);
@@ -249,9 +249,9 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
 }
 
 const struct stream_peer stream_rabbit = {.name = "rabbit",
-                                          .greet = greet,
+                                          .handshake = greet,
                                           .create = create,
                                           .declare = declare,
                                           .put = put,
-                                          .take = take,
+                                          .parse_response = take,
                                           .read = stream_read};

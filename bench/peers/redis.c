@@ -34,20 +34,20 @@ static size_t put(struct stream_link *link, uint8_t *out, uint64_t first, uint32
 }
 
 /* The response to XADD is "$15\r\n<id>\r\n". */
-static size_t take(struct stream_link *link, struct bytes answers, uint32_t *ret_acked)
+static size_t take(struct stream_link *link, struct bytes responses, uint32_t *ret_acked)
 {
     const uint8_t *end =
-        answers.count > 0 ? memchr(answers.data, '\n', answers.count) : answers.data;
-    if (!end || answers.count == 0) {
+        responses.count > 0 ? memchr(responses.data, '\n', responses.count) : responses.data;
+    if (!end || responses.count == 0) {
         return 0;
     }
-    size_t head = (size_t)(end - answers.data) + 1;
-    if (answers.data[0] != '$') {
+    size_t head = (size_t)(end - responses.data) + 1;
+    if (responses.data[0] != '$') {
         bench_fail("redis, connection %u: %.*s", link->number, (int)head,
-                   (const char *)answers.data);
+                   (const char *)responses.data);
     }
-    size_t bytes = head + stream_number((struct bytes){answers.data + 1, head - 1}) + 2;
-    if (bytes > answers.count) {
+    size_t bytes = head + stream_number((struct bytes){responses.data + 1, head - 1}) + 2;
+    if (bytes > responses.count) {
         return 0;
     }
     *ret_acked = 1;
@@ -88,7 +88,7 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
     char from[ID_BYTES] = "-";
     uint64_t bytes = 0;
     for (uint64_t done = 0; done < count;) {
-        stream_say(
+        stream_send_text(
             link,
             "*6\r\n$6\r\nXRANGE\r\n$1\r\ns\r\n$%zu\r\n%s\r\n$1\r\n+\r\n$5\r\nCOUNT\r\n$5\r\n%d"
             "\r\n",
@@ -106,7 +106,7 @@ static uint64_t stream_read(struct stream_link *link, uint64_t count)
 }
 
 const struct stream_peer stream_redis = {.name = "redis",
-                                         .greet = greet,
+                                         .handshake = greet,
                                          .put = put,
-                                         .take = take,
+                                         .parse_response = take,
                                          .read = stream_read};

@@ -27,13 +27,13 @@
 
 enum {
     LINKS_MAX = 64,
-    PATIENCE_MS = 60000,
+    WAIT_MS = 60000,
     PIECE = 100, /* Records per send in the bulk case. */
     READ_RECORDS = 1000000,
 };
 
-#define ANSWER_ROOM ((size_t)4 * MIB)
-#define WARM_NS     UINT64_C(1000000000)
+#define RESPONSE_SPACE ((size_t)4 * MIB)
+#define WARM_NS        UINT64_C(1000000000)
 
 struct load {
     uint32_t links;
@@ -79,7 +79,7 @@ void stream_send(const struct stream_link *link, const void *data, size_t bytes)
     }
 }
 
-void stream_say(const struct stream_link *link, const char *format, ...)
+void stream_send_text(const struct stream_link *link, const char *format, ...)
 {
     char text[KIB];
     va_list arguments;
@@ -91,45 +91,46 @@ void stream_say(const struct stream_link *link, const char *format, ...)
     stream_send(link, text, (size_t)bytes);
 }
 
-struct bytes stream_hear(struct stream_link *link)
+struct bytes stream_receive(struct stream_link *link)
 {
     if (link->used > 0) {
-        memmove(link->answers, link->answers + link->used, link->heard - link->used);
-        link->heard -= link->used;
+        memmove(link->responses, link->responses + link->used, link->received_bytes - link->used);
+        link->received_bytes -= link->used;
         link->used = 0;
     }
-    if (link->heard == ANSWER_ROOM) {
-        bench_fail("a response is larger than %zu bytes", ANSWER_ROOM);
+    if (link->received_bytes == RESPONSE_SPACE) {
+        bench_fail("a response is larger than %zu bytes", RESPONSE_SPACE);
     }
-    ssize_t count = recv(link->fd, link->answers + link->heard, ANSWER_ROOM - link->heard, 0);
+    ssize_t count = recv(link->fd, link->responses + link->received_bytes,
+                         RESPONSE_SPACE - link->received_bytes, 0);
     if (count <= 0) {
         bench_fail("no response: %s",
                    count == 0 ? "the server has closed the connection" : strerror(errno));
     }
-    link->heard += (size_t)count;
-    return (struct bytes){link->answers, link->heard};
+    link->received_bytes += (size_t)count;
+    return (struct bytes){link->responses, link->received_bytes};
 }
 
 struct bytes stream_need(struct stream_link *link, size_t bytes)
 {
-    while (link->heard - link->used < bytes) {
-        (void)stream_hear(link);
+    while (link->received_bytes - link->used < bytes) {
+        (void)stream_receive(link);
     }
-    return (struct bytes){link->answers + link->used, link->heard - link->used};
+    return (struct bytes){link->responses + link->used, link->received_bytes - link->used};
 }
 
 struct bytes stream_line(struct stream_link *link)
 {
-    struct bytes heard = stream_need(link, 1);
-    const uint8_t *end = memchr(heard.data, '\n', heard.count);
+    struct bytes received = stream_need(link, 1);
+    const uint8_t *end = memchr(received.data, '\n', received.count);
     while (!end) {
-        (void)stream_hear(link);
-        heard = stream_need(link, 1);
-        end = memchr(heard.data, '\n', heard.count);
+        (void)stream_receive(link);
+        received = stream_need(link, 1);
+        end = memchr(received.data, '\n', received.count);
     }
-    size_t bytes = (size_t)(end - heard.data);
+    size_t bytes = (size_t)(end - received.data);
     link->used += bytes + 1;
-    return (struct bytes){heard.data, bytes > 0 ? bytes - 1 : 0};
+    return (struct bytes){received.data, bytes > 0 ? bytes - 1 : 0};
 }
 
 uint64_t stream_number(struct bytes text)
@@ -151,13 +152,13 @@ static void link_open(const struct stream_peer *peer, struct stream_link *link, 
     struct sockaddr_in to = {.sin_family = AF_INET,
                              .sin_port = htons((uint16_t)value),
                              .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    const struct timeval patience = {.tv_sec = PATIENCE_MS / 1000};
+    const struct timeval patience = {.tv_sec = WAIT_MS / 1000};
     int on = 1;
     *link = (struct stream_link){.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0),
                                  .number = number,
-                                 .answers = malloc(ANSWER_ROOM),
+                                 .responses = malloc(RESPONSE_SPACE),
                                  .out = malloc((size_t)STREAM_WINDOW_MAX * STREAM_RECORD_BYTES)};
-    if (!link->answers || !link->out) {
+    if (!link->responses || !link->out) {
         bench_fail("no memory for connection %u", number);
     }
     if (link->fd < 0 || connect(link->fd, (const struct sockaddr *)&to, sizeof to) != 0 ||
@@ -165,13 +166,13 @@ static void link_open(const struct stream_peer *peer, struct stream_link *link, 
         setsockopt(link->fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience) != 0) {
         bench_fail("port %s: %s", port, strerror(errno));
     }
-    peer->greet(link);
+    peer->handshake(link);
 }
 
 static void link_close(struct stream_link *link)
 {
     (void)close(link->fd);
-    free(link->answers);
+    free(link->responses);
     free(link->out);
 }
 
@@ -180,8 +181,8 @@ static void link_close(struct stream_link *link)
 /* Fill the window, in multiples of the send size. */
 static void send_more(struct run *run, struct stream_link *link)
 {
-    uint64_t room = run->load.window - (link->sent - link->acked);
-    uint32_t count = (uint32_t)(room / run->load.piece) * run->load.piece;
+    uint64_t space = run->load.window - (link->sent - link->acked);
+    uint32_t count = (uint32_t)(space / run->load.piece) * run->load.piece;
     if (count == 0) {
         return;
     }
@@ -196,7 +197,7 @@ static void send_more(struct run *run, struct stream_link *link)
 }
 
 /* Record that the next @count records of @link were acknowledged at @now_ns. */
-static void ack_note(struct run *run, struct stream_link *link, uint32_t count, uint64_t now_ns)
+static void record_acks(struct run *run, struct stream_link *link, uint32_t count, uint64_t now_ns)
 {
     bool is_counted = now_ns >= run->counted_from_ns;
     for (uint32_t index = 0; index < count && is_counted; index++) {
@@ -209,26 +210,26 @@ static void ack_note(struct run *run, struct stream_link *link, uint32_t count, 
 }
 
 /* Receive and handle all complete responses. */
-static void take_all(struct run *run, struct stream_link *link)
+static void receive_responses(struct run *run, struct stream_link *link)
 {
-    struct bytes heard = stream_hear(link);
+    struct bytes received = stream_receive(link);
     uint64_t now_ns = bench_now_ns();
     size_t bytes = 0;
     do {
         uint32_t acked = 0;
-        bytes = run->peer->take(
-            link, (struct bytes){heard.data + link->used, heard.count - link->used}, &acked);
+        bytes = run->peer->parse_response(
+            link, (struct bytes){received.data + link->used, received.count - link->used}, &acked);
         link->used += bytes;
-        ack_note(run, link, acked, now_ns);
+        record_acks(run, link, acked, now_ns);
     } while (bytes > 0);
 }
 
 /* Handle the responses on each readable connection, and refill its window. */
-static void links_hear(struct run *run, const struct pollfd *pollers)
+static void handle_readable(struct run *run, const struct pollfd *pollers)
 {
     for (uint32_t index = 0; index < run->load.links; index++) {
         if (pollers[index].revents != 0) {
-            take_all(run, &run->links[index]);
+            receive_responses(run, &run->links[index]);
             send_more(run, &run->links[index]);
         }
     }
@@ -242,10 +243,10 @@ static void links_serve(struct run *run, uint64_t end_ns, uint64_t records_max)
         send_more(run, &run->links[index]);
     }
     while (bench_now_ns() < end_ns && run->links[0].acked < records_max) {
-        if (poll(pollers, run->load.links, PATIENCE_MS) <= 0) {
-            bench_fail("no response within %d ms", PATIENCE_MS);
+        if (poll(pollers, run->load.links, WAIT_MS) <= 0) {
+            bench_fail("no response within %d ms", WAIT_MS);
         }
-        links_hear(run, pollers);
+        handle_readable(run, pollers);
     }
 }
 
@@ -298,7 +299,7 @@ static void measure(const char *name, const struct bench_options *options, struc
     run->counted_from_ns = bench_begin();
     links_serve(run, run->counted_from_ns + (uint64_t)(options->seconds * 1e9), UINT64_MAX);
     uint64_t span_ns = bench_end(run->counted_from_ns);
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(run->acked, span_ns),
                                        .unit = "records/s",
                                        .latency = run->latency});
@@ -340,7 +341,7 @@ static void sequential(const char *name, const struct bench_options *options)
         link_close(&reader);
         records += READ_RECORDS;
     }
-    bench_print(&(struct bench_figure){.name = name,
+    bench_print(&(struct bench_result){.name = name,
                                        .value = bench_rate(records, bench_end(begin_ns)),
                                        .unit = "records/s"});
     run_close(run);

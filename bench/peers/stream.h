@@ -25,9 +25,9 @@ struct stream_link {
     uint32_t number;
     uint64_t sent; /* Records sent. */
     uint64_t acked;
-    size_t heard; /* Bytes in the receive buffer. */
-    size_t used;  /* Bytes of it already consumed. */
-    uint8_t *answers;
+    size_t received_bytes; /* Bytes in the receive buffer. */
+    size_t used;           /* Bytes of it already consumed. */
+    uint8_t *responses;
     uint8_t *out;
 };
 
@@ -35,7 +35,7 @@ struct stream_link {
 struct stream_peer {
     const char *name;
     /** Perform the handshake on a new connection. */
-    void (*greet)(struct stream_link *link);
+    void (*handshake)(struct stream_link *link);
     /** Create the stream; NULL if the first append creates it. */
     void (*create)(struct stream_link *link);
     /** Prepare the connection for appends; may be NULL. */
@@ -43,9 +43,9 @@ struct stream_peer {
     /** Encode @count records, numbered from @first, into @out, which has STREAM_RECORD_BYTES for
      * each. Return the byte count. */
     size_t (*put)(struct stream_link *link, uint8_t *out, uint64_t first, uint32_t count);
-    /** Parse one response at the start of @answers and return its size, or 0 if it is incomplete.
+    /** Parse one response at the start of @responses and return its size, or 0 if it is incomplete.
      * Store the number of newly acknowledged records in *@ret_acked. */
-    size_t (*take)(struct stream_link *link, struct bytes answers, uint32_t *ret_acked);
+    size_t (*parse_response)(struct stream_link *link, struct bytes responses, uint32_t *ret_acked);
     /** Read the first @count records, touching each, and return the total size of the values. */
     uint64_t (*read)(struct stream_link *link, uint64_t count);
 };
@@ -58,11 +58,11 @@ extern const struct stream_peer stream_rabbit;
 void stream_send(const struct stream_link *link, const void *data, size_t bytes);
 
 /** Send a formatted text. */
-void stream_say(const struct stream_link *link, const char *format, ...)
+void stream_send_text(const struct stream_link *link, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /** Wait for more data and return all unconsumed bytes. The result is valid until the next call. */
-struct bytes stream_hear(struct stream_link *link);
+struct bytes stream_receive(struct stream_link *link);
 
 /** Wait until at least @bytes are unconsumed, and return all unconsumed bytes. */
 struct bytes stream_need(struct stream_link *link, size_t bytes);

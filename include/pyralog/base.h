@@ -126,12 +126,12 @@ struct pyr_record {
 
 /* The acknowledgement of an append: where the records were written, and how durable they are. */
 struct pyr_receipt {
-    int64_t offset;          /* Offset of the first record. */
-    int64_t offset_end;      /* Offset of the last record plus one. */
-    int32_t epoch;           /* Leader epoch in which the records were appended. */
-    uint32_t copies_memory;  /* At least this many replicas hold the records in memory. */
-    uint32_t copies_durable; /* Replicas known to have the records on stable storage. */
-    uint32_t partition;      /* Partition that the records were appended to. */
+    int64_t offset;              /* Offset of the first record. */
+    int64_t offset_end;          /* Offset of the last record plus one. */
+    int32_t epoch;               /* Leader epoch in which the records were appended. */
+    uint32_t replicas_in_memory; /* At least this many replicas hold the records in memory. */
+    uint32_t replicas_durable;   /* Replicas known to have the records on stable storage. */
+    uint32_t partition;          /* Partition that the records were appended to. */
 };
 
 /* Sync policy: how durable an append is when it is acknowledged. See docs/guides/durability.md. */

@@ -219,20 +219,20 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_delete_before(struct pyr_client *c
  * catches up before the replica that it replaces is removed.
  *
  *     const int32_t nodes[] = {2, 3, 1};
- *     enum pyr_err err = pyr_copies_move(client, "orders", 0, nodes, 3, &error);
- *     struct pyr_copies *status;
- *     if (err == PYR_OK && pyr_copies_read(client, "orders", 0, &status, &error) == PYR_OK) {
+ *     enum pyr_err err = pyr_replicas_move(client, "orders", 0, nodes, 3, &error);
+ *     struct pyr_replicas *status;
+ *     if (err == PYR_OK && pyr_replicas_read(client, "orders", 0, &status, &error) == PYR_OK) {
  *         for (size_t i = 0; i < status->replica_count; i++) {
  *             printf("node %d lags by %lld records\n", status->replicas[i].node,
  *                    (long long)status->replicas[i].lag);
  *         }
  *         puts(status->is_moving ? "reassigning" : "done");
- *         pyr_copies_free(status);
+ *         pyr_replicas_free(status);
  *     }
  */
 
 /* The status of one replica. */
-struct pyr_copy {
+struct pyr_replica {
     int32_t node;
     bool is_leaving;    /* Will be removed once its replacement has caught up. */
     int64_t offset_end; /* Log end offset; 0 if it has no log yet; -1: no response. */
@@ -240,29 +240,29 @@ struct pyr_copy {
 };
 
 /* The status of a partition's replicas. */
-struct pyr_copies {
+struct pyr_replicas {
     int32_t leader; /* Node ID of the leader, as the replicas report it; 0: none. */
     bool is_moving; /* A reassignment is in progress. */
-    const struct pyr_copy *copies;
-    size_t copy_count;
+    const struct pyr_replica *replicas;
+    size_t replica_count;
 };
 
 /** Query the status of each replica of @partition of @topic. Thread-safe. Blocks. The caller must
- * free the result with pyr_copies_free. PYR_ERR_NOT_FOUND: the topic does not exist.
+ * free the result with pyr_replicas_free. PYR_ERR_NOT_FOUND: the topic does not exist.
  * PYR_ERR_INVALID: the partition does not exist. */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_copies_read(struct pyr_client *client,
-                                                    const char *topic,
-                                                    uint32_t partition,
-                                                    struct pyr_copies **ret_copies,
-                                                    struct pyr_error *reterr);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_replicas_read(struct pyr_client *client,
+                                                      const char *topic,
+                                                      uint32_t partition,
+                                                      struct pyr_replicas **ret_replicas,
+                                                      struct pyr_error *reterr);
 
-/** Free @copies and everything it points to (NULL does nothing). Thread-safe. */
-PYR_API void pyr_copies_free(struct pyr_copies *copies);
+/** Free @replicas and everything it points to (NULL does nothing). Thread-safe. */
+PYR_API void pyr_replicas_free(struct pyr_replicas *replicas);
 
 /**
  * Reassign @partition of @topic to @nodes. @node_count must equal the replication factor; the first
  * node is the preferred leader. Thread-safe. Blocks until the controller accepts the reassignment;
- * use pyr_copies_read to follow its progress. A reassignment in progress can be changed or
+ * use pyr_replicas_read to follow its progress. A reassignment in progress can be changed or
  * reverted.
  *
  * PYR_ERR_INVALID: @nodes is not a valid replica set. PYR_ERR_CONDITION: a concurrent request
@@ -270,17 +270,17 @@ PYR_API void pyr_copies_free(struct pyr_copies *copies);
  * being removed. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
  * unknown.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_copies_move(struct pyr_client *client,
-                                                    const char *topic,
-                                                    uint32_t partition,
-                                                    const int32_t *nodes,
-                                                    size_t node_count,
-                                                    struct pyr_error *reterr);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_replicas_move(struct pyr_client *client,
+                                                      const char *topic,
+                                                      uint32_t partition,
+                                                      const int32_t *nodes,
+                                                      size_t node_count,
+                                                      struct pyr_error *reterr);
 
 /**
  * Transfer leadership of @partition of @topic to @node, or to the follower with the least lag if
  * @node is 0. Thread-safe. Blocks until the transfer completes. No records are lost, and appends
- * continue. The cluster may later return leadership to the preferred leader: see pyr_copies_move.
+ * continue. The cluster may later return leadership to the preferred leader: see pyr_replicas_move.
  *
  * PYR_ERR_INVALID: @node has no replica, or is not yet a voter. PYR_ERR_CONDITION: @node, or every
  * follower, is not responding. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the

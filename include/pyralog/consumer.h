@@ -189,20 +189,20 @@ PYR_API void pyr_consumer_wake(struct pyr_consumer *consumer);
 
 /* Partition assignment strategy. */
 enum pyr_assignor {
-    PYR_ASSIGNOR_STICKY = 0, /* Balanced, moving as few partitions as possible. */
-    PYR_ASSIGNOR_RANGE = 1,  /* A contiguous range of each topic per member. */
-    PYR_ASSIGNOR_TURN = 2,   /* Round-robin across all topics. */
+    PYR_ASSIGNOR_STICKY = 0,      /* Balanced, moving as few partitions as possible. */
+    PYR_ASSIGNOR_RANGE = 1,       /* A contiguous range of each topic per member. */
+    PYR_ASSIGNOR_ROUND_ROBIN = 2, /* Round-robin across all topics. */
 };
 
 /** Called when @partition of @topic is assigned to the consumer. @offset is the committed offset,
  * or -1 if there is none and the start position in the options applies. Runs inside a poll, and may
  * call pyr_consumer_assign to start elsewhere. */
-typedef void pyr_share_given(void *ctx, const char *topic, uint32_t partition, int64_t offset);
+typedef void pyr_assigned_fn(void *ctx, const char *topic, uint32_t partition, int64_t offset);
 
 /** Called when all of the consumer's group partitions are revoked; this is the last chance to
  * commit. If @is_lost, other members may already own them and a commit will fail. Runs inside a
  * poll, or when the consumer leaves. */
-typedef void pyr_shares_taken(void *ctx, bool is_lost);
+typedef void pyr_revoked_fn(void *ctx, bool is_lost);
 
 /* Group options. Initialize them with pyr_group_options_init, then change what you need. */
 struct pyr_group_options {
@@ -216,10 +216,10 @@ struct pyr_group_options {
     uint32_t poll_ms_max;       /* Maximum time between polls; 0: the default. */
     uint32_t commit_ms;         /* Auto-commit interval; 0: explicit commits only. */
     /* Start position if no offset is committed: PYR_READ_FIRST, PYR_READ_END or an offset. */
-    int64_t begin;
-    pyr_share_given *given;  /* May be NULL. */
-    pyr_shares_taken *taken; /* May be NULL. */
-    void *ctx;               /* Passed to both callbacks. */
+    int64_t start_offset;
+    pyr_assigned_fn *on_assigned; /* May be NULL. */
+    pyr_revoked_fn *on_revoked;   /* May be NULL. */
+    void *ctx;                    /* Passed to both callbacks. */
 };
 
 /** Set @options to the defaults: start at the beginning, and commit every five seconds. */

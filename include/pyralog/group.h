@@ -33,10 +33,10 @@ struct pyr_client;
 
 /* The state of a group. */
 enum pyr_group_state {
-    PYR_GROUP_EMPTY = 0,   /* No members. */
-    PYR_GROUP_JOINING = 1, /* Waiting for members to rejoin. */
-    PYR_GROUP_SHARING = 2, /* The leader is assigning partitions. */
-    PYR_GROUP_STABLE = 3,  /* Every member has its assignment. */
+    PYR_GROUP_EMPTY = 0,                /* No members. */
+    PYR_GROUP_PREPARING_REBALANCE = 1,  /* Waiting for members to rejoin. */
+    PYR_GROUP_COMPLETING_REBALANCE = 2, /* The leader is assigning partitions. */
+    PYR_GROUP_STABLE = 3,               /* Every member has its assignment. */
 };
 
 /* One entry in a list of groups. */

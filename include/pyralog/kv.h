@@ -125,7 +125,7 @@ struct pyr_kv_range {
     struct pyr_kv_key prefix; /* Only keys with this prefix. */
     struct pyr_kv_key first;  /* Inclusive lower bound. */
     struct pyr_kv_key end;    /* Exclusive upper bound; unbounded if empty. */
-    /* Resume an earlier scan just past this position, as returned by pyr_kv_place. If `data` is
+    /* Resume an earlier scan just past this position, as returned by pyr_kv_scan_position. If `data` is
      * NULL, the scan starts from the beginning (or from the end, with is_backward). */
     struct pyr_kv_key after;
     bool is_backward;
@@ -139,20 +139,21 @@ struct pyr_kv_stat {
     uint64_t keys;  /* Includes deleted and expired keys that have not been removed yet. */
     uint64_t bytes; /* Memory in use. */
     uint64_t bytes_max;
-    uint64_t pieces_held; /* Allocations that will be freed once no reader references them. */
-    int64_t version_end;  /* All versions below this one are visible to readers. */
+    uint64_t
+        allocations_retired; /* Allocations that will be freed once no reader references them. */
+    int64_t version_end;     /* All versions below this one are visible to readers. */
     /* Version of the latest snapshot, from which pyr_kv_open replays the log; 0 if there is no
      * snapshot. */
-    int64_t version_saved;
+    int64_t snapshot_version;
     /* Cache counters, since the table was opened. */
-    uint64_t hits;         /* Lookups that found the key. */
-    uint64_t misses;       /* Lookups that did not find the key. */
-    uint64_t keys_evicted; /* Keys evicted to free memory. */
-    uint64_t keys_spared;  /* Times that a key escaped eviction because it had been read. */
-    uint64_t bytes_wanted; /* Current memory target: bytes_max, or less with cache_hit_percent. */
+    uint64_t hits;              /* Lookups that found the key. */
+    uint64_t misses;            /* Lookups that did not find the key. */
+    uint64_t keys_evicted;      /* Keys evicted to free memory. */
+    uint64_t evictions_skipped; /* Times that a key escaped eviction because it had been read. */
+    uint64_t bytes_target; /* Current memory target: bytes_max, or less with cache_hit_percent. */
     /* Changes accepted, and changes rejected because the table was full, since it was opened. */
-    uint64_t changes_admitted;
-    uint64_t changes_refused;
+    uint64_t changes_accepted;
+    uint64_t changes_rejected;
 };
 
 struct pyr_kv;
@@ -189,11 +190,11 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
  * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
  * records needed to rebuild it were compacted or deleted.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
-                                                     int64_t version,
-                                                     const struct pyr_kv_options *options,
-                                                     struct pyr_kv **ret_past,
-                                                     struct pyr_error *reterr);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
+                                                      int64_t version,
+                                                      const struct pyr_kv_options *options,
+                                                      struct pyr_kv **ret_view,
+                                                      struct pyr_error *reterr);
 
 /** Close @kv, as pyr_log_close closes a log. Does nothing if @kv is NULL. All readers must be
  * closed first, and no other call on @kv may be in progress. */
@@ -267,7 +268,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_add(struct pyr_kv *kv,
  * PYR_ERR_UNSUPPORTED if the log was appended to or trimmed directly, bypassing the table. On
  * error, the previous snapshot is kept.
  */
-PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr);
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr);
 
 /** Fill @ret_stat with the statistics of @kv. Thread-safe. */
 PYR_API void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat);
@@ -288,7 +289,7 @@ PYR_API void pyr_kv_reader_close(struct pyr_kv_reader *reader);
  *
  * @ret_entry may be NULL. The entry points into the table's memory. It stays valid and unchanged,
  * even if the key is overwritten or deleted, until the next pyr_kv_get, pyr_kv_get_many or
- * pyr_kv_rest on this reader. @key may point into the previous entry.
+ * pyr_kv_release on this reader. @key may point into the previous entry.
  */
 PYR_API bool pyr_kv_get(struct pyr_kv_reader *reader,
                         const void *key,
@@ -326,14 +327,14 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_scan(struct pyr_kv_reader *reader,
  * key that exists for the whole scan is returned exactly once, with its value at the time of this
  * call.
  *
- * @ret_entry is valid until the next pyr_kv_next, pyr_kv_scan or pyr_kv_rest on this reader.
+ * @ret_entry is valid until the next pyr_kv_next, pyr_kv_scan or pyr_kv_release on this reader.
  */
 PYR_API bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry);
 
 /** Return the current position of the scan, for use as `after` in the range of a later scan that
  * resumes from here. The position is the current key, or the index key in an index scan. It is
  * valid for as long as the entry from the last pyr_kv_next. */
-PYR_API struct pyr_kv_key pyr_kv_place(const struct pyr_kv_reader *reader);
+PYR_API struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader);
 
 /** Pin @reader to the current state of the table until pyr_kv_unpin, and return the version below
  * which it sees all changes. Nothing is copied, but overwritten values stay in memory while the
@@ -349,7 +350,7 @@ PYR_API void pyr_kv_unpin(struct pyr_kv_reader *reader);
  * Call this before a reader goes idle. Memory that the reader might still reference cannot be
  * reused, so a table that is being written to would eventually fill up.
  */
-PYR_API void pyr_kv_rest(struct pyr_kv_reader *reader);
+PYR_API void pyr_kv_release(struct pyr_kv_reader *reader);
 
 /*
  * -- Watching --
@@ -464,7 +465,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_events_done(struct pyr_kv *kv,
 struct pyr_kv_txn;
 
 /** The callback of pyr_kv_transact. Return true to commit the transaction, or false to abort it. */
-typedef bool pyr_kv_body(struct pyr_kv_txn *txn, void *arg);
+typedef bool pyr_kv_txn_fn(struct pyr_kv_txn *txn, void *arg);
 
 /**
  * Run @body in a transaction, passing it @arg, and retry until the transaction commits without a
@@ -474,7 +475,7 @@ typedef bool pyr_kv_body(struct pyr_kv_txn *txn, void *arg);
  * PYR_ERR_CONDITION after 1000 attempts.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
-                                                    pyr_kv_body *body,
+                                                    pyr_kv_txn_fn *body,
                                                     void *arg,
                                                     struct pyr_error *reterr);
 

@@ -64,7 +64,7 @@ struct pyr_store_options {
 struct pyr_log_options {
     enum pyr_sync sync;
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until an append is synced. */
-    bool hand_over_at_once;    /* PYR_SYNC_OS: write each append to the kernel before returning. */
+    bool write_through;        /* PYR_SYNC_OS: write each append to the kernel before returning. */
     /* Sync the segment before an append returns. Requires the cache to be disabled. */
     bool sync_on_write;
     bool use_mmap;     /* Read with mmap. Risks SIGBUS if another process truncates the files. */
@@ -86,16 +86,16 @@ struct pyr_position {
 /* A report of the recovery that ran when a store was opened. */
 struct pyr_recovery {
     uint32_t partitions;
-    uint64_t segments;      /* Segment files opened. */
-    uint64_t batches;       /* Valid batches replayed from the WAL. */
-    uint64_t records;       /* Records in those batches. */
-    uint64_t bytes_scanned; /* Bytes read from the WAL and from segments. */
-    uint64_t bytes_cut;     /* Bytes of torn writes truncated. None had been acknowledged. */
+    uint64_t segments;        /* Segment files opened. */
+    uint64_t batches;         /* Valid batches replayed from the WAL. */
+    uint64_t records;         /* Records in those batches. */
+    uint64_t bytes_scanned;   /* Bytes read from the WAL and from segments. */
+    uint64_t bytes_truncated; /* Bytes of torn writes truncated. None had been acknowledged. */
     uint64_t indexes_rebuilt;
     uint64_t quarantined; /* Unexpected files moved to quarantine/. */
     uint64_t duration_us;
-    bool was_clean;       /* The previous shutdown was clean. */
-    char cut_reason[160]; /* Why data was truncated; empty if none was. */
+    bool was_clean;            /* The previous shutdown was clean. */
+    char truncate_reason[160]; /* Why data was truncated; empty if none was. */
 };
 
 /* Statistics of a log. */
@@ -109,17 +109,17 @@ struct pyr_log_stat {
     uint64_t segments;
     uint64_t bytes; /* Total size of all segments. */
     uint64_t cache_bytes;
-    uint64_t appends_waiting; /* Number of times an append had to wait for buffer space. */
-    bool has_failed;          /* An fsync failed; see pyr_log_append. */
-    uint64_t scrub_passes;    /* Completed background scrub passes over this log. */
-    uint64_t scrub_bytes;     /* Bytes read by the scrub. */
-    uint64_t scrub_damages;   /* Corrupt segments found by the scrub, counted once per pass. */
-    uint64_t scrub_errors;    /* Segments that the scrub could not read. */
-    int64_t damage_segment;   /* Base offset of the first corrupt or unreadable segment, or -1. */
-    int64_t damage_offset;    /* First unreadable offset in that segment. */
-    uint64_t pack_bytes;      /* Bytes passed to the compressor since the log was opened. */
-    uint64_t packed_bytes;    /* Stored size of those bytes, compressed or not. */
-    uint64_t pack_ns;         /* CPU time spent compressing. */
+    uint64_t appends_waiting;   /* Number of times an append had to wait for buffer space. */
+    bool has_failed;            /* An fsync failed; see pyr_log_append. */
+    uint64_t scrub_passes;      /* Completed background scrub passes over this log. */
+    uint64_t scrub_bytes;       /* Bytes read by the scrub. */
+    uint64_t scrub_corruptions; /* Corrupt segments found by the scrub, counted once per pass. */
+    uint64_t scrub_errors;      /* Segments that the scrub could not read. */
+    int64_t corrupt_segment;    /* Base offset of the first corrupt or unreadable segment, or -1. */
+    int64_t corrupt_offset;     /* First unreadable offset in that segment. */
+    uint64_t compress_input_bytes;  /* Bytes passed to the compressor since the log was opened. */
+    uint64_t compress_output_bytes; /* Stored size of those bytes, compressed or not. */
+    uint64_t compress_ns;           /* CPU time spent compressing. */
 };
 
 /* Statistics of a store, since it was opened. */
@@ -130,11 +130,11 @@ struct pyr_store_stat {
     /* Completed scrub passes over all logs. For the other scrub counters, see pyr_log_stat. */
     uint64_t scrub_passes;
     uint64_t scrub_bytes;
-    uint64_t scrub_damages;
+    uint64_t scrub_corruptions;
     uint64_t scrub_errors;
     /* Log, file, position and offset of the first corruption or read error that the scrub found;
      * empty if none. */
-    char scrub_first[320];
+    char scrub_first_error[320];
 };
 
 struct pyr_store;

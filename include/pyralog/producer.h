@@ -53,9 +53,9 @@ enum pyr_acks {
 
 /* How a partition is chosen for PYR_PARTITION_ANY. */
 enum pyr_partitioner {
-    PYR_PARTITIONER_KEY = 0,    /* Kafka-compatible key hash; sticky if there is no key. */
-    PYR_PARTITIONER_STICKY = 1, /* One partition until its batch is full, then the next. */
-    PYR_PARTITIONER_TURN = 2,   /* Round-robin, record by record. */
+    PYR_PARTITIONER_KEY = 0,         /* Kafka-compatible key hash; sticky if there is no key. */
+    PYR_PARTITIONER_STICKY = 1,      /* One partition until its batch is full, then the next. */
+    PYR_PARTITIONER_ROUND_ROBIN = 2, /* Round-robin, record by record. */
 };
 
 /** Custom partitioner: return the partition for @record, below @partition_count. Runs on the

@@ -110,10 +110,10 @@ uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data)
     if (!checksum_has_instruction()) {
         return checksum_crc32c_table(seed_crc, data);
     }
-    if (data.count < CHECKSUM_FOLD_BYTES_MIN) {
+    if (data.count < CHECKSUM_ISAL_BYTES_MIN) {
         return checksum_crc32c_serial(seed_crc, data);
     }
-    return checksum_crc32c_fold(seed_crc, data);
+    return checksum_crc32c_isal(seed_crc, data);
 }
 
 uint64_t checksum_hash64(uint64_t seed, struct bytes data)

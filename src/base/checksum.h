@@ -24,7 +24,7 @@
 #include "base/bytes.h"
 
 /* Inputs of at least this size use ISA-L. */
-#define CHECKSUM_FOLD_BYTES_MIN 256
+#define CHECKSUM_ISAL_BYTES_MIN 256
 
 /** Return the CRC32C of @data. @seed_crc is 0, or a previous result to extend. */
 uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data);
@@ -50,6 +50,6 @@ uint32_t checksum_crc32c_table(uint32_t seed_crc, struct bytes data);
 uint32_t checksum_crc32c_serial(uint32_t seed_crc, struct bytes data);
 
 /** Compute checksum_crc32c() with ISA-L. Requires checksum_has_instruction(). */
-uint32_t checksum_crc32c_fold(uint32_t seed_crc, struct bytes data);
+uint32_t checksum_crc32c_isal(uint32_t seed_crc, struct bytes data);
 
 #endif /* BASE_CHECKSUM_H */

@@ -14,7 +14,7 @@ uint32_t checksum_crc32c_serial(uint32_t seed_crc, struct bytes data)
     return checksum_crc32c_table(seed_crc, data);
 }
 
-uint32_t checksum_crc32c_fold(uint32_t seed_crc, struct bytes data)
+uint32_t checksum_crc32c_isal(uint32_t seed_crc, struct bytes data)
 {
     return checksum_crc32c_table(seed_crc, data);
 }

@@ -10,7 +10,7 @@
 #include "base/endian.h"
 
 /* ISA-L takes an int length, so longer inputs are split. */
-#define FOLD_BYTES_MAX (UINT64_C(1) << 30)
+#define ISAL_BYTES_MAX (UINT64_C(1) << 30)
 
 bool checksum_has_instruction(void)
 {
@@ -50,7 +50,7 @@ __attribute__((target("avx"))) static void clear_upper_halves(void)
     _mm256_zeroupper();
 }
 
-uint32_t checksum_crc32c_fold(uint32_t seed_crc, struct bytes data)
+uint32_t checksum_crc32c_isal(uint32_t seed_crc, struct bytes data)
 {
     ASSERT(data.data || data.count == 0);
 
@@ -59,7 +59,7 @@ uint32_t checksum_crc32c_fold(uint32_t seed_crc, struct bytes data)
     size_t rest = data.count;
     uint32_t crc = ~seed_crc;
     while (rest > 0) {
-        size_t piece = rest < FOLD_BYTES_MAX ? rest : FOLD_BYTES_MAX;
+        size_t piece = rest < ISAL_BYTES_MAX ? rest : ISAL_BYTES_MAX;
         crc = crc32_iscsi(at, (int)piece, crc);
         at += piece;
         rest -= piece;

@@ -32,7 +32,7 @@ static size_t index_of(uint64_t value)
     return index;
 }
 
-static uint64_t value_first(size_t index)
+static uint64_t bucket_lower_bound(size_t index)
 {
     ASSERT(index <= HISTOGRAM_BUCKETS);
 
@@ -101,7 +101,7 @@ uint64_t histogram_percentile(const struct histogram *histogram, double percent)
     for (size_t index = 0; index < HISTOGRAM_BUCKETS; index++) {
         seen += histogram->buckets[index];
         if (seen >= rank) {
-            uint64_t value = value_first(index + 1) - 1;
+            uint64_t value = bucket_lower_bound(index + 1) - 1;
             return value < histogram->max ? value : histogram->max; /* HIS-1 */
         }
     }
@@ -127,8 +127,8 @@ bool histogram_next(const struct histogram *histogram,
     if (index >= HISTOGRAM_BUCKETS) {
         return false;
     }
-    *ret_bucket = (struct histogram_bucket){.first = value_first(index),
-                                            .last = value_first(index + 1) - 1,
+    *ret_bucket = (struct histogram_bucket){.first = bucket_lower_bound(index),
+                                            .last = bucket_lower_bound(index + 1) - 1,
                                             .count = histogram->buckets[index]};
     return true;
 }

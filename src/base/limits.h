@@ -26,7 +26,7 @@
 #define BATCH_BYTES_MAX (16 * MIB)
 
 /* Maximum decompressed size of a batch, to reject decompression bombs. */
-#define BATCH_UNPACKED_BYTES_MAX (64 * MIB)
+#define BATCH_DECOMPRESSED_BYTES_MAX (64 * MIB)
 
 /* Maximum segment size, because positions in Kafka's index are signed 32-bit. */
 #define SEGMENT_BYTES_MAX (2 * GIB - 1)
@@ -62,7 +62,7 @@
 #define SEGMENT_DIRECT_BUFFERS_MAX 2
 
 /* Digest and index entries that an append buffers before writing them. */
-#define SEGMENT_POINTS_BUFFERED 128
+#define SEGMENT_ENTRIES_BUFFERED 128
 
 /* Bounds on the doubling preallocation step of a segment: few extents for a busy partition, little
  * waste for an idle one. */
@@ -94,7 +94,7 @@
 #define PATH_BYTES_MAX 1024
 
 /* Maximum data directory path, leaving space for the topic and segment names. */
-#define FOLDER_PATH_BYTES_MAX 640
+#define DIR_PATH_BYTES_MAX 640
 
 /* Recent batches tracked per producer and partition to detect duplicates. Kafka clients need five;
  * a native producer has at most this many in flight. */
@@ -106,24 +106,24 @@
 
 /* Initial and maximum number of producers tracked per log, at 512 bytes each. When the table is
  * full, the longest-idle producer is evicted. */
-#define FOLD_PRODUCERS_FIRST 4
-#define FOLD_PRODUCERS_MAX   4096
+#define STATE_PRODUCERS_FIRST 4
+#define STATE_PRODUCERS_MAX   4096
 
 /* Undo entries for a log's derived state, one per uncommitted batch: initial capacity, maximum, and
  * capacity retained once all is committed. Past the maximum, a truncation rebuilds the state from
  * the log. */
-#define FOLD_UNDOS_FIRST 8U
-#define FOLD_UNDOS_MAX   65536U
-#define FOLD_UNDOS_KEPT  256U
+#define STATE_UNDOS_FIRST 8U
+#define STATE_UNDOS_MAX   65536U
+#define STATE_UNDOS_KEPT  256U
 
 /* A log's derived state is snapshotted after this many bytes, which bounds replay at startup; at
  * shutdown, after that amount divided by STOP_SHARE. The rest are the read size and the exponential
  * backoff for a failed rebuild. */
-#define FOLD_SAVE_BYTES      ((uint64_t)(16 * MIB))
-#define FOLD_SAVE_STOP_SHARE 16
-#define FOLD_READ_BYTES      ((size_t)(256 * KIB))
-#define FOLD_RETRY_NS        UINT64_C(1000000000)
-#define FOLD_RETRY_DOUBLINGS 10
+#define STATE_SAVE_BYTES      ((uint64_t)(16 * MIB))
+#define STATE_SAVE_STOP_SHARE 16
+#define STATE_READ_BYTES      ((size_t)(256 * KIB))
+#define STATE_RETRY_NS        UINT64_C(1000000000)
+#define STATE_RETRY_DOUBLINGS 10
 
 /* Maximum in-flight operations per event loop; sizes the io_uring ring. */
 #define IO_OPS_MAX 4096
@@ -136,7 +136,7 @@
 #define IO_JOB_THREADS_MAX 16
 
 /* Maximum capacity of a mailbox. */
-#define IO_MAILBOX_LETTERS_MAX (1 << 20)
+#define IO_MAILBOX_MSGS_MAX (1 << 20)
 
 /* WAL file size. The default rolls rarely and is zero-filled in 0.1 s. The minimum lets tests roll
  * often. Positions within a file are 32-bit. */
@@ -213,15 +213,15 @@
 
 /* Segment flushes yield to WAL writes until appends have paused for this long, or until a quarter
  * of the cache is dirty. */
-#define FLUSH_QUIET_NS        UINT64_C(5000000)
-#define FLUSH_GIVES_WAY_SHARE 4
+#define FLUSH_QUIET_NS    UINT64_C(5000000)
+#define FLUSH_YIELD_SHARE 4
 
 /* Below this append rate (a tenth of a fast disk), segment flushes do not yield: deferring them
  * gains nothing and would stall appends later. */
 #define FLUSH_BURST_BYTES_PER_US 64
 
 /* Concurrent background jobs per shard. */
-#define SHARD_WORKS_MAX 8
+#define SHARD_JOBS_MAX 8
 
 /* Logs that a checkpoint examines past the first unsynced one, to keep all job slots busy. */
 #define CHECKPOINT_LOOK_AHEAD 64
@@ -249,19 +249,19 @@
 
 /* Limits on messages and bytes in flight from a leader to one follower. The last message may exceed
  * the byte limit. */
-#define REPLICA_FLIGHTS_MAX  16
-#define REPLICA_WINDOW_BYTES ((uint64_t)(8 * MIB))
+#define REPLICA_IN_FLIGHT_MAX 16
+#define REPLICA_WINDOW_BYTES  ((uint64_t)(8 * MIB))
 
 /* Catch-up throttle. Data is sent in chunks that occupy the disk for under 1 ms. While appends are
  * slowed, the shard pauses after each chunk, but still allows 32 MB/s and serves each follower
  * within a second. */
-#define PACE_PIECE_BYTES ((size_t)(256 * KIB))
-#define PACE_REST_NS_MAX UINT64_C(8000000)
-#define PACE_WAIT_NS_MAX UINT64_C(1000000000)
+#define THROTTLE_CHUNK_BYTES  ((size_t)(256 * KIB))
+#define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
+#define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
 
 /* A follower that lags by this much is far behind: caching its reads would evict more useful
  * pages. */
-#define FEED_FAR_BYTES (16 * MIB)
+#define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
 
 /* Limits on uncommitted data, which exists only in memory, the WAL and checkpoints. A shard may use
  * half of the cache, up to the maximum, and one log half of that. A follower gets twice a log's
@@ -319,16 +319,16 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Poll interval of the housekeeper thread while a store is busy, and retry interval when waiting
  * for space. */
-#define KEEPER_NAP_NS UINT64_C(1000000)
-#define ROOM_RETRY_NS UINT64_C(20000000)
+#define HOUSEKEEPER_POLL_NS UINT64_C(1000000)
+#define SPACE_RETRY_NS      UINT64_C(20000000)
 
 /* How long closing a log waits for space on a full disk. */
 #define CLOSE_FULL_NS UINT64_C(1000000000)
 
 /* A thread that waits for another to drive the event loop yields this many times, for at most this
  * long, before it sleeps. */
-#define DOZE_TURNS 16
-#define DOZE_NS    UINT64_C(1000000)
+#define SPIN_YIELDS 16
+#define SPIN_NS     UINT64_C(1000000)
 
 /* How long an asynchronous append lingers so that others can share its flush; about one flush
  * time. */
@@ -339,8 +339,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Interval between clock records in a log, and the largest wall clock jump (relative to the
  * monotonic clock) that is accepted without confirmation. */
-#define CLOCK_STAMP_MS    INT64_C(1000)
-#define CLOCK_STEP_MS_MAX INT64_C(3600000)
+#define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)
+#define CLOCK_STEP_MS_MAX        INT64_C(3600000)
 
 /* Minimum and maximum memory for compaction's key map, and the input bytes processed per step. */
 #define COMPACT_MAP_BYTES_MIN ((uint64_t)(4 * KIB))
@@ -350,15 +350,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How long a deleted log can be restored in an embedded store, and the retry intervals for a purge
  * that awaits a checkpoint and for one that failed. */
 #define DELETE_GRACE_MS_DEFAULT UINT64_C(3600000)
-#define DELETED_LOOK_NS         UINT64_C(1000000000)
-#define DELETED_RETRY_NS        UINT64_C(60000000000)
+#define TRASH_POLL_NS           UINT64_C(1000000000)
+#define TRASH_RETRY_NS          UINT64_C(60000000000)
 
 /* Interval between writes of a shard's hints file. If it holds only deleted logs, the interval is
  * at least 1/64 of their grace period. Deleted logs beyond the row limit restart their grace period
  * at each startup. */
-#define NOTES_WAIT_NS     UINT64_C(60000000000)
-#define NOTES_GRACE_SHARE 64
-#define NOTES_ROWS_MAX    65536
+#define HINTS_INTERVAL_NS UINT64_C(60000000000)
+#define HINTS_GRACE_SHARE 64
+#define HINTS_ROWS_MAX    65536
 
 /* Scrub tuning: bytes read per step, minimum cost charged per step (opening files is work too),
  * delay before the first pass, and delay when the disk is busy. */
@@ -376,28 +376,28 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Minimum and maximum interval between retention checks. The maximum applies while waiting for an
  * expiry time, in case the wall clock jumps forward. */
-#define RETENTION_LOOK_NS     UINT64_C(1000000000)
-#define RETENTION_LOOK_MAX_NS UINT64_C(60000000000)
+#define RETENTION_CHECK_NS     UINT64_C(1000000000)
+#define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
 /* A retention check costs 1 us per log, which would dominate the cost of idle logs. One interval is
  * skipped for each 256 logs in the shard, up to the maximum. */
-#define RETENTION_LOGS_A_LOOK    256U
-#define RETENTION_LOOKS_LEFT_MAX 3U
+#define RETENTION_LOGS_PER_INTERVAL 256U
+#define RETENTION_SKIPS_MAX         3U
 
 /* Retry interval for a write that failed on a full disk. */
 #define DISK_FULL_RETRY_NS UINT64_C(100000000)
 
 /* Shards per data directory; more than any current machine has cores. */
-#define FOLDER_SHARDS_MAX 1024
+#define DIR_SHARDS_MAX 1024
 
 /* Partitions of one shard. */
 #define SHARD_PARTITIONS_MAX 65536
 
 /* Hash buckets in a shard's log tables, sized for a few thousand logs. */
-#define SHARD_LOG_CHAINS 4096
+#define SHARD_LOG_BUCKETS 4096
 
 /* Logs opened concurrently at startup; enough to keep the job threads busy. */
-#define SHARD_OPENINGS_MAX 16
+#define SHARD_LOADS_MAX 16
 
 /* -- Key-value tables -- */
 
@@ -411,8 +411,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Tables allocate memory in slabs, each holding slots of one size or part of the index. Larger
  * entries than the maximum slot are allocated individually. */
-#define KV_UNIT_BYTES      ((size_t)(64 * KIB))
-#define KV_PLACE_BYTES_MAX ((size_t)(8 * KIB))
+#define KV_UNIT_BYTES     ((size_t)(64 * KIB))
+#define KV_SLOT_BYTES_MAX ((size_t)(8 * KIB))
 
 /* How far a full table may exceed its memory limit to store tombstones, which free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
@@ -451,7 +451,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * milliseconds that a write waits for readers to release evicted memory, and the cap on an entry's
  * use count (above 3 the hit rate did not improve). */
 #define KV_PAGES_SHARE     32
-#define KV_CACHE_LOOKS_MAX 64
+#define KV_CACHE_SCAN_MAX  64
 #define KV_CACHE_WAITS_MAX 1000
 #define KV_USES_MAX        3
 
@@ -496,8 +496,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* How long a deleted topic's tombstone is kept after its grace period, so that a node that was down
  * learns to delete its replicas. */
-#define CLUSTER_GONE_MS  INT64_C(2592000000)
-#define CLUSTER_GONE_MAX 50000
+#define CLUSTER_TOMBSTONE_MS   INT64_C(2592000000)
+#define CLUSTER_TOMBSTONES_MAX 50000
 
 /* Minimum number of other nodes that a node shares partitions with, and the maximum number of
  * replica groups tracked. 1,000 nodes at this width form about 2,000 groups. */
@@ -519,7 +519,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_KEPT_BYTES_MAX ((uint64_t)(8 * MIB))
 
 /* Maximum handshake size; small because any client can send one. */
-#define TRANSPORT_GREETING_BYTES_MAX ((uint32_t)(64 * KIB))
+#define TRANSPORT_HANDSHAKE_BYTES_MAX ((uint32_t)(64 * KIB))
 
 /* Per-connection limits on unprocessed received bytes and on queued outgoing bytes: two of the
  * largest frames. Each higher priority may exceed the send limit by another eighth. */
@@ -534,11 +534,11 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * connection id has 16 bits for its slot. */
 #define TRANSPORT_CONNECTIONS_DEFAULT 1024
 #define TRANSPORT_CONNECTIONS_MAX     16384
-#define TRANSPORT_OWN_MAX             4096
+#define TRANSPORT_OUTBOUND_MAX        4096
 
 /* Idle timeout of a connection, and the heartbeats that an idle sender sends in that time. */
 #define TRANSPORT_IDLE_MS_DEFAULT 5000
-#define TRANSPORT_BEATS           4
+#define TRANSPORT_HEARTBEATS      4
 
 /* Exponential reconnect backoff, cut short if the peer connects to us, and the timeout of one
  * attempt. */
@@ -547,7 +547,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRANSPORT_DIAL_MS_MAX          3000
 
 /* How long a closing connection may take to drain its send queue. */
-#define TRANSPORT_ENDING_MS 1000
+#define TRANSPORT_DRAIN_MS 1000
 
 /* Read buffer sizes. An idle connection has its own small buffer. */
 #define TRANSPORT_READ_BYTES_QUIET ((size_t)(4 * KIB))
@@ -594,21 +594,21 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Initial rebalance delay of an empty group, so that members that start together rebalance once;
  * and the interval between timeout checks. */
 #define GROUP_DELAY_NS UINT64_C(200000000)
-#define GROUP_LOOK_NS  UINT64_C(50000000)
+#define GROUP_POLL_NS  UINT64_C(50000000)
 
 /* An empty group expires this long after its last commit; and the interval between expiry
  * checks. */
-#define GROUP_IDLE_MS  INT64_C(604800000)
-#define GROUP_CHORE_NS UINT64_C(10000000000)
+#define GROUP_IDLE_MS         INT64_C(604800000)
+#define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
 
 /* How long offset commits may be held back while in-flight writes drain so that a group can be
  * deleted. */
-#define GROUP_REST_NS UINT64_C(1000000000)
+#define GROUP_DRAIN_NS UINT64_C(1000000000)
 
 /* Group records being committed at once per `__offsets` partition, and how long a request waits for
  * the coordinator to load and commit. */
-#define GROUP_SAVES_MAX 64
-#define GROUP_ANSWER_NS UINT64_C(5000000000)
+#define GROUP_SAVES_MAX   64
+#define GROUP_RESPONSE_NS UINT64_C(5000000000)
 
 /* -- Configuration -- */
 
@@ -635,7 +635,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define PORT_STEP    10
 
 /* A follower may start an election after missing this many consecutive heartbeats. */
-#define HEARTBEATS_A_TIMEOUT 3
+#define HEARTBEATS_PER_TIMEOUT 3
 
 /* The default election timeout keeps failover brief without mistaking a busy machine for a dead
  * one. */
@@ -658,8 +658,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CONFIG_SHOWN_BYTES_MAX   48
 
 /* Maximum replication factor, and the default for clusters of three or more nodes. */
-#define REPLICATION_FACTOR_MAX   7
-#define REPLICATION_FACTOR_USUAL 3
+#define REPLICATION_FACTOR_MAX     7
+#define REPLICATION_FACTOR_DEFAULT 3
 
 /* -- Wire protocol -- */
 
@@ -677,12 +677,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define WIRE_STATUS_BYTES_MAX   (1 << 20)
 
 /* Maximum array lengths in messages. Larger heartbeats and offset requests are split. */
-#define WIRE_NODES_MAX      (EPOCH_NODES - 1)
-#define WIRE_REPLICAS_MAX   (2 * QUORUM_VOTERS_MAX)
-#define WIRE_TOPICS_MAX     65536
-#define WIRE_PARTITIONS_MAX 65536
-#define WIRE_BEAT_ROWS_MAX  65536
-#define WIRE_OFFSETS_MAX    16384
+#define WIRE_NODES_MAX          (EPOCH_NODES - 1)
+#define WIRE_REPLICAS_MAX       (2 * QUORUM_VOTERS_MAX)
+#define WIRE_TOPICS_MAX         65536
+#define WIRE_PARTITIONS_MAX     65536
+#define WIRE_HEARTBEAT_ROWS_MAX 65536
+#define WIRE_OFFSETS_MAX        16384
 
 /* Consumer group messages: bytes per subscription or assignment, members, protocols, and groups per
  * response. */
@@ -695,23 +695,23 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* How often a shard publishes its statistics, which takes about 0.1% of its time. Every 128
  * partitions add another interval. */
-#define BOARD_INTERVAL_MS            UINT64_C(200)
-#define BOARD_PARTITIONS_AN_INTERVAL 128U
+#define STATS_INTERVAL_MS             UINT64_C(200)
+#define STATS_PARTITIONS_PER_INTERVAL 128U
 
 /* Length of the status text that says what a node is waiting for. */
-#define BOARD_WAITING_BYTES_MAX 128
+#define STATS_WAITING_BYTES_MAX 128
 
 /* Server log: maximum line length, queued lines, event types that are rate-limited separately, and
  * lines per second for each type. */
-#define LOGGER_LINE_BYTES_MAX 2048
-#define LOGGER_LINES_MAX      512U
-#define LOGGER_EVENTS_MAX     128U
-#define LOGGER_LINES_A_SECOND 20U
+#define LOGGER_LINE_BYTES_MAX   2048
+#define LOGGER_LINES_MAX        512U
+#define LOGGER_EVENTS_MAX       128U
+#define LOGGER_LINES_PER_SECOND 20U
 
 /* Capacity of a shard's queues for peer and client frames, and for messages from other shards. A
  * few milliseconds of load, so that backpressure reaches senders early. */
-#define WORKER_LETTERS_MAX 16384
-#define WORKER_NOTES_MAX   4096
+#define WORKER_MSGS_MAX       16384
+#define WORKER_SHARD_MSGS_MAX 4096
 
 /* Threads per node for blocking disk jobs, such as reading, writing and creating segments. */
 #define SERVER_JOB_THREADS 4
@@ -729,7 +729,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* -- Nodes -- */
 
 /* Maximum number of seed nodes. */
-#define CLUSTER_SEATS_MAX 16
+#define CLUSTER_SEED_NODES_MAX 16
 
 /* Voters of the metadata log. Five tolerate two failures; other nodes are learners. */
 #define METADATA_VOTERS_MAX 5
@@ -742,33 +742,33 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Replication messages that a replica queues while its log is full. Later ones are dropped and
  * resent. */
-#define LETTERS_HELD_MAX 64
+#define MSGS_HELD_MAX 64
 
 /* Maximum fetch response, unless a single batch is larger. */
 #define FETCH_BYTES_MAX ((size_t)(8 * MIB))
 
 /* How long a fetch may spend confirming with other replicas that the local high watermark is
  * current. */
-#define FETCH_LEVEL_NS UINT64_C(5000000000)
+#define FETCH_READ_INDEX_NS UINT64_C(5000000000)
 
 /* Retry interval after a failed read of an internal log. */
-#define FEED_RETRY_NS UINT64_C(1000000000)
+#define APPLIER_RETRY_NS UINT64_C(1000000000)
 
 /* Scratch space for the arrays of one decoded message. */
-#define STATION_SCRATCH_BYTES ((size_t)(4 * MIB))
-#define STATION_ROWS_BYTES    ((size_t)(2 * MIB))
+#define BROKER_SCRATCH_BYTES ((size_t)(4 * MIB))
+#define BROKER_ROWS_BYTES    ((size_t)(2 * MIB))
 
 /* Replicas per status response from a shard, which takes 1 to 2 ms to build. */
 #define STATUS_ROWS_MAX 1000
 
 /* Interval at which a shard polls for conditions that raise no event. */
-#define STATION_LOOK_NS UINT64_C(10000000)
+#define BROKER_POLL_NS UINT64_C(10000000)
 
 /* Upper bound on the failure detector's adaptive timeout, in election timeouts. */
-#define BEATS_PATIENCE 3
+#define FAILURE_DETECTOR_TIMEOUTS_MAX 3
 
 /* Memory for the table of partition leaders that serves metadata requests. */
-#define OFFICE_LEADS_BYTES_MAX ((uint64_t)(32 * MIB))
+#define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
 
 /* -- Clients -- */
 
@@ -789,21 +789,21 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* A retryable request is resent after this long without a response. Nodes are asked to respond
  * within the shorter time. */
-#define CLIENT_PATIENCE_NS   UINT64_C(10000000000)
-#define CLIENT_ANSWER_MS_MAX 8000
+#define CLIENT_RESEND_NS       UINT64_C(10000000000)
+#define CLIENT_RESPONSE_MS_MAX 8000
 
 /* If a node does not respond for this long, it may be frozen or partitioned, and the client asks
  * other nodes for the leader. Longer than a fetch's long poll. */
-#define CLIENT_DOUBT_NS UINT64_C(1500000000)
+#define CLIENT_UNRESPONSIVE_NS UINT64_C(1500000000)
 
 /* Retry delays for a call whose connection is full, that has no connection yet, or that got a
  * retryable error (backs off to 64 times that). */
-#define CLIENT_BUSY_NS  UINT64_C(1000000)
-#define CLIENT_LOOK_NS  UINT64_C(20000000)
-#define CLIENT_AGAIN_NS UINT64_C(2000000)
+#define CLIENT_BUSY_NS    UINT64_C(1000000)
+#define CLIENT_POLL_NS    UINT64_C(20000000)
+#define CLIENT_BACKOFF_NS UINT64_C(2000000)
 
 /* Call timeouts are checked at this interval rather than on every call. */
-#define CLIENT_REST_NS UINT64_C(1000000000)
+#define CLIENT_TIMEOUT_CHECK_NS UINT64_C(1000000000)
 
 /* Default fetch size, and how long a fetch waits at the node for new records. */
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
@@ -821,12 +821,12 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* How long describing a group waits for the controller and for end offsets, which a leaderless
  * partition cannot supply. */
-#define CLIENT_LOOK_MS_MAX 3000
+#define CLIENT_DESCRIBE_MS_MAX 3000
 
 /* Poll interval for a leadership transfer, and the time after which the leader has given up and the
  * request is repeated. */
-#define CLIENT_LEAD_LOOK_NS  50000000
-#define CLIENT_LEAD_AGAIN_NS UINT64_C(2000000000)
+#define CLIENT_TRANSFER_POLL_NS  50000000
+#define CLIENT_TRANSFER_RETRY_NS UINT64_C(2000000000)
 
 /* How long an unknown partition is assumed to be still being created, and the minimum interval
  * between metadata refreshes. */
@@ -848,7 +848,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define PRODUCER_MEMORY_BYTES_DEFAULT  ((uint64_t)(32 * MIB))
 
 /* Retry interval for a producer that waits for other users of the client to free memory. */
-#define PRODUCER_ROOM_NS UINT64_C(2000000)
+#define PRODUCER_SPACE_NS UINT64_C(2000000)
 
 /* Records returned by one consumer poll. */
 #define CONSUMER_RECORDS_DEFAULT 500
@@ -862,10 +862,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Extra time that a poll waits to commit the offsets of revoked partitions. Without that commit,
  * the new owner rereads some records. */
-#define CONSUMER_KEEP_MS_MAX 3000
+#define CONSUMER_REVOKE_COMMIT_MS_MAX 3000
 
 ASSERT_STATIC(BLOCK_BYTES % SECTOR_BYTES == 0, "a block is a whole number of sectors");
-ASSERT_STATIC(STORE_SHARDS_MAX <= FOLDER_SHARDS_MAX,
+ASSERT_STATIC(STORE_SHARDS_MAX <= DIR_SHARDS_MAX,
               "a data directory can hold all shards of a store");
 ASSERT_STATIC(BATCH_BYTES_MAX <= SEGMENT_BYTES_MAX, "every batch fits into some segment");
 ASSERT_STATIC(REPLICATION_FACTOR_MAX <= QUORUM_VOTERS_MAX,

@@ -26,21 +26,21 @@ struct list_node {
 
 /* Must be initialized with list_init(). */
 struct list {
-    struct list_node ends;
+    struct list_node sentinel;
 };
 
 /** Initialize @list as empty. */
 static inline void list_init(struct list *list)
 {
-    list->ends = (struct list_node){.previous = &list->ends, .next = &list->ends};
+    list->sentinel = (struct list_node){.previous = &list->sentinel, .next = &list->sentinel};
 }
 
 /** Return whether @list has no element. */
 static inline bool list_is_empty(const struct list *list)
 {
-    ASSERT(list->ends.next);
+    ASSERT(list->sentinel.next);
 
-    return list->ends.next == &list->ends;
+    return list->sentinel.next == &list->sentinel;
 }
 
 /** Return whether @node is in a list. */
@@ -64,13 +64,13 @@ static inline void list_insert_after(struct list_node *previous, struct list_nod
 /** Insert @node at the front of @list. */
 static inline void list_push_front(struct list *list, struct list_node *node)
 {
-    list_insert_after(&list->ends, node);
+    list_insert_after(&list->sentinel, node);
 }
 
 /** Insert @node at the back of @list. */
 static inline void list_push_back(struct list *list, struct list_node *node)
 {
-    list_insert_after(list->ends.previous, node);
+    list_insert_after(list->sentinel.previous, node);
 }
 
 /** Unlink @node from its list. */
@@ -88,13 +88,13 @@ static inline void list_remove(struct list_node *node)
 /** Return the first node of @list, NULL if it is empty. */
 static inline struct list_node *list_first(const struct list *list)
 {
-    return list_is_empty(list) ? NULL : list->ends.next;
+    return list_is_empty(list) ? NULL : list->sentinel.next;
 }
 
 /** Return the last node of @list, NULL if it is empty. */
 static inline struct list_node *list_last(const struct list *list)
 {
-    return list_is_empty(list) ? NULL : list->ends.previous;
+    return list_is_empty(list) ? NULL : list->sentinel.previous;
 }
 
 /** Remove and return the first node, or NULL if @list is empty. */
@@ -108,8 +108,8 @@ static inline struct list_node *list_pop_front(struct list *list)
 }
 
 /* Iterate from front to back. The body may remove the current node. */
-#define LIST_FOREACH(node, list)                                                     \
-    for (struct list_node * (node) = (list)->ends.next, *node##_next = (node)->next; \
-         (node) != &(list)->ends; (node) = node##_next, node##_next = (node)->next)
+#define LIST_FOREACH(node, list)                                                         \
+    for (struct list_node * (node) = (list)->sentinel.next, *node##_next = (node)->next; \
+         (node) != &(list)->sentinel; (node) = node##_next, node##_next = (node)->next)
 
 #endif /* BASE_LIST_H */

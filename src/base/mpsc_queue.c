@@ -3,81 +3,84 @@
 
 #include "base/assert.h"
 
-void ring_init(struct ring *ring, struct ring_cell *cells, size_t cell_count)
+void mpsc_init(struct mpsc_queue *mpsc_queue, struct mpsc_cell *cells, size_t cell_count)
 {
     ASSERT(cell_count >= 2);
     ASSERT((cell_count & (cell_count - 1)) == 0);
 
     for (size_t index = 0; index < cell_count; index++) {
-        atomic_init(&cells[index].turn, index);
+        atomic_init(&cells[index].sequence, index);
         cells[index].item = NULL;
     }
-    atomic_init(&ring->tail, 0);
-    atomic_init(&ring->is_armed, false);
-    ring->head = 0;
-    ring->cells = cells;
-    ring->cell_mask = cell_count - 1;
+    atomic_init(&mpsc_queue->tail, 0);
+    atomic_init(&mpsc_queue->is_armed, false);
+    mpsc_queue->head = 0;
+    mpsc_queue->cells = cells;
+    mpsc_queue->cell_mask = cell_count - 1;
 }
 
-bool ring_push(struct ring *ring, void *item, bool *ret_must_wake)
+bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item, bool *ret_must_wake)
 {
     /* Retry if another producer claimed the position first or the loaded value was stale. */
-    uint64_t position = atomic_load_explicit(&ring->tail, memory_order_relaxed);
-    struct ring_cell *cell = &ring->cells[position & ring->cell_mask];
+    uint64_t position = atomic_load_explicit(&mpsc_queue->tail, memory_order_relaxed);
+    struct mpsc_cell *cell = &mpsc_queue->cells[position & mpsc_queue->cell_mask];
     for (bool is_taken = false; !is_taken;) {
-        uint64_t turn = atomic_load_explicit(&cell->turn, memory_order_acquire);
-        int64_t ahead = (int64_t)(turn - position);
+        uint64_t sequence = atomic_load_explicit(&cell->sequence, memory_order_acquire);
+        int64_t ahead = (int64_t)(sequence - position);
         if (ahead < 0) {
             return false; /* RNG-3: full; the cell holds an item from the previous lap. */
         }
         if (ahead > 0) {
-            position = atomic_load_explicit(&ring->tail, memory_order_relaxed);
+            position = atomic_load_explicit(&mpsc_queue->tail, memory_order_relaxed);
         } else {
-            is_taken = atomic_compare_exchange_weak_explicit(
-                &ring->tail, &position, position + 1, memory_order_relaxed, memory_order_relaxed);
+            is_taken =
+                atomic_compare_exchange_weak_explicit(&mpsc_queue->tail, &position, position + 1,
+                                                      memory_order_relaxed, memory_order_relaxed);
         }
         if (!is_taken) {
-            cell = &ring->cells[position & ring->cell_mask];
+            cell = &mpsc_queue->cells[position & mpsc_queue->cell_mask];
         }
     }
 
     cell->item = item;
-    /* Sequentially consistent; pairs with ring_arm(). */
-    atomic_store(&cell->turn, position + 1);
-    *ret_must_wake = atomic_load(&ring->is_armed) && atomic_exchange(&ring->is_armed, false);
+    /* Sequentially consistent; pairs with mpsc_arm(). */
+    atomic_store(&cell->sequence, position + 1);
+    *ret_must_wake =
+        atomic_load(&mpsc_queue->is_armed) && atomic_exchange(&mpsc_queue->is_armed, false);
     return true;
 }
 
-void *ring_pop(struct ring *ring)
+void *mpsc_pop(struct mpsc_queue *mpsc_queue)
 {
-    struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];
-    uint64_t turn = atomic_load_explicit(&cell->turn, memory_order_acquire);
-    if (turn != ring->head + 1) {
-        ASSERT(turn == ring->head); /* RNG-1: only the consumer empties cells. */
+    struct mpsc_cell *cell = &mpsc_queue->cells[mpsc_queue->head & mpsc_queue->cell_mask];
+    uint64_t sequence = atomic_load_explicit(&cell->sequence, memory_order_acquire);
+    if (sequence != mpsc_queue->head + 1) {
+        ASSERT(sequence == mpsc_queue->head); /* RNG-1: only the consumer empties cells. */
         return NULL;
     }
 
     void *item = cell->item;
     ASSERT(item);
     cell->item = NULL;
-    atomic_store_explicit(&cell->turn, ring->head + ring->cell_mask + 1, memory_order_release);
-    ring->head++;
+    atomic_store_explicit(&cell->sequence, mpsc_queue->head + mpsc_queue->cell_mask + 1,
+                          memory_order_release);
+    mpsc_queue->head++;
     return item;
 }
 
-bool ring_arm(struct ring *ring)
+bool mpsc_arm(struct mpsc_queue *mpsc_queue)
 {
-    /* Sequentially consistent; pairs with ring_push(). */
-    atomic_store(&ring->is_armed, true);
-    const struct ring_cell *cell = &ring->cells[ring->head & ring->cell_mask];
-    bool is_empty = atomic_load(&cell->turn) == ring->head;
+    /* Sequentially consistent; pairs with mpsc_push(). */
+    atomic_store(&mpsc_queue->is_armed, true);
+    const struct mpsc_cell *cell = &mpsc_queue->cells[mpsc_queue->head & mpsc_queue->cell_mask];
+    bool is_empty = atomic_load(&cell->sequence) == mpsc_queue->head;
     if (!is_empty) {
-        ring_disarm(ring);
+        mpsc_disarm(mpsc_queue);
     }
     return is_empty;
 }
 
-void ring_disarm(struct ring *ring)
+void mpsc_disarm(struct mpsc_queue *mpsc_queue)
 {
-    atomic_store_explicit(&ring->is_armed, false, memory_order_relaxed);
+    atomic_store_explicit(&mpsc_queue->is_armed, false, memory_order_relaxed);
 }

@@ -18,7 +18,7 @@ static const char *const mutant_names[MUTANT_END] = {
 };
 
 /* Return the mutant named in the environment. Aborts on an unknown name. */
-static enum mutant choose(void)
+static enum mutant read_mutant_from_env(void)
 {
     const char *wanted = getenv(MUTANT_VARIABLE);
     if (!wanted) {
@@ -33,7 +33,7 @@ static enum mutant choose(void)
     abort();
 }
 
-bool mutant_is_chosen(enum mutant mutant)
+bool mutant_is_enabled(enum mutant mutant)
 {
     ASSERT(mutant > MUTANT_NONE);
     ASSERT(mutant < MUTANT_END);
@@ -42,7 +42,7 @@ bool mutant_is_chosen(enum mutant mutant)
     static _Atomic int chosen_once = -1;
     int chosen = atomic_load_explicit(&chosen_once, memory_order_relaxed);
     if (chosen < 0) {
-        chosen = (int)choose();
+        chosen = (int)read_mutant_from_env();
         atomic_store_explicit(&chosen_once, chosen, memory_order_relaxed);
     }
     return chosen == (int)mutant;

@@ -31,9 +31,9 @@ enum mutant {
 #ifdef PYR_MUTANTS
 
 /** Return whether @mutant is enabled in this process. Thread-safe. */
-bool mutant_is_chosen(enum mutant mutant);
+bool mutant_is_enabled(enum mutant mutant);
 
-#define MUTANT(name) mutant_is_chosen(MUTANT_##name)
+#define MUTANT(name) mutant_is_enabled(MUTANT_##name)
 
 #else
 

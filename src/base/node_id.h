@@ -51,12 +51,14 @@ static inline bool storage_id_is_set(const struct storage_id *id)
 /* Prefix of a storage id that is independent of the assignment epoch. */
 #define STORAGE_ID_DISK_BYTES 12
 
-/** Return the storage id of a replica on @disk with the assignment epoch @stay. */
-static inline struct storage_id storage_id_of_stay(const struct storage_id *disk, uint32_t stay)
+/** Return the storage id of a replica on @disk with the assignment epoch @assignment_epoch. */
+static inline struct storage_id storage_id_for_assignment(const struct storage_id *disk,
+                                                          uint32_t assignment_epoch)
 {
     struct storage_id id = *disk;
-    for (int index = STORAGE_ID_BYTES - 1; index >= STORAGE_ID_DISK_BYTES; index--, stay >>= 8) {
-        id.value[index] ^= (uint8_t)stay;
+    for (int index = STORAGE_ID_BYTES - 1; index >= STORAGE_ID_DISK_BYTES;
+         index--, assignment_epoch >>= 8) {
+        id.value[index] ^= (uint8_t)assignment_epoch;
     }
     return id;
 }
@@ -69,13 +71,15 @@ static inline bool storage_id_same_disk(const struct storage_id *left,
 }
 
 /** Return the assignment epoch encoded in @id, the storage id of a replica on @disk. */
-static inline uint32_t storage_id_stay(const struct storage_id *id, const struct storage_id *disk)
+static inline uint32_t storage_id_assignment_epoch(const struct storage_id *id,
+                                                   const struct storage_id *disk)
 {
-    uint32_t stay = 0;
+    uint32_t assignment_epoch = 0;
     for (int index = STORAGE_ID_DISK_BYTES; index < STORAGE_ID_BYTES; index++) {
-        stay = stay << 8 | (uint32_t)(id->value[index] ^ disk->value[index]);
+        assignment_epoch =
+            assignment_epoch << 8 | (uint32_t)(id->value[index] ^ disk->value[index]);
     }
-    return stay;
+    return assignment_epoch;
 }
 
 #endif /* BASE_NODE_ID_H */

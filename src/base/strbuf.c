@@ -7,19 +7,19 @@
 
 #include "base/assert.h"
 
-struct text text_of(char *data, size_t bytes_room)
+struct text text_of(char *data, size_t capacity)
 {
-    ASSERT(bytes_room > 0);
+    ASSERT(capacity > 0);
 
     data[0] = '\0';
-    return (struct text){.data = data, .bytes_room = bytes_room};
+    return (struct text){.data = data, .capacity = capacity};
 }
 
 void text_clear(struct text *text)
 {
     ASSERT(text->data);
 
-    *text = text_of(text->data, text->bytes_room);
+    *text = text_of(text->data, text->capacity);
 }
 
 void text_put(struct text *text, const char *more)
@@ -29,35 +29,35 @@ void text_put(struct text *text, const char *more)
 
 void text_put_bytes(struct text *text, struct bytes more)
 {
-    ASSERT(text->count < text->bytes_room); /* TXT-1 */
+    ASSERT(text->count < text->capacity); /* TXT-1 */
     ASSERT(more.data || more.count == 0);
 
-    if (text->is_cut || more.count == 0) {
+    if (text->is_truncated || more.count == 0) {
         return;
     }
-    size_t room = text->bytes_room - 1 - text->count;
-    size_t taken = more.count < room ? more.count : room;
+    size_t space = text->capacity - 1 - text->count;
+    size_t taken = more.count < space ? more.count : space;
     memcpy(text->data + text->count, more.data, taken);
     text->count += taken;
     text->data[text->count] = '\0';
-    text->is_cut = taken < more.count;
+    text->is_truncated = taken < more.count;
 }
 
 void text_format(struct text *text, const char *format, ...)
 {
-    ASSERT(text->count < text->bytes_room); /* TXT-1 */
+    ASSERT(text->count < text->capacity); /* TXT-1 */
 
-    if (text->is_cut) {
+    if (text->is_truncated) {
         return;
     }
-    size_t room = text->bytes_room - text->count;
+    size_t space = text->capacity - text->count;
     va_list arguments;
     va_start(arguments, format);
-    int written = vsnprintf(text->data + text->count, room, format, arguments);
+    int written = vsnprintf(text->data + text->count, space, format, arguments);
     va_end(arguments);
     ASSERT(written >= 0);
-    text->is_cut = (size_t)written >= room;
-    text->count += text->is_cut ? room - 1 : (size_t)written;
+    text->is_truncated = (size_t)written >= space;
+    text->count += text->is_truncated ? space - 1 : (size_t)written;
 }
 
 /* Return how many bytes the valid UTF-8 character at the start of @bytes has, 0 if there is none
@@ -129,12 +129,12 @@ void text_put_json_string(struct text *text, struct bytes value)
 
     size_t count_before = text->count;
     text_put(text, "\"");
-    for (size_t done = 0; done < value.count && !text->is_cut;) {
+    for (size_t done = 0; done < value.count && !text->is_truncated;) {
         done += put_json_character(
             text, (struct bytes){.data = value.data + done, .count = value.count - done});
     }
     text_put(text, "\"");
-    if (text->is_cut) {
+    if (text->is_truncated) {
         text->count = count_before;
         text->data[text->count] = '\0';
     }

@@ -21,12 +21,12 @@
 struct text {
     char *data;        /* NUL-terminated. */
     size_t count;      /* Length, excluding the NUL. */
-    size_t bytes_room; /* Buffer size, including the NUL; at least 1. */
-    bool is_cut;       /* The output was truncated. */
+    size_t capacity;   /* Buffer size, including the NUL; at least 1. */
+    bool is_truncated; /* The output was truncated. */
 };
 
-/** Return an empty builder over the @bytes_room bytes at @data, which must outlive it. */
-struct text text_of(char *data, size_t bytes_room);
+/** Return an empty builder over the @capacity bytes at @data, which must outlive it. */
+struct text text_of(char *data, size_t capacity);
 
 /** Make @text empty again. */
 void text_clear(struct text *text);

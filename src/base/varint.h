@@ -24,8 +24,8 @@
 /** Return how many bytes varint_put() writes for @value. */
 static inline size_t varint_bytes(int64_t value)
 {
-    uint64_t folded = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
-    unsigned bits = 64U - (unsigned)__builtin_clzll(folded | 1U);
+    uint64_t zigzag = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
+    unsigned bits = 64U - (unsigned)__builtin_clzll(zigzag | 1U);
     return (bits + 6U) / 7U;
 }
 
@@ -44,13 +44,13 @@ size_t varint_get32_slow(struct bytes data, int32_t *ret_value);
 static inline size_t varint_get64(struct bytes data, int64_t *ret_value)
 {
     if (data.count >= 1 && data.data[0] < 0x80) {
-        uint32_t folded = data.data[0];
-        *ret_value = (int32_t)((folded >> 1) ^ (0U - (folded & 1U)));
+        uint32_t zigzag = data.data[0];
+        *ret_value = (int32_t)((zigzag >> 1) ^ (0U - (zigzag & 1U)));
         return 1;
     }
     if (data.count >= 2 && data.data[1] < 0x80) {
-        uint32_t folded = (data.data[0] & 0x7FU) | ((uint32_t)data.data[1] << 7);
-        *ret_value = (int32_t)((folded >> 1) ^ (0U - (folded & 1U)));
+        uint32_t zigzag = (data.data[0] & 0x7FU) | ((uint32_t)data.data[1] << 7);
+        *ret_value = (int32_t)((zigzag >> 1) ^ (0U - (zigzag & 1U)));
         return 2;
     }
     return varint_get64_slow(data, ret_value);
@@ -60,13 +60,13 @@ static inline size_t varint_get64(struct bytes data, int64_t *ret_value)
 static inline size_t varint_get32(struct bytes data, int32_t *ret_value)
 {
     if (data.count >= 1 && data.data[0] < 0x80) {
-        uint32_t folded = data.data[0];
-        *ret_value = (int32_t)((folded >> 1) ^ (0U - (folded & 1U)));
+        uint32_t zigzag = data.data[0];
+        *ret_value = (int32_t)((zigzag >> 1) ^ (0U - (zigzag & 1U)));
         return 1;
     }
     if (data.count >= 2 && data.data[1] < 0x80) {
-        uint32_t folded = (data.data[0] & 0x7FU) | ((uint32_t)data.data[1] << 7);
-        *ret_value = (int32_t)((folded >> 1) ^ (0U - (folded & 1U)));
+        uint32_t zigzag = (data.data[0] & 0x7FU) | ((uint32_t)data.data[1] << 7);
+        *ret_value = (int32_t)((zigzag >> 1) ^ (0U - (zigzag & 1U)));
         return 2;
     }
     return varint_get32_slow(data, ret_value);

@@ -94,7 +94,9 @@ bool commands_has_noun(const char *noun)
 }
 
 /* Report @typed as an unknown subcommand of @noun, or as an unknown command if @noun is NULL. */
-static enum pyr_err word_unknown(const char *noun, const char *typed, struct pyr_error *reterr)
+static enum pyr_err unknown_command_error(const char *noun,
+                                          const char *typed,
+                                          struct pyr_error *reterr)
 {
     char words[NAMES_MAX][WORD_BYTES];
     const char *names[NAMES_MAX];
@@ -138,16 +140,16 @@ enum pyr_err commands_find(int argc,
         }
     }
     if (!commands_has_noun(argv[0])) {
-        return word_unknown(NULL, argv[0], reterr);
+        return unknown_command_error(NULL, argv[0], reterr);
     }
     if (argc == 1 || argv[1][0] == '-') {
         return err_set(reterr, PYR_ERR_INVALID, "missing subcommand; see pyralog %s --help",
                        argv[0]);
     }
-    return word_unknown(argv[0], argv[1], reterr);
+    return unknown_command_error(argv[0], argv[1], reterr);
 }
 
-const char *commands_noun(const char *noun, size_t bytes)
+const char *commands_group_summary(const char *noun, size_t bytes)
 {
     size_t index = 0;
     while (strlen(nouns[index].noun) != bytes || strncmp(nouns[index].noun, noun, bytes) != 0) {
@@ -163,8 +165,8 @@ void commands_help(const char *noun, FILE *out)
                   "pyralog%s%s - %s\n\nUsage:\n  pyralog%s%s COMMAND [options] [arguments]\n\n"
                   "Commands:\n",
                   noun ? " " : "", noun ? noun : "",
-                  noun ? commands_noun(noun, strlen(noun)) : "an append-only log", noun ? " " : "",
-                  noun ? noun : "");
+                  noun ? commands_group_summary(noun, strlen(noun)) : "an append-only log",
+                  noun ? " " : "", noun ? noun : "");
     for (size_t index = 0; commands_at(index); index++) {
         char first[WORD_BYTES];
         bool has_word = command_word(commands_at(index), 0, first);

@@ -59,7 +59,7 @@ MUST_CHECK enum pyr_err commands_find(int argc,
 bool commands_has_noun(const char *noun);
 
 /** Return the one-line summary of the command group @noun, which is @bytes long. */
-const char *commands_noun(const char *noun, size_t bytes);
+const char *commands_group_summary(const char *noun, size_t bytes);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */
 void commands_help(const char *noun, FILE *out);

@@ -132,7 +132,7 @@ static int completion_run(const struct args_command *command, int argc, char **a
 {
     struct completion_options options = {.shell = 0};
     struct args_found found;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
@@ -147,7 +147,7 @@ static int completion_run(const struct args_command *command, int argc, char **a
 static const struct args_option completion_table[] = {
     {.name = "shell",
      .value = "SHELL",
-     .fallback = "bash",
+     .default_value = "bash",
      .kind = ARGS_CHOICE,
      .field = offsetof(struct completion_options, shell),
      .names = shells,

@@ -35,7 +35,8 @@ static void put_described(const char *noun, size_t bytes, FILE *out)
         bool is_noun = !noun && words[count] == ' ';
         const char *shown = is_its ? words + count + 1 : words;
         (void)fprintf(out, " '%.*s:", (int)strcspn(shown, " "), shown);
-        completion_zsh_quote(is_noun ? commands_noun(words, count) : command->summary, ":\\", out);
+        completion_zsh_quote(is_noun ? commands_group_summary(words, count) : command->summary,
+                             ":\\", out);
         (void)fputc('\'', out);
     }
 }

@@ -18,27 +18,27 @@ struct config_options {
     struct args_list assignments;
 };
 
-/* Parse the arguments and load the configuration. Returns the same as typed_config_load. */
-static int config_take(const struct args_command *command,
+/* Parse the arguments and load the configuration. Returns the same as config_args_load. */
+static int load_config(const struct args_command *command,
                        int argc,
                        char **argv,
                        struct settings **ret_settings)
 {
     struct config_options options = {.assignments = {.count = 0}};
     struct args_found found;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count <= 1);
-    return typed_config_load(command, found.operand_count > 0 ? found.operands[0] : NULL,
-                             &options.assignments, ret_settings);
+    return config_args_load(command, found.operand_count > 0 ? found.operands[0] : NULL,
+                            &options.assignments, ret_settings);
 }
 
 static int check_run(const struct args_command *command, int argc, char **argv)
 {
     struct settings *settings = NULL;
-    int status = config_take(command, argc, argv, &settings);
+    int status = load_config(command, argc, argv, &settings);
     if (status >= 0) {
         return status;
     }
@@ -56,20 +56,20 @@ static int check_run(const struct args_command *command, int argc, char **argv)
 static int page_print(void (*put)(const struct config_target *target, struct text *text),
                       const struct config_target *target)
 {
-    char *room = malloc(PAGE_BYTES);
-    ASSERT(room != NULL);
-    struct text text = text_of(room, PAGE_BYTES);
+    char *space = malloc(PAGE_BYTES);
+    ASSERT(space != NULL);
+    struct text text = text_of(space, PAGE_BYTES);
     put(target, &text);
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
     int status = fputs(text.data, stdout) < 0 ? 1 : 0;
-    free(room);
+    free(space);
     return status;
 }
 
 static int print_run(const struct args_command *command, int argc, char **argv)
 {
     struct settings *settings = NULL;
-    int status = config_take(command, argc, argv, &settings);
+    int status = load_config(command, argc, argv, &settings);
     if (status >= 0) {
         return status;
     }
@@ -87,7 +87,7 @@ static void put_schema(const struct config_target *target, struct text *text)
 static int schema_run(const struct args_command *command, int argc, char **argv)
 {
     struct args_found found;
-    int status = args_begin(command, argc, argv, NULL, &found);
+    int status = args_parse_or_help(command, argc, argv, NULL, &found);
     ASSERT(command->option_count == 0);
     return status >= 0 ? status : page_print(put_schema, NULL);
 }

@@ -18,7 +18,7 @@
 #include "server/dev_cluster.h"
 
 struct dev_options {
-    const char *folder;
+    const char *dir;
     int64_t nodes;
     int64_t port;
     struct args_list assignments;
@@ -36,20 +36,20 @@ static void dev_failed(void *ctx)
     signals_wake(&dev->signals);
 }
 
-static void welcome(const struct dev_options *options, const struct ensemble *ensemble)
+static void print_welcome(const struct dev_options *options, const struct dev_cluster *dev_cluster)
 {
-    const char *first = ensemble_client_address(ensemble, 0);
+    const char *first = dev_cluster_client_address(dev_cluster, 0);
     (void)printf("%s in this process, data and logs in %s/\n\n"
                  "  node  clients           dashboard\n",
-                 plural((uint64_t)options->nodes, "node").text, options->folder);
+                 plural((uint64_t)options->nodes, "node").text, options->dir);
     for (int64_t index = 0; index < options->nodes; index++) {
         (void)printf("  %-4" PRId64 "  %-16s  http://%s/\n", index + 1,
-                     ensemble_client_address(ensemble, index),
-                     ensemble_http_address(ensemble, index));
+                     dev_cluster_client_address(dev_cluster, index),
+                     dev_cluster_http_address(dev_cluster, index));
     }
     (void)printf("\nTry, in another terminal:\n\n");
     if (strcmp(first, "127.0.0.1:9192") != 0) {
-        (void)printf("  export " REACH_VARIABLE "=%s\n", first);
+        (void)printf("  export " CONNECT_VARIABLE "=%s\n", first);
     }
     (void)printf("  pyralog topic create orders\n"
                  "  echo hello | pyralog produce orders\n"
@@ -60,19 +60,19 @@ static void welcome(const struct dev_options *options, const struct ensemble *en
     (void)fflush(stdout);
 }
 
-/* Run @ensemble until a stop signal arrives. Return the exit status. */
-static int dev_serve(struct dev *dev, struct ensemble *ensemble)
+/* Run @dev_cluster until a stop signal arrives. Return the exit status. */
+static int dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
 {
-    struct second second;
+    struct force_exit second;
     while (signals_wait(&dev->signals, -1) != SIGNALS_STOP) {
         if (atomic_load(&dev->has_failed)) {
             (void)fputs("pyralog: dev: a node failed; see its log for the cause\n", stderr);
             _exit(1); /* Skip the clean shutdown: a failed node must not write anything more. */
         }
     }
-    second_begin(&second, &dev->signals, "pyralog: dev: stopped immediately\n");
-    bool is_stopped = ensemble_stop(ensemble);
-    second_end(&second);
+    force_exit_arm(&second, &dev->signals, "pyralog: dev: stopped immediately\n");
+    bool is_stopped = dev_cluster_stop(dev_cluster);
+    force_exit_disarm(&second);
     if (!is_stopped) {
         (void)fputs("pyralog: dev: shutdown timed out; the next start will run recovery\n", stderr);
         _exit(1);
@@ -83,11 +83,11 @@ static int dev_serve(struct dev *dev, struct ensemble *ensemble)
 static int dev_run(const struct args_command *command, int argc, char **argv)
 {
     struct dev dev = {.signals = {.signals = -1, .wake = -1}};
-    struct dev_options options = {.folder = NULL};
+    struct dev_options options = {.dir = NULL};
     struct args_found found;
     struct pyr_error error;
-    struct ensemble *ensemble = NULL;
-    int status = args_begin(command, argc, argv, &options, &found);
+    struct dev_cluster *dev_cluster = NULL;
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
@@ -95,16 +95,17 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
     if (signals_open(&dev.signals, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
-    const struct ensemble_options ensemble_options = {.folder = options.folder,
-                                                      .nodes = options.nodes,
-                                                      .port = options.port,
-                                                      .assignments = options.assignments.texts,
-                                                      .assignment_count = options.assignments.count,
-                                                      .ctx = &dev,
-                                                      .failed = dev_failed};
-    if (ensemble_start(&ensemble_options, &ensemble, &error) == PYR_OK) {
-        welcome(&options, ensemble);
-        status = dev_serve(&dev, ensemble);
+    const struct dev_cluster_options dev_cluster_options = {
+        .dir = options.dir,
+        .nodes = options.nodes,
+        .port = options.port,
+        .assignments = options.assignments.texts,
+        .assignment_count = options.assignments.count,
+        .ctx = &dev,
+        .failed = dev_failed};
+    if (dev_cluster_start(&dev_cluster_options, &dev_cluster, &error) == PYR_OK) {
+        print_welcome(&options, dev_cluster);
+        status = dev_serve(&dev, dev_cluster);
     } else {
         status = args_fail(command, &error);
     }
@@ -115,16 +116,16 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
 static const struct args_option dev_table[] = {
     {.name = "dir",
      .value = "DIR",
-     .fallback = "pyralog-dev",
+     .default_value = "pyralog-dev",
      .kind = ARGS_TEXT,
-     .field = offsetof(struct dev_options, folder),
+     .field = offsetof(struct dev_options, dir),
      .help = "directory for the nodes' data and logs"},
     {.name = "nodes",
      .value = "N",
-     .fallback = "3",
+     .default_value = "3",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dev_options, nodes),
-     .range = {.min = 1, .max = ENSEMBLE_NODES_MAX},
+     .range = {.min = 1, .max = DEV_CLUSTER_NODES_MAX},
      .help = "number of nodes; fixed once the directory has been created"},
     {.name = "port",
      .value = "PORT",

@@ -12,7 +12,7 @@
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
 
 /* Options that may also come before the command. */
-static const struct args_option global_table[] = {REACH_ROWS(0, "")};
+static const struct args_option global_table[] = {CONNECT_ROWS(0, "")};
 static const struct args_command globals = {.options = global_table,
                                             .option_count =
                                                 sizeof global_table / sizeof *global_table};
@@ -38,11 +38,11 @@ int main(int argc, char **argv)
     }
     if (is_help(argv[1]) && argc == 2) {
         commands_help(NULL, stdout);
-        return args_end(&program, 0);
+        return args_finish(&program, 0);
     }
     if (strcmp(argv[1], "--version") == 0) {
         args_version(&program);
-        return args_end(&program, 0);
+        return args_finish(&program, 0);
     }
     /* "pyralog help log dump" is "pyralog log dump --help". */
     bool asks_help = is_help(argv[1]);
@@ -55,17 +55,17 @@ int main(int argc, char **argv)
                                      &word_count, &error);
     if (err != PYR_OK && asks_noun && commands_has_noun(argv[first])) {
         commands_help(argv[first], stdout);
-        return args_end(&program, 0);
+        return args_finish(&program, 0);
     }
     if (err != PYR_OK) {
         return args_fail(&program, &error);
     }
     if (asks_help) {
         args_help(command, stdout);
-        return args_end(&program, 0);
+        return args_finish(&program, 0);
     }
     int used = first + word_count;
     char **arguments = argv + used - leading_count;
     memmove(arguments, leading, (size_t)leading_count * sizeof *arguments);
-    return args_end(command, command->run(command, argc - used + leading_count, arguments));
+    return args_finish(command, command->run(command, argc - used + leading_count, arguments));
 }

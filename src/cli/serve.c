@@ -38,12 +38,12 @@ struct serving {
 };
 
 /* Send @state to the service manager (sd_notify). Failures are only logged. */
-static void tell_manager(const struct serving *serving, const char *state)
+static void notify_service_manager(const struct serving *serving, const char *state)
 {
     struct pyr_error error;
     if (notify_send(getenv("NOTIFY_SOCKET"), state, &error) != PYR_OK) {
-        LOG(serving->logger, LOGGER_WARNING, "manager_not_told",
-            LOGGER_WORDS("reason", error.message));
+        LOG(serving->logger, LOGGER_WARNING, "service_notify_failed",
+            LOGGER_STRING("reason", error.message));
     }
 }
 
@@ -75,14 +75,14 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
 }
 
 /* Log a warning if the node listens on a non-loopback address. */
-static void warn_of_strangers(const struct serving *serving)
+static void warn_if_insecure(const struct serving *serving)
 {
     const struct config_node *config = &serving->settings->loaded.config.node;
     if (!config_is_local(config->client_address) || !config_is_local(config->peer_address) ||
         !config_is_local(config->http_address)) {
-        LOG(serving->logger, LOGGER_WARNING, "open_to_others",
-            LOGGER_WORDS("text", "network.allow_insecure: any client that can reach this node can "
-                                 "read, write and delete all data"));
+        LOG(serving->logger, LOGGER_WARNING, "insecure_listener",
+            LOGGER_STRING("text", "network.allow_insecure: any client that can reach this node can "
+                                  "read, write and delete all data"));
     }
 }
 
@@ -90,20 +90,20 @@ static void warn_of_strangers(const struct serving *serving)
 static void reload(struct serving *serving)
 {
     struct settings *settings = NULL;
-    tell_manager(serving, "RELOADING=1");
+    notify_service_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
-    int status = typed_config_load(serving->command, serving->options.file,
-                                   &serving->options.assignments, &settings);
+    int status = config_args_load(serving->command, serving->options.file,
+                                  &serving->options.assignments, &settings);
     if (status < 0) {
         logger_set_level(serving->logger,
                          (enum logger_level)settings->loaded.config.node.log_level);
     }
     LOG(serving->logger, status < 0 ? LOGGER_INFO : LOGGER_WARNING, "reloaded",
-        LOGGER_WORDS("text", status < 0 ? "reopened log.file and reloaded log.level"
-                                        : "reopened log.file; log.level is unchanged because the "
-                                          "configuration is invalid"));
+        LOGGER_STRING("text", status < 0 ? "reopened log.file and reloaded log.level"
+                                         : "reopened log.file; log.level is unchanged because the "
+                                           "configuration is invalid"));
     settings_free(settings);
-    tell_manager(serving, "READY=1");
+    notify_service_manager(serving, "READY=1");
 }
 
 /* Run until a stop signal arrives. Return false if the node failed. */
@@ -112,7 +112,7 @@ static bool run(struct serving *serving, const struct server *server)
     uint64_t watchdog_ms = notify_watchdog_ms(getenv("WATCHDOG_USEC"));
     int timeout_ms = watchdog_ms > 0 && watchdog_ms < INT32_MAX ? (int)watchdog_ms : -1;
     for (;;) {
-        enum signals_news news = signals_wait(&serving->signals, timeout_ms);
+        enum signals_event news = signals_wait(&serving->signals, timeout_ms);
         if (atomic_load(&serving->has_failed)) {
             return false;
         }
@@ -123,7 +123,7 @@ static bool run(struct serving *serving, const struct server *server)
             reload(serving);
         }
         if (timeout_ms > 0 && !server_health(server)) {
-            tell_manager(serving, "WATCHDOG=1");
+            notify_service_manager(serving, "WATCHDOG=1");
         }
     }
 }
@@ -131,30 +131,30 @@ static bool run(struct serving *serving, const struct server *server)
 /* Shut down @server. Return whether the shutdown was clean. */
 static bool stop(struct serving *serving, struct server *server)
 {
-    struct second second;
-    tell_manager(serving, "STOPPING=1");
-    second_begin(&second, &serving->signals, "pyralog: serve: stopped immediately\n");
+    struct force_exit second;
+    notify_service_manager(serving, "STOPPING=1");
+    force_exit_arm(&second, &serving->signals, "pyralog: serve: stopped immediately\n");
     bool is_stopped = server_stop(server);
-    second_end(&second);
+    force_exit_disarm(&second);
     return is_stopped;
 }
 
 /* Print advice for recovering from a corrupt data directory. */
-static void tell_way_out(const struct config *config)
+static void print_recovery_advice(const struct config *config)
 {
     ASSERT(config->node.data_dir[0] != 0);
 
-    const char *folder = config->node.data_dir;
+    const char *dir = config->node.data_dir;
     if (config->node.cluster_nodes.count > 1) {
         (void)fprintf(stderr,
                       "  Next: move '%s' away and start this node with an empty directory; it will "
                       "replicate the data from the other nodes.\n",
-                      folder);
+                      dir);
     } else {
         (void)fprintf(stderr,
                       "  Next: restore the missing files, or run 'pyralog log verify %s' to see "
                       "what is intact; there is no other replica.\n",
-                      folder);
+                      dir);
     }
 }
 
@@ -163,13 +163,13 @@ static int serve(struct serving *serving)
 {
     struct server *server = NULL;
     struct pyr_error error;
-    struct host host = host_look("");
+    struct host host = host_detect("");
     host.files_max = host_raise_files();
     enum pyr_err err = log_open(serving, &error);
     if (err != PYR_OK) {
         return args_fail(serving->command, &error);
     }
-    warn_of_strangers(serving);
+    warn_if_insecure(serving);
     const struct server_options options = {.config = &serving->settings->loaded.config,
                                            .logger = serving->logger,
                                            .host = host,
@@ -179,11 +179,11 @@ static int serve(struct serving *serving)
     if (err != PYR_OK) {
         int status = args_fail(serving->command, &error);
         if (err == PYR_ERR_CORRUPT) {
-            tell_way_out(options.config);
+            print_recovery_advice(options.config);
         }
         return status;
     }
-    tell_manager(serving, "READY=1");
+    notify_service_manager(serving, "READY=1");
     if (run(serving, server) && stop(serving, server)) {
         return 0;
     }
@@ -196,13 +196,13 @@ static int serve_run(const struct args_command *command, int argc, char **argv)
     struct serving serving = {.command = command, .signals = {.signals = -1, .wake = -1}};
     struct args_found found;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &serving.options, &found);
+    int status = args_parse_or_help(command, argc, argv, &serving.options, &found);
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 0);
-    status = typed_config_load(command, serving.options.file, &serving.options.assignments,
-                               &serving.settings);
+    status = config_args_load(command, serving.options.file, &serving.options.assignments,
+                              &serving.settings);
     if (status >= 0) {
         return status;
     }

@@ -19,27 +19,27 @@ void pyr_client_options_init(struct pyr_client_options *options)
 }
 
 /* Free @client, which may be partly initialized. */
-static void program_free(struct pyr_client *client)
+static void api_client_free(struct pyr_client *client)
 {
     client_close(client->client);
     io_destroy(client->io);
-    fork_mark_free(client->fork_mark);
+    fork_guard_free(client->fork_mark);
     (void)pthread_mutex_destroy(&client->lock);
     free(client);
 }
 
 /* Initialize @client. Signals are blocked meanwhile, so that its threads inherit a full mask. */
-static enum pyr_err program_open(struct pyr_client *client,
-                                 const char *addresses,
-                                 const struct pyr_client_options *options,
-                                 struct pyr_error *reterr)
+static enum pyr_err api_client_init(struct pyr_client *client,
+                                    const char *addresses,
+                                    const struct pyr_client_options *options,
+                                    struct pyr_error *reterr)
 {
     sigset_t all;
     sigset_t before;
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     ASSERT(!client->io);
 
-    enum pyr_err err = fork_mark_make(&client->fork_mark, reterr);
+    enum pyr_err err = fork_guard_create(&client->fork_mark, reterr);
     if (err == PYR_OK) {
         err = io_create(&io_options, &client->io, reterr);
     }
@@ -54,7 +54,7 @@ static enum pyr_err program_open(struct pyr_client *client,
                                          .memory_bytes_max = options->memory_bytes_max,
                                          /* Not NNG: its threads outlive the client, and it aborts a
                                           * forked child that opens a new client. */
-                                         .carrier = TRANSPORT_CARRIER_SOCKET};
+                                         .backend = TRANSPORT_BACKEND_SOCKET};
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     err = client_open(&inner, &client->client, reterr);
@@ -81,9 +81,9 @@ enum pyr_err pyr_client_open(const char *addresses,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     (void)pthread_mutex_init(&client->lock, NULL);
-    enum pyr_err err = program_open(client, addresses, given, reterr);
+    enum pyr_err err = api_client_init(client, addresses, given, reterr);
     if (err != PYR_OK) {
-        program_free(client);
+        api_client_free(client);
         return err;
     }
     *ret_client = client;
@@ -92,24 +92,24 @@ enum pyr_err pyr_client_open(const char *addresses,
 
 void pyr_client_close(struct pyr_client *client)
 {
-    if (client && program_check_fork(client, NULL) == PYR_OK) {
+    if (client && api_check_fork(client, NULL) == PYR_OK) {
         ASSERT(client->client);
-        program_free(client);
+        api_client_free(client);
     }
 }
 
 /* -- Shared helpers -- */
 
-enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
+enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr)
 {
-    if (!fork_mark_holds(client->fork_mark)) {
+    if (!fork_guard_is_owner(client->fork_mark)) {
         return err_set(reterr, PYR_ERR_FORKED,
                        "this client was opened before a fork, in another process");
     }
     return PYR_OK;
 }
 
-enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr)
+enum pyr_err api_check_topic(const char *name, struct pyr_error *reterr)
 {
     size_t bytes = name ? strlen(name) : 0;
 
@@ -120,14 +120,14 @@ enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-enum pyr_err program_topic_open(struct pyr_client *client,
-                                const char *name,
-                                struct client_topic **ret_topic,
-                                struct pyr_error *reterr)
+enum pyr_err api_topic_open(struct pyr_client *client,
+                            const char *name,
+                            struct client_topic **ret_topic,
+                            struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     if (err == PYR_OK) {
-        err = program_check_topic(name, reterr);
+        err = api_check_topic(name, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -137,41 +137,41 @@ enum pyr_err program_topic_open(struct pyr_client *client,
     return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no topic '%s'", name) : err;
 }
 
-void program_tell_begin(struct pyr_client *client, struct teller *teller)
+void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread)
 {
-    ASSERT(!teller->next);
+    ASSERT(!callback_thread->next);
 
-    teller->thread = pthread_self();
+    callback_thread->thread = pthread_self();
     (void)pthread_mutex_lock(&client->lock);
-    teller->next = client->tellers;
-    client->tellers = teller;
+    callback_thread->next = client->callback_threads;
+    client->callback_threads = callback_thread;
     (void)pthread_mutex_unlock(&client->lock);
 }
 
-void program_tell_end(struct pyr_client *client, struct teller *teller)
+void api_callback_exit(struct pyr_client *client, struct callback_thread *callback_thread)
 {
     (void)pthread_mutex_lock(&client->lock);
-    struct teller **at = &client->tellers;
-    while (*at != teller) {
+    struct callback_thread **at = &client->callback_threads;
+    while (*at != callback_thread) {
         ASSERT(*at);
         at = &(*at)->next;
     }
-    *at = teller->next;
+    *at = callback_thread->next;
     (void)pthread_mutex_unlock(&client->lock);
 }
 
-bool program_is_telling(struct pyr_client *client)
+bool api_is_in_callback(struct pyr_client *client)
 {
     (void)pthread_mutex_lock(&client->lock);
-    const struct teller *teller = client->tellers;
-    while (teller && !pthread_equal(teller->thread, pthread_self())) {
-        teller = teller->next;
+    const struct callback_thread *callback_thread = client->callback_threads;
+    while (callback_thread && !pthread_equal(callback_thread->thread, pthread_self())) {
+        callback_thread = callback_thread->next;
     }
     (void)pthread_mutex_unlock(&client->lock);
-    return teller != NULL;
+    return callback_thread != NULL;
 }
 
-uint64_t program_deadline_ns(const struct pyr_client *client, int64_t timeout_ms)
+uint64_t api_deadline_ns(const struct pyr_client *client, int64_t timeout_ms)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
     uint64_t left_ms = (IO_TIME_NEVER - now_ns) / NS_PER_MS;

@@ -12,9 +12,9 @@
 #include "client/client.h"
 
 /* Marks a thread that is running delivery callbacks. */
-struct teller {
+struct callback_thread {
     pthread_t thread;
-    struct teller *next;
+    struct callback_thread *next;
 };
 
 struct pyr_client {
@@ -23,40 +23,40 @@ struct pyr_client {
     const uint8_t *fork_mark;
 
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
-    struct teller *tellers;
+    struct callback_thread *callback_threads;
 };
 
 /** Return PYR_OK, or PYR_ERR_FORKED in a child of the process that opened @client. Thread-safe. */
-enum pyr_err program_check_fork(const struct pyr_client *client, struct pyr_error *reterr);
+enum pyr_err api_check_fork(const struct pyr_client *client, struct pyr_error *reterr);
 
 /** Return PYR_OK if @name has a valid length for a topic name, or else PYR_ERR_INVALID. */
-enum pyr_err program_check_topic(const char *name, struct pyr_error *reterr);
+enum pyr_err api_check_topic(const char *name, struct pyr_error *reterr);
 
 /** Open the topic @name like client_topic_open, after checking for a fork and validating the
  * name. */
-MUST_CHECK enum pyr_err program_topic_open(struct pyr_client *client,
-                                           const char *name,
-                                           struct client_topic **ret_topic,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err api_topic_open(struct pyr_client *client,
+                                       const char *name,
+                                       struct client_topic **ret_topic,
+                                       struct pyr_error *reterr);
 
 /** Ask the controller for @topic, or for all topics if it is NULL. The caller must release
  * @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
-MUST_CHECK enum pyr_err program_metadata(struct pyr_client *client,
-                                         const char *topic,
-                                         struct client_call *ret_call,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err api_fetch_metadata(struct pyr_client *client,
+                                           const char *topic,
+                                           struct client_call *ret_call,
+                                           struct pyr_error *reterr);
 
-/** Mark this thread as running callbacks. @teller must stay valid until program_tell_end. */
-void program_tell_begin(struct pyr_client *client, struct teller *teller);
+/** Mark this thread as running callbacks. @callback_thread must stay valid until api_callback_exit. */
+void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread);
 
-/** Remove the mark that program_tell_begin set. */
-void program_tell_end(struct pyr_client *client, struct teller *teller);
+/** Remove the mark that api_callback_enter set. */
+void api_callback_exit(struct pyr_client *client, struct callback_thread *callback_thread);
 
 /** Return whether this thread is inside a delivery callback of any producer, and so must not
  * block. */
-bool program_is_telling(struct pyr_client *client);
+bool api_is_in_callback(struct pyr_client *client);
 
 /** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */
-uint64_t program_deadline_ns(const struct pyr_client *client, int64_t timeout_ms);
+uint64_t api_deadline_ns(const struct pyr_client *client, int64_t timeout_ms);
 
 #endif /* CLIENT_API_H */

@@ -21,34 +21,34 @@
 
 void client_wake(struct client *client)
 {
-    client->has_news = true;
-    (void)pthread_cond_signal(&client->news);
+    client->has_work = true;
+    (void)pthread_cond_signal(&client->wakeup);
 }
 
 /* Run one due timer, releasing the lock meanwhile. Return false if none is due. */
-static bool chores_run(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
+static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
-    for (struct client_chore **at = &client->chores; *at; at = &(*at)->next) {
-        struct client_chore *chore = *at;
-        ASSERT(chore->is_listed);
-        if (chore->due_ns > now_ns) {
-            *ret_next_ns = chore->due_ns < *ret_next_ns ? chore->due_ns : *ret_next_ns;
+    for (struct client_timer **at = &client->timers; *at; at = &(*at)->next) {
+        struct client_timer *timer = *at;
+        ASSERT(timer->is_listed);
+        if (timer->due_ns > now_ns) {
+            *ret_next_ns = timer->due_ns < *ret_next_ns ? timer->due_ns : *ret_next_ns;
             continue;
         }
-        *at = chore->next;
-        chore->is_listed = false;
-        chore->is_running = true;
+        *at = timer->next;
+        timer->is_listed = false;
+        timer->is_running = true;
         client_unlock(client);
-        chore->run(chore);
+        timer->run(timer);
         client_lock(client);
-        chore->is_running = false;
-        (void)pthread_cond_broadcast(&client->turns);
+        timer->is_running = false;
+        (void)pthread_cond_broadcast(&client->progress);
         return true;
     }
     return false;
 }
 
-static void keeper_sleep(struct client *client, uint64_t until_ns)
+static void housekeeper_sleep(struct client *client, uint64_t until_ns)
 {
     struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                              .tv_nsec = (long)(until_ns % NS_PER_S)};
@@ -56,31 +56,32 @@ static void keeper_sleep(struct client *client, uint64_t until_ns)
     ASSERT(!client->is_closing);
 
     if (until_ns == IO_TIME_NEVER) {
-        (void)pthread_cond_wait(&client->news, &client->lock);
+        (void)pthread_cond_wait(&client->wakeup, &client->lock);
     } else {
-        (void)pthread_cond_timedwait(&client->news, &client->lock, &until);
+        (void)pthread_cond_timedwait(&client->wakeup, &client->lock, &until);
     }
 }
 
-static void *keeper_run(void *arg)
+static void *housekeeper_run(void *arg)
 {
     struct client *client = arg;
 
     client_lock(client);
     while (!client->is_closing) {
-        client->has_news = false;
+        client->has_work = false;
         client->wake_ns = IO_TIME_NEVER; /* Any deadline set from now on triggers another pass. */
         uint64_t now_ns = io_now_mono_ns(client->io);
-        uint64_t next_ns = calls_look(client, now_ns);
-        bool has_worked = calls_tell(client) || topics_refresh(client, now_ns, &next_ns) ||
-                          chores_run(client, now_ns, &next_ns) ||
+        uint64_t next_ns = calls_poll(client, now_ns);
+        bool has_worked = calls_run_callback(client) || topics_refresh(client, now_ns, &next_ns) ||
+                          timers_run(client, now_ns, &next_ns) ||
                           links_connect(client, now_ns, &next_ns);
-        if (!has_worked && !client->has_news && !client->is_closing) {
+        if (!has_worked && !client->has_work && !client->is_closing) {
             /* While calls are active, use a short sleep so that each call need not signal this
              * thread. */
-            uint64_t rest_ns = client->is_used ? now_ns + CLIENT_REST_NS : IO_TIME_NEVER;
+            uint64_t idle_until_ns =
+                client->is_used ? now_ns + CLIENT_TIMEOUT_CHECK_NS : IO_TIME_NEVER;
             client->is_used = false;
-            keeper_sleep(client, next_ns < rest_ns ? next_ns : rest_ns);
+            housekeeper_sleep(client, next_ns < idle_until_ns ? next_ns : idle_until_ns);
         }
     }
     ASSERT(client->is_closing);
@@ -88,40 +89,40 @@ static void *keeper_run(void *arg)
     return NULL;
 }
 
-void client_chore_start(struct client *client, struct client_chore *chore, uint64_t due_ns)
+void client_timer_start(struct client *client, struct client_timer *timer, uint64_t due_ns)
 {
-    ASSERT(chore->run);
+    ASSERT(timer->run);
 
     client_lock(client);
-    if (!chore->is_listed) {
-        chore->is_listed = true;
-        chore->due_ns = due_ns;
-        chore->next = client->chores;
-        client->chores = chore;
-    } else if (due_ns < chore->due_ns) {
-        chore->due_ns = due_ns;
+    if (!timer->is_listed) {
+        timer->is_listed = true;
+        timer->due_ns = due_ns;
+        timer->next = client->timers;
+        client->timers = timer;
+    } else if (due_ns < timer->due_ns) {
+        timer->due_ns = due_ns;
     }
-    if (chore->due_ns < client->wake_ns) {
+    if (timer->due_ns < client->wake_ns) {
         client_wake(client);
     }
     client_unlock(client);
 }
 
-void client_chore_stop(struct client *client, struct client_chore *chore)
+void client_timer_stop(struct client *client, struct client_timer *timer)
 {
-    ASSERT(chore->run);
+    ASSERT(timer->run);
 
     client_lock(client);
-    while (chore->is_running) {
-        (void)pthread_cond_wait(&client->turns, &client->lock);
+    while (timer->is_running) {
+        (void)pthread_cond_wait(&client->progress, &client->lock);
     }
-    struct client_chore **at = &client->chores;
-    while (chore->is_listed && *at != chore) {
+    struct client_timer **at = &client->timers;
+    while (timer->is_listed && *at != timer) {
         at = &(*at)->next;
     }
-    if (chore->is_listed) {
-        *at = chore->next;
-        chore->is_listed = false;
+    if (timer->is_listed) {
+        *at = timer->next;
+        timer->is_listed = false;
     }
     client_unlock(client);
 }
@@ -137,10 +138,10 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (frame_peek((struct bytes){frame->data, frame->count}, frame->count, &header, NULL) !=
         PYR_OK) {
         transport_close(client->transport, from->connection, "received an invalid frame");
-    } else if (header.kind == WIRE_CLIENT_HELLO_ANSWER) {
-        links_greeted(client, from->connection, frame);
+    } else if (header.kind == WIRE_CLIENT_HELLO_RESPONSE) {
+        links_on_handshake(client, from->connection, frame);
     } else {
-        calls_answered(client, from->connection, frame);
+        calls_on_response(client, from->connection, frame);
         return;
     }
     transport_buffer_release(frame);
@@ -148,7 +149,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    calls_lost(ctx, from->connection, reason);
+    calls_on_closed(ctx, from->connection, reason);
 }
 
 /* Add the comma-separated addresses in @text. */
@@ -169,7 +170,7 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
 }
 
 /* Initialize the locks and start the housekeeper with all signals blocked. */
-static enum pyr_err keeper_start(struct client *client, struct pyr_error *reterr)
+static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
     sigset_t all;
@@ -178,12 +179,12 @@ static enum pyr_err keeper_start(struct client *client, struct pyr_error *reterr
     (void)pthread_mutex_init(&client->lock, NULL);
     (void)pthread_condattr_init(&attributes);
     (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&client->news, &attributes);
-    (void)pthread_cond_init(&client->turns, &attributes);
+    (void)pthread_cond_init(&client->wakeup, &attributes);
+    (void)pthread_cond_init(&client->progress, &attributes);
     (void)pthread_condattr_destroy(&attributes);
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = pthread_create(&client->keeper, NULL, keeper_run, client);
+    int error = pthread_create(&client->housekeeper, NULL, housekeeper_run, client);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the client's thread");
 }
@@ -222,7 +223,7 @@ enum pyr_err client_open(const struct client_options *options,
         options->memory_bytes_max > 0 ? options->memory_bytes_max : CLIENT_MEMORY_BYTES_DEFAULT;
     const struct transport_options transport = {
         .io = io,
-        .carrier = options->carrier,
+        .backend = options->backend,
         .limits = {.buffer_bytes_max = memory_bytes,
                    .window_bytes = memory_bytes / CLIENT_WINDOW_PARTS,
                    .connections_max = 1},
@@ -232,7 +233,7 @@ enum pyr_err client_open(const struct client_options *options,
         err = addresses_add(client, options->addresses, reterr);
     }
     if (err == PYR_OK) {
-        err = keeper_start(client, reterr);
+        err = housekeeper_start(client, reterr);
     }
     if (err != PYR_OK) {
         client_free(client);
@@ -251,41 +252,41 @@ void client_close(struct client *client)
     client->is_closing = true;
     client_wake(client);
     client_unlock(client);
-    int error = pthread_join(client->keeper, NULL);
+    int error = pthread_join(client->housekeeper, NULL);
     ASSERT(error == 0);
 
     transport_stop(client->transport); /* No responses arrive after this. */
     client_lock(client);
     calls_close(client);
-    while (calls_tell(client)) {
+    while (calls_run_callback(client)) {
     }
     client_unlock(client);
-    (void)pthread_cond_destroy(&client->turns);
-    (void)pthread_cond_destroy(&client->news);
+    (void)pthread_cond_destroy(&client->progress);
+    (void)pthread_cond_destroy(&client->wakeup);
     (void)pthread_mutex_destroy(&client->lock);
     client_free(client);
 }
 
 /* -- Blocking calls -- */
 
-static void ask_done(struct client_call *call)
+static void sync_call_done(struct client_call *call)
 {
     int error = sem_post(call->ctx);
     ASSERT(error == 0);
 }
 
-enum pyr_err client_ask(struct client *client,
-                        struct client_call *call,
-                        struct wire_message *message,
-                        struct transport_buffer *frame,
-                        struct pyr_error *reterr)
+enum pyr_err client_call_sync(struct client *client,
+                              struct client_call *call,
+                              struct wire_message *message,
+                              struct transport_buffer *frame,
+                              struct pyr_error *reterr)
 {
     sem_t wake;
     int error = sem_init(&wake, 0, 0);
     ASSERT(error == 0);
 
     call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
-    call->done = ask_done;
+    call->done = sync_call_done;
     call->ctx = &wake; /* cppcheck-suppress autoVariables ; it is done before this returns. */
     enum pyr_err err = client_call_start(client, call, message, frame, reterr);
     if (err == PYR_OK) {
@@ -301,7 +302,7 @@ enum pyr_err client_ask(struct client *client,
     return err;
 }
 
-void client_ask_all(struct client *client, struct client_question *questions, uint32_t count)
+void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count)
 {
     sem_t ended;
     uint32_t started = 0;
@@ -309,12 +310,12 @@ void client_ask_all(struct client *client, struct client_question *questions, ui
     ASSERT(error == 0);
 
     for (uint32_t index = 0; index < count; index++) {
-        struct client_call *call = &questions[index].call;
+        struct client_call *call = &requests[index].call;
         struct pyr_error refusal;
         call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
-        call->done = ask_done;
+        call->done = sync_call_done;
         call->ctx = &ended; /* cppcheck-suppress autoVariables ; as above. */
-        if (client_call_start(client, call, &questions[index].message, NULL, &refusal) == PYR_OK) {
+        if (client_call_start(client, call, &requests[index].message, NULL, &refusal) == PYR_OK) {
             started++;
         } else {
             call->error = refusal;
@@ -330,12 +331,12 @@ void client_ask_all(struct client *client, struct client_question *questions, ui
     (void)sem_destroy(&ended);
 }
 
-struct transport_buffer *client_frame_take(struct client *client,
-                                           enum wire_kind kind,
-                                           size_t payload_bytes,
-                                           struct bytes_mut *ret_payload)
+struct transport_buffer *client_frame_acquire(struct client *client,
+                                              enum wire_kind kind,
+                                              size_t payload_bytes,
+                                              struct bytes_mut *ret_payload)
 {
-    const struct wire_message message = {.kind = kind, .version = WIRE_VERSION_LEAST};
+    const struct wire_message message = {.kind = kind, .version = WIRE_VERSION_MIN};
     size_t head = wire_head_bytes(&message);
 
     struct transport_buffer *frame =
@@ -352,9 +353,10 @@ uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
            (uint64_t)(timeout_ms > 0 ? timeout_ms : client->timeout_ms) * NS_PER_MS;
 }
 
-uint32_t client_answer_ms(const struct client *client)
+uint32_t client_request_timeout_ms(const struct client *client)
 {
-    return client->timeout_ms < CLIENT_ANSWER_MS_MAX ? client->timeout_ms : CLIENT_ANSWER_MS_MAX;
+    return client->timeout_ms < CLIENT_RESPONSE_MS_MAX ? client->timeout_ms
+                                                       : CLIENT_RESPONSE_MS_MAX;
 }
 
 const char *client_name(const struct client *client)

@@ -15,7 +15,7 @@
  *      PYR_ERR_TIMEOUT    unknown: it was sent, but no response came
  *      any other error    it had no effect
  *
- * An idempotent call (`is_safe`), such as a read or an append with a sequence number, is also
+ * An idempotent call (`is_idempotent`), such as a read or an append with a sequence number, is also
  * retried when its outcome is unknown. If no node responds, the call fails at its deadline with the
  * last error. If too much is in flight, it is rejected immediately with PYR_ERR_BUSY.
  *
@@ -50,7 +50,7 @@ struct client_options {
     uint32_t connections;      /* Per node; see client_call.lane. */
     uint32_t timeout_ms;       /* Default timeout of calls. */
     uint64_t memory_bytes_max; /* Limit for in-flight frames. */
-    enum transport_carrier carrier;
+    enum transport_backend backend;
 };
 
 /**
@@ -101,7 +101,7 @@ MUST_CHECK enum pyr_err client_topics_open(struct client *client,
 void client_topic_close(struct client *client, struct client_topic *topic);
 
 /** Schedule a metadata refresh of all open topics. Does not block. */
-void client_topics_look(struct client *client);
+void client_topics_refresh(struct client *client);
 
 /** Return the name of @topic, valid while the topic is open. */
 const char *client_topic_name(const struct client_topic *topic);
@@ -117,7 +117,7 @@ struct client_partition *client_topic_partition(struct client *client,
 /** Return the log ID that identifies @partition in requests. */
 struct log_id client_partition_log(struct client *client, const struct client_partition *partition);
 
-/** Return the shard key for partition @number of @topic. Must match folder_shard_key in
+/** Return the shard key for partition @number of @topic. Must match dir_shard_key in
  * src/partition. */
 uint32_t client_shard(const char *topic, uint32_t number);
 
@@ -138,8 +138,8 @@ struct client_call {
     struct node_id node;                /* For CLIENT_NODE. */
     struct client_stream *stream;       /* NULL: no ordering is required. */
     uint32_t lane;                      /* Selects the connection, modulo the number per node. */
-    bool is_safe;                       /* Idempotent: safe to execute twice. */
-    bool is_silent;                     /* No response is expected; completes once sent. */
+    bool is_idempotent;                 /* Idempotent: safe to execute twice. */
+    bool is_one_way;                    /* No response is expected; completes once sent. */
     uint64_t deadline_ns;               /* Monotonic time. */
 
     /** Completion callback. Never called from within client_call_start. */
@@ -148,9 +148,10 @@ struct client_call {
 
     /* The result, valid until client_call_release. */
     struct pyr_error error;
-    struct wire_message answer; /* WIRE_NO_KIND if none arrived. Points into the next two fields. */
-    struct transport_buffer *answer_frame;
-    void *answer_rows;
+    struct wire_message
+        response; /* WIRE_NO_KIND if none arrived. Points into the next two fields. */
+    struct transport_buffer *response_frame;
+    void *response_rows;
 
     /* Private to the client. */
     struct transport_buffer *frame;
@@ -162,9 +163,9 @@ struct client_call {
     uint64_t missing_ns; /* Deadline for a missing log to appear; 0: not missing so far. */
     uint32_t tries;
     uint8_t state;
-    bool is_linking; /* Waiting for a connection. */
-    bool is_open;    /* An earlier attempt may have taken effect. */
-    bool is_refused; /* Failed its expected-end check, which does not break the stream. */
+    bool is_connecting;       /* Waiting for a connection. */
+    bool is_outcome_unknown;  /* An earlier attempt may have taken effect. */
+    bool is_condition_failed; /* Failed its expected-end check, which does not break the stream. */
     struct client_call *next;
     struct client_call *previous;
     struct client_call *stream_next;
@@ -185,7 +186,7 @@ struct client_stream {
  * Start @call with the request @message, which is only used during this function. Set its kind,
  * body and payload, and also its shard for a CLIENT_NODE request about a log.
  *
- * @frame is NULL, or a buffer from client_frame_take that already holds the payload. The client
+ * @frame is NULL, or a buffer from client_frame_acquire that already holds the payload. The client
  * takes ownership of it, even on error.
  *
  * PYR_ERR_BUSY: too much is in flight, and @call was not started. PYR_ERR_INVALID,
@@ -198,7 +199,7 @@ MUST_CHECK enum pyr_err client_call_start(struct client *client,
                                           struct pyr_error *reterr);
 
 /** Expire the deadline of the started @call, so that it completes as soon as possible. */
-void client_call_hurry(struct client *client, struct client_call *call);
+void client_call_cancel(struct client *client, struct client_call *call);
 
 /** Release the response of @call. */
 void client_call_release(struct client *client, struct client_call *call);
@@ -209,43 +210,43 @@ void client_call_release(struct client *client, struct client_call *call);
  * A deadline_ns of 0 selects the client's timeout. `done` and `ctx` are overwritten. The caller
  * must release the call, even after an error.
  */
-MUST_CHECK enum pyr_err client_ask(struct client *client,
-                                   struct client_call *call,
-                                   struct wire_message *message,
-                                   struct transport_buffer *frame,
-                                   struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_call_sync(struct client *client,
+                                         struct client_call *call,
+                                         struct wire_message *message,
+                                         struct transport_buffer *frame,
+                                         struct pyr_error *reterr);
 
-/** Send the METADATA request @message like client_ask. If a node other than the controller reports
+/** Send the METADATA request @message like client_call_sync. If a node other than the controller reports
  * a topic as missing, as can happen after an election, retry for a while: the topic may be new. */
-MUST_CHECK enum pyr_err client_metadata_ask(struct client *client,
-                                            struct client_call *call,
-                                            const struct wire_message *message,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_fetch_metadata(struct client *client,
+                                              struct client_call *call,
+                                              const struct wire_message *message,
+                                              struct pyr_error *reterr);
 
 /* A call and its request message. */
-struct client_question {
+struct client_request {
     struct client_call call;
     struct wire_message message;
 };
 
-/** Send the @count @questions concurrently and wait for all of them, like client_ask. Each call
+/** Send the @count @requests concurrently and wait for all of them, like client_call_sync. Each call
  * holds its own result and must be released. */
-void client_ask_all(struct client *client, struct client_question *questions, uint32_t count);
+void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count);
 
 /** Allocate a frame for a message of @kind, without strings or arrays, and a payload of
  * @payload_bytes, and store the payload area in @ret_payload. Return NULL at the memory limit. Pass
  * the frame to client_call_start or transport_buffer_release. */
-struct transport_buffer *client_frame_take(struct client *client,
-                                           enum wire_kind kind,
-                                           size_t payload_bytes,
-                                           struct bytes_mut *ret_payload);
+struct transport_buffer *client_frame_acquire(struct client *client,
+                                              enum wire_kind kind,
+                                              size_t payload_bytes,
+                                              struct bytes_mut *ret_payload);
 
 /** Return the monotonic time @timeout_ms from now; 0 selects the client's timeout. */
 uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms);
 
 /** Return the server-side timeout to put in a request, in milliseconds. It is capped, so that a
  * dead node is abandoned in time to retry elsewhere. */
-uint32_t client_answer_ms(const struct client *client);
+uint32_t client_request_timeout_ms(const struct client *client);
 
 /** Return the client name that is sent to nodes. */
 const char *client_name(const struct client *client);
@@ -256,19 +257,19 @@ struct io *client_io(struct client *client);
 /* -- Timers -- */
 
 /* A one-shot timer, owned by the caller. Zero it, then set run and ctx. */
-struct client_chore {
-    void (*run)(struct client_chore *chore); /* Runs on the housekeeper thread; must not block. */
+struct client_timer {
+    void (*run)(struct client_timer *timer); /* Runs on the housekeeper thread; must not block. */
     void *ctx;
     uint64_t due_ns; /* This and the following fields are private. */
     bool is_listed;
     bool is_running;
-    struct client_chore *next;
+    struct client_timer *next;
 };
 
-/** Schedule @chore for @due_ns, unless it is already scheduled earlier. Thread-safe. */
-void client_chore_start(struct client *client, struct client_chore *chore, uint64_t due_ns);
+/** Schedule @timer for @due_ns, unless it is already scheduled earlier. Thread-safe. */
+void client_timer_start(struct client *client, struct client_timer *timer, uint64_t due_ns);
 
-/** Cancel @chore and wait until it is not running. Must not be called from its callback. */
-void client_chore_stop(struct client *client, struct client_chore *chore);
+/** Cancel @timer and wait until it is not running. Must not be called from its callback. */
+void client_timer_stop(struct client *client, struct client_timer *timer);
 
 #endif /* CLIENT_CLIENT_H */

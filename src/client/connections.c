@@ -15,7 +15,7 @@
 #include "client/internal.h"
 #include "transport/address.h"
 
-#define GREETING_BYTES 512
+#define HANDSHAKE_BYTES 512
 
 /* The handshake's correlation ID is unused, so it holds four CRLFs. An HTTP server waits for a line
  * end; with these it rejects the handshake at once instead of staying silent. */
@@ -66,7 +66,7 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
         return err_set(reterr, PYR_ERR_INVALID, "address is too long: %d characters (maximum %zu)",
                        count, sizeof text - 1);
     }
-    enum pyr_err err = address_read(text, &read, reterr);
+    enum pyr_err err = address_parse(text, &read, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -74,11 +74,11 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
     if (!node) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the node at '%s'", text);
     }
-    node->is_typed = true;
+    node->is_bootstrap = true;
     return PYR_OK;
 }
 
-void links_learn(struct client *client, int32_t id, struct bytes address)
+void links_set_address(struct client *client, int32_t id, struct bytes address)
 {
     struct client_node *node = id > 0 ? node_find(client, id) : NULL;
 
@@ -87,7 +87,7 @@ void links_learn(struct client *client, int32_t id, struct bytes address)
     }
     if (!node) {
         (void)node_add(client, id, address); /* On failure a later refresh retries. */
-    } else if (!node->is_typed) {
+    } else if (!node->is_bootstrap) {
         memcpy(node->address, address.data, address.count);
         node->address[address.count] = '\0';
     }
@@ -97,7 +97,7 @@ void links_learn(struct client *client, int32_t id, struct bytes address)
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)
 {
-    return link->is_doubted || (link->connection == 0 && link->retry_ns > now_ns);
+    return link->is_unresponsive || (link->connection == 0 && link->retry_ns > now_ns);
 }
 
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
@@ -114,9 +114,10 @@ struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now
     ASSERT(client->node_count > 0);
 
     for (uint32_t index = 0; index < client->node_count; index++) {
-        struct client_node *node = client->nodes[(client->turn + index) % client->node_count];
+        struct client_node *node =
+            client->nodes[(client->round_robin + index) % client->node_count];
         struct client_link *link = &node->links[lane % client->lanes];
-        if (link->connection != 0 && !link->is_doubted) {
+        if (link->connection != 0 && !link->is_unresponsive) {
             return link;
         }
         bool is_earlier = best && link->retry_ns < best->retry_ns;
@@ -133,27 +134,28 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
     ASSERT(client->node_count > 0);
 
     for (uint32_t tries = 0; tries < client->node_count; tries++) {
-        link = &client->nodes[client->turn % client->node_count]->links[lane % client->lanes];
+        link =
+            &client->nodes[client->round_robin % client->node_count]->links[lane % client->lanes];
         if (!link_is_down(link, now_ns)) {
             return link;
         }
-        client->turn++;
+        client->round_robin++;
     }
     return link;
 }
 
 /* -- Connecting -- */
 
-static enum pyr_err greet(struct client *client,
-                          struct connection_id connection,
-                          struct pyr_error *reterr)
+static enum pyr_err send_handshake(struct client *client,
+                                   struct connection_id connection,
+                                   struct pyr_error *reterr)
 {
-    struct transport_buffer *frame = transport_buffer_acquire(client->transport, GREETING_BYTES);
+    struct transport_buffer *frame = transport_buffer_acquire(client->transport, HANDSHAKE_BYTES);
     struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
-                                 .version = WIRE_VERSION_LEAST,
+                                 .version = WIRE_VERSION_MIN,
                                  .correlation = HANDSHAKE_CORRELATION,
-                                 .as.client_hello = {.version_least = WIRE_VERSION_LEAST,
-                                                     .version_most = WIRE_VERSION,
+                                 .as.client_hello = {.version_min = WIRE_VERSION_MIN,
+                                                     .version_max = WIRE_VERSION,
                                                      .client = bytes_of_text(client->name)}};
     size_t bytes = 0;
     ASSERT(connection.value != 0);
@@ -164,7 +166,7 @@ static enum pyr_err greet(struct client *client,
         wire_encode(&hello, (struct bytes_mut){frame->data, frame->count}, &bytes, reterr);
     if (err == PYR_OK) {
         frame->count = (uint32_t)bytes;
-        err = transport_answer(client->transport, connection, TRANSPORT_URGENT, frame);
+        err = transport_send_on(client->transport, connection, TRANSPORT_URGENT, frame);
     }
     transport_buffer_release(frame);
     return err;
@@ -194,7 +196,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     client_lock(client);
     if (err == PYR_OK) {
         /* Under the lock, so the response finds the link. */
-        err = greet(client, connection, &error);
+        err = send_handshake(client, connection, &error);
     }
     if (err != PYR_OK && connection.value != 0) { /* Otherwise the connection would leak. */
         client_unlock(client);
@@ -207,7 +209,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         link->failures = node->version > 0 ? 0 : link->failures;
     } else {
         link_back_off(client, link);
-        client->trouble = error;
+        client->last_error = error;
     }
     calls_relink(client);
 }
@@ -256,14 +258,14 @@ static struct client_link *link_of(const struct client *client,
     return NULL;
 }
 
-void links_lost(struct client *client, uint64_t connection)
+void links_on_closed(struct client *client, uint64_t connection)
 {
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
     if (link) {
         ASSERT(node);
         link->connection = 0;
-        link->is_doubted = false;
+        link->is_unresponsive = false;
         if (node->version == 0) {
             node->has_dropped_handshake = true;
             link_back_off(client, link);
@@ -282,8 +284,8 @@ enum pyr_err links_check_addresses(const struct client *client, struct pyr_error
         }
         wrong = node->has_dropped_handshake ? node : wrong;
     }
-    if (!wrong || client->trouble.code == PYR_ERR_VERSION) {
-        return PYR_OK; /* client->trouble has the reason. */
+    if (!wrong || client->last_error.code == PYR_ERR_VERSION) {
+        return PYR_OK; /* client->last_error has the reason. */
     }
     return err_set(reterr, PYR_ERR_IO,
                    "'%s' closed the connection during the handshake; check that this is a node's "
@@ -299,39 +301,39 @@ enum pyr_err client_check_addresses(struct client *client, struct pyr_error *ret
     return err;
 }
 
-void links_heard(struct client *client, uint64_t connection, uint64_t now_ns)
+void links_on_response(struct client *client, uint64_t connection, uint64_t now_ns)
 {
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
     if (link) {
         ASSERT(node);
-        link->heard_ns = now_ns;
-        link->is_doubted = false;
+        link->last_response_ns = now_ns;
+        link->is_unresponsive = false;
     }
 }
 
-void links_greeted(struct client *client,
-                   struct connection_id connection,
-                   const struct transport_buffer *frame)
+void links_on_handshake(struct client *client,
+                        struct connection_id connection,
+                        const struct transport_buffer *frame)
 {
     struct client_node *node = NULL;
     struct wire_message hello;
-    struct wire_room room = {0};
+    struct wire_arena space = {0};
     char reason[PYR_ERROR_MESSAGE_MAX] = "";
 
-    if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) != PYR_OK) {
+    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) != PYR_OK) {
         return; /* Later frames will fail to decode too. */
     }
-    const struct wire_client_hello_answer *answer = &hello.as.client_hello_answer;
+    const struct wire_client_hello_response *response = &hello.as.client_hello_response;
     client_lock(client);
-    if (answer->error != PYR_OK) {
-        (void)err_set(&client->trouble, answer->error, "node rejected this client: %.*s",
-                      (int)answer->message.count, (const char *)answer->message.data);
-        (void)snprintf(reason, sizeof reason, "%s", client->trouble.message);
+    if (response->error != PYR_OK) {
+        (void)err_set(&client->last_error, response->error, "node rejected this client: %.*s",
+                      (int)response->message.count, (const char *)response->message.data);
+        (void)snprintf(reason, sizeof reason, "%s", client->last_error.message);
     } else if (link_of(client, connection.value, &node)) {
-        node->version = answer->version;
-        if (answer->node.value > 0 && !node_find(client, answer->node.value)) {
-            node->id = answer->node.value;
+        node->version = response->version;
+        if (response->node.value > 0 && !node_find(client, response->node.value)) {
+            node->id = response->node.value;
         }
     }
     client_unlock(client);

@@ -33,8 +33,8 @@ struct client_link {
     uint64_t retry_ns;   /* Earliest time of the next attempt. */
     uint32_t failures;   /* Consecutive failures. */
     bool is_wanted;
-    bool is_doubted;   /* Connected but unresponsive; prefer other nodes. */
-    uint64_t heard_ns; /* Time of the last response. */
+    bool is_unresponsive;      /* Connected but unresponsive; prefer other nodes. */
+    uint64_t last_response_ns; /* Time of the last response. */
     /* Not marked unresponsive before this time, because other nodes report it as the leader. */
     uint64_t trust_ns;
 };
@@ -43,7 +43,7 @@ struct client_link {
 struct client_node {
     int32_t id;                 /* 0: unknown. */
     uint32_t version;           /* Negotiated protocol version; 0: no handshake yet. */
-    bool is_typed;              /* The address came from client_options. */
+    bool is_bootstrap;          /* The address came from client_options. */
     bool has_dropped_handshake; /* It closed a connection before any handshake completed. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One for each lane. */
@@ -53,9 +53,9 @@ struct client_partition {
     struct client_topic *topic;
     struct log_id log;
     uint32_t number;
-    uint32_t key;   /* Shard key for the frame header. */
-    uint32_t turn;  /* Next replica to try while the leader is unknown. */
-    int32_t leader; /* 0: unknown. */
+    uint32_t key;         /* Shard key for the frame header. */
+    uint32_t round_robin; /* Next replica to try while the leader is unknown. */
+    int32_t leader;       /* 0: unknown. */
     int32_t replicas[WIRE_REPLICAS_MAX];
     uint32_t replica_count;
 };
@@ -66,11 +66,11 @@ struct partition_slot {
 
 struct client_topic {
     struct client_topic *next;
-    uint32_t holders;
+    uint32_t ref_count;
     bool is_known;   /* Partition metadata has been received. */
     bool is_missing; /* The controller reported that the topic does not exist. */
     uint32_t partition_count;
-    uint32_t room; /* Capacity of `partitions`. */
+    uint32_t capacity; /* Capacity of `partitions`. */
     struct partition_slot *partitions;
     char name[TOPIC_NAME_BYTES_MAX + 1];
 };
@@ -89,10 +89,10 @@ struct client {
     char name[WIRE_NAME_BYTES_MAX + 1];
 
     pthread_mutex_t lock;
-    pthread_cond_t news;  /* Wakes the housekeeper. */
-    pthread_cond_t turns; /* Broadcast after a metadata refresh or a timer callback. */
-    pthread_t keeper;
-    bool has_news;
+    pthread_cond_t wakeup;   /* Wakes the housekeeper. */
+    pthread_cond_t progress; /* Broadcast after a metadata refresh or a timer callback. */
+    pthread_t housekeeper;
+    bool has_work;
     bool is_closing;
     bool is_used;     /* Calls were sent since the housekeeper last slept. */
     uint64_t wake_ns; /* The housekeeper's next scheduled wakeup. */
@@ -104,21 +104,21 @@ struct client {
     uint32_t slots_used; /* Number of slots ever used. */
     struct client_call *waiting;
     struct client_call *ended; /* Completed calls whose callback has not run yet. */
-    struct client_chore *chores;
+    struct client_timer *timers;
 
     struct client_node *nodes[CLIENT_NODES_MAX];
     uint32_t node_count;
-    uint32_t turn;      /* Next node to try when any node will do. */
-    int32_t controller; /* 0: unknown. */
+    uint32_t round_robin; /* Next node to try when any node will do. */
+    int32_t controller;   /* 0: unknown. */
 
     struct client_topic *topics;
-    bool is_stale;       /* Metadata needs a refresh. */
-    bool is_refreshing;  /* A refresh is in flight. */
-    uint64_t refresh_ns; /* Earliest time of the next attempt. */
-    uint64_t looked_ns;  /* Start time of the last refresh. */
+    bool is_stale;            /* Metadata needs a refresh. */
+    bool is_refreshing;       /* A refresh is in flight. */
+    uint64_t refresh_ns;      /* Earliest time of the next attempt. */
+    uint64_t last_refresh_ns; /* Start time of the last refresh. */
     struct client_call refresh;
 
-    struct pyr_error trouble; /* Why the last attempt to connect failed. */
+    struct pyr_error last_error; /* Why the last attempt to connect failed. */
 };
 
 /** Lock @client. */
@@ -154,7 +154,7 @@ MUST_CHECK enum pyr_err links_add(struct client *client,
                                   struct pyr_error *reterr);
 
 /** Record the advertised @address of node @id. Does nothing if out of memory. */
-void links_learn(struct client *client, int32_t id, struct bytes address);
+void links_set_address(struct client *client, int32_t id, struct bytes address);
 
 /** Return the link of @lane to node @id, or NULL if the node is unknown. */
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane);
@@ -173,19 +173,19 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns);
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
 /** Record that a response arrived on @connection. */
-void links_heard(struct client *client, uint64_t connection, uint64_t now_ns);
+void links_on_response(struct client *client, uint64_t connection, uint64_t now_ns);
 
 /** Check like client_check_addresses, with the lock already held. */
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
                                               struct pyr_error *reterr);
 
 /** Detach the closed @connection from its link. */
-void links_lost(struct client *client, uint64_t connection);
+void links_on_closed(struct client *client, uint64_t connection);
 
 /** Handle the handshake response @frame. Call this without the lock. */
-void links_greeted(struct client *client,
-                   struct connection_id connection,
-                   const struct transport_buffer *frame);
+void links_on_handshake(struct client *client,
+                        struct connection_id connection,
+                        const struct transport_buffer *frame);
 
 /* -- Routing, under the lock -- */
 
@@ -193,7 +193,9 @@ void links_greeted(struct client *client,
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns);
 
 /** Record the @leader hint from a response to @call; 0 means no hint. */
-void leader_note(struct client *client, const struct client_call *call, struct node_id leader);
+void apply_leader_hint(struct client *client,
+                       const struct client_call *call,
+                       struct node_id leader);
 
 /* -- One call, under the lock -- */
 
@@ -216,11 +218,11 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 
 /** Expire overdue calls, send those that are due, and return the next due time. The caller must
  * hold the lock. */
-uint64_t calls_look(struct client *client, uint64_t now_ns);
+uint64_t calls_poll(struct client *client, uint64_t now_ns);
 
 /** Run the callback of one completed call, releasing the lock meanwhile. Return false if there is
  * none. */
-bool calls_tell(struct client *client);
+bool calls_run_callback(struct client *client);
 
 /** Make all calls that wait for a connection due now. The caller must hold the lock. */
 void calls_relink(struct client *client);
@@ -229,12 +231,12 @@ void calls_relink(struct client *client);
 void calls_close(struct client *client);
 
 /** Handle the response @frame from @connection, and take ownership of it. */
-void calls_answered(struct client *client,
-                    struct connection_id connection,
-                    struct transport_buffer *frame);
+void calls_on_response(struct client *client,
+                       struct connection_id connection,
+                       struct transport_buffer *frame);
 
 /** Retry or fail the calls in flight on @connection, which closed for @reason. */
-void calls_lost(struct client *client, struct connection_id connection, const char *reason);
+void calls_on_closed(struct client *client, struct connection_id connection, const char *reason);
 
 /* -- Topics -- */
 
@@ -244,15 +246,15 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
 
 /* -- Offset lookup -- */
 
-/** Build the request that client_find sends to resolve @place in @partition. */
-struct wire_message place_question(struct client *client,
-                                   const struct client_partition *partition,
-                                   enum client_place place,
-                                   int64_t timestamp_ms);
+/** Build the request that client_find_offset sends to resolve @place in @partition. */
+struct wire_message list_offsets_request(struct client *client,
+                                         const struct client_partition *partition,
+                                         enum client_position place,
+                                         int64_t timestamp_ms);
 
-/** Extract the offset from the completed lookup @call. Errors are those of client_find. */
-MUST_CHECK enum pyr_err place_take(const struct client_call *call,
-                                   int64_t *ret_offset,
-                                   struct pyr_error *reterr);
+/** Extract the offset from the completed lookup @call. Errors are those of client_find_offset. */
+MUST_CHECK enum pyr_err list_offsets_result(const struct client_call *call,
+                                            int64_t *ret_offset,
+                                            struct pyr_error *reterr);
 
 #endif /* CLIENT_INTERNAL_H */

@@ -21,9 +21,9 @@ uint32_t client_shard(const char *topic, uint32_t number)
 /* -- Applying responses -- */
 
 /* Return whether @row shows that the topic was deleted and recreated under the same name. */
-static bool topic_is_new(const struct client_topic *topic, const struct wire_topic *row)
+static bool topic_was_recreated(const struct client_topic *topic, const struct wire_topic *row)
 {
-    ASSERT(topic->partition_count <= topic->room);
+    ASSERT(topic->partition_count <= topic->capacity);
 
     return topic->partition_count > 0 && row->partition_count > 0 &&
            memcmp(topic->partitions[0].partition->log.value, row->partitions[0].log.value,
@@ -31,10 +31,10 @@ static bool topic_is_new(const struct client_topic *topic, const struct wire_top
 }
 
 /* Update a partition from @row. Return false if out of memory. */
-static bool partition_take(struct client *client,
-                           struct client_topic *topic,
-                           uint32_t index,
-                           const struct wire_partition *row)
+static bool partition_update(struct client *client,
+                             struct client_topic *topic,
+                             uint32_t index,
+                             const struct wire_partition *row)
 {
     struct client_partition *partition = topic->partitions[index].partition;
     ASSERT(row->replica_count <= WIRE_REPLICAS_MAX);
@@ -60,36 +60,37 @@ static bool partition_take(struct client *client,
     return true;
 }
 
-static void topic_take(struct client *client,
-                       struct client_topic *topic,
-                       const struct wire_topic *row)
+static void topic_update(struct client *client,
+                         struct client_topic *topic,
+                         const struct wire_topic *row)
 {
     ASSERT(row->partition_count <= WIRE_PARTITIONS_MAX);
 
-    if (row->partition_count > topic->room) {
+    if (row->partition_count > topic->capacity) {
         struct partition_slot *partitions = io_alloc(
             client->io, row->partition_count * sizeof *partitions, _Alignof(struct partition_slot));
         if (!partitions) {
             return; /* A later refresh retries. */
         }
-        if (topic->room > 0) {
-            memcpy(partitions, topic->partitions, topic->room * sizeof *partitions);
+        if (topic->capacity > 0) {
+            memcpy(partitions, topic->partitions, topic->capacity * sizeof *partitions);
         }
         io_free(client->io, topic->partitions);
         topic->partitions = partitions;
-        topic->room = row->partition_count;
+        topic->capacity = row->partition_count;
     }
-    bool is_new = topic_is_new(topic, row);
-    bool is_whole = row->partition_count > 0;
-    for (uint32_t index = 0; index < row->partition_count && is_whole; index++) {
+    bool is_new = topic_was_recreated(topic, row);
+    bool is_complete = row->partition_count > 0;
+    for (uint32_t index = 0; index < row->partition_count && is_complete; index++) {
         const struct wire_partition *partition = &row->partitions[index];
-        is_whole = partition->number == index && partition_take(client, topic, index, partition);
+        is_complete =
+            partition->number == index && partition_update(client, topic, index, partition);
     }
     /* The partition count only grows unless the topic was recreated; a lower count is stale. */
-    if (is_whole && (is_new || row->partition_count > topic->partition_count)) {
+    if (is_complete && (is_new || row->partition_count > topic->partition_count)) {
         topic->partition_count = row->partition_count;
     }
-    topic->is_known = is_whole;
+    topic->is_known = is_complete;
     topic->is_missing = false;
 }
 
@@ -103,28 +104,29 @@ static struct client_topic *topic_find(struct client *client, struct bytes name)
 }
 
 /* Return whether the metadata response came from the controller. The caller must hold the lock. */
-static bool is_certain(struct client *client, const struct client_call *call)
+static bool is_from_controller(struct client *client, const struct client_call *call)
 {
-    int32_t controller = call->answer.as.metadata_answer.controller.value;
+    int32_t controller = call->response.as.metadata_response.controller.value;
     const struct client_link *link = links_find(client, controller, call->lane);
-    ASSERT(call->answer.kind == WIRE_METADATA_ANSWER);
+    ASSERT(call->response.kind == WIRE_METADATA_RESPONSE);
     return link && link->connection == call->connection;
 }
 
-static void metadata_take(struct client *client, const struct client_call *call)
+static void metadata_apply(struct client *client, const struct client_call *call)
 {
-    const struct wire_metadata_answer *answer = &call->answer.as.metadata_answer;
-    for (uint32_t index = 0; index < answer->node_count; index++) {
-        links_learn(client, answer->nodes[index].node.value, answer->nodes[index].address);
+    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        links_set_address(client, response->nodes[index].node.value,
+                          response->nodes[index].address);
     }
-    bool is_last_word = is_certain(client, call);
-    client->controller = answer->controller.value;
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *row = &answer->topics[index];
+    bool is_authoritative = is_from_controller(client, call);
+    client->controller = response->controller.value;
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *row = &response->topics[index];
         struct client_topic *topic = topic_find(client, row->name);
         if (topic && row->error == PYR_OK) {
-            topic_take(client, topic, row);
-        } else if (topic && is_last_word) {
+            topic_update(client, topic, row);
+        } else if (topic && is_authoritative) {
             topic->is_missing = true;
             ASSERT(!topic->is_missing || client->controller != 0);
         }
@@ -140,59 +142,59 @@ static void refresh_done(struct client_call *call)
     client_lock(client);
     ASSERT(client->is_refreshing);
     if (call->error.code == PYR_OK) {
-        metadata_take(client, call);
+        metadata_apply(client, call);
     } else {
         client->is_stale = true;
-        client->trouble = call->error;
+        client->last_error = call->error;
     }
     client_call_release(client, call); /* Before the next refresh reuses the call. */
     client->is_refreshing = false;
     client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     client_wake(client);
-    (void)pthread_cond_broadcast(&client->turns);
+    (void)pthread_cond_broadcast(&client->progress);
     client_unlock(client);
 }
 
 /* Return whether a requested topic is missing from a response that is not authoritative. */
-static bool is_doubtful(struct client *client,
-                        const struct client_call *call,
-                        const struct wire_message *message)
+static bool is_possibly_stale(struct client *client,
+                              const struct client_call *call,
+                              const struct wire_message *message)
 {
-    const struct wire_metadata_answer *answer = &call->answer.as.metadata_answer;
-    bool is_missing = answer->topic_count < message->as.metadata.topic_count;
+    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+    bool is_missing = response->topic_count < message->as.metadata.topic_count;
     ASSERT(message->kind == WIRE_METADATA);
 
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        is_missing |= answer->topics[index].error != PYR_OK;
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        is_missing |= response->topics[index].error != PYR_OK;
     }
     if (!is_missing || call->target != CLIENT_CONTROLLER) {
         return false;
     }
     client_lock(client);
-    bool is_sure = is_certain(client, call);
+    bool is_sure = is_from_controller(client, call);
     client_unlock(client);
     return !is_sure;
 }
 
-enum pyr_err client_metadata_ask(struct client *client,
-                                 struct client_call *call,
-                                 const struct wire_message *message,
-                                 struct pyr_error *reterr)
+enum pyr_err client_fetch_metadata(struct client *client,
+                                   struct client_call *call,
+                                   const struct wire_message *message,
+                                   struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = (long)CLIENT_REFRESH_NS};
     const struct client_call asked = *call;
     uint64_t until_ns = io_now_mono_ns(client->io) + CLIENT_MISSING_NS;
     ASSERT(message->kind == WIRE_METADATA);
 
-    struct wire_message question = *message;
-    enum pyr_err err = client_ask(client, call, &question, NULL, reterr);
-    while (err == PYR_OK && is_doubtful(client, call, message) &&
+    struct wire_message request = *message;
+    enum pyr_err err = client_call_sync(client, call, &request, NULL, reterr);
+    while (err == PYR_OK && is_possibly_stale(client, call, message) &&
            io_now_mono_ns(client->io) < until_ns) {
         client_call_release(client, call);
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         *call = asked;
-        question = *message;
-        err = client_ask(client, call, &question, NULL, reterr);
+        request = *message;
+        err = client_call_sync(client, call, &request, NULL, reterr);
     }
     return err;
 }
@@ -207,8 +209,8 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
 
     client->refresh = (struct client_call){
         .target = CLIENT_CONTROLLER,
-        .is_safe = true,
-        .deadline_ns = io_now_mono_ns(client->io) + CLIENT_PATIENCE_NS,
+        .is_idempotent = true,
+        .deadline_ns = io_now_mono_ns(client->io) + CLIENT_RESEND_NS,
         .done = refresh_done,
         .ctx = client,
     };
@@ -237,11 +239,11 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
 {
     uint32_t count = 1;
 
-    uint64_t look_ns = client->looked_ns + CLIENT_TOPICS_NS;
-    if (client->topics && look_ns <= now_ns) {
+    uint64_t due_ns = client->last_refresh_ns + CLIENT_TOPICS_NS;
+    if (client->topics && due_ns <= now_ns) {
         client->is_stale = true;
     } else if (client->topics) {
-        *ret_next_ns = look_ns < *ret_next_ns ? look_ns : *ret_next_ns;
+        *ret_next_ns = due_ns < *ret_next_ns ? due_ns : *ret_next_ns;
     }
     if (!client->is_stale || client->is_refreshing) {
         return false;
@@ -271,7 +273,7 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     }
     client->is_stale = false;
     client->is_refreshing = true;
-    client->looked_ns = now_ns;
+    client->last_refresh_ns = now_ns;
     refresh_start(client, names, count);
     io_free(client->io, names);
     return true;
@@ -281,7 +283,7 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
 
 /* Find or create the topic @name and take a reference, under the lock. Return NULL if out of
  * memory. */
-static struct client_topic *topic_hold(struct client *client, const char *name)
+static struct client_topic *topic_retain(struct client *client, const char *name)
 {
     struct client_topic *topic = topic_find(client, bytes_of_text(name));
     if (!topic) {
@@ -293,17 +295,17 @@ static struct client_topic *topic_hold(struct client *client, const char *name)
         topic->next = client->topics;
         client->topics = topic;
     }
-    topic->holders++;
-    ASSERT(topic->holders > 0);
+    topic->ref_count++;
+    ASSERT(topic->ref_count > 0);
     return topic;
 }
 
 /* Drop a reference to @topic, under the lock. */
 static void topic_release(struct client *client, struct client_topic *topic)
 {
-    ASSERT(topic->holders > 0);
+    ASSERT(topic->ref_count > 0);
 
-    if (--topic->holders > 0) {
+    if (--topic->ref_count > 0) {
         return;
     }
     struct client_topic **at = &client->topics;
@@ -311,7 +313,7 @@ static void topic_release(struct client *client, struct client_topic *topic)
         at = &(*at)->next;
     }
     *at = topic->next;
-    for (uint32_t index = 0; index < topic->room; index++) {
+    for (uint32_t index = 0; index < topic->capacity; index++) {
         io_free(client->io, topic->partitions[index].partition);
     }
     io_free(client->io, topic->partitions);
@@ -330,13 +332,13 @@ static enum pyr_err topic_await(struct client *client,
     while (!topic->is_known && !topic->is_missing) {
         client->is_stale = true;
         client_wake(client);
-        if (pthread_cond_timedwait(&client->turns, &client->lock, &until) != 0) {
+        if (pthread_cond_timedwait(&client->progress, &client->lock, &until) != 0) {
             if (links_check_addresses(client, reterr) != PYR_OK) {
                 return PYR_ERR_IO;
             }
-            enum pyr_err err = client->trouble.code;
+            enum pyr_err err = client->last_error.code;
             return err != PYR_OK && err != PYR_ERR_TIMEOUT
-                       ? err_set(reterr, err, "%s", client->trouble.message)
+                       ? err_set(reterr, err, "%s", client->last_error.message)
                        : err_set(reterr, PYR_ERR_BUSY,
                                  "no node returned metadata for topic '%s': has the cluster "
                                  "formed, and are enough nodes up?",
@@ -363,7 +365,7 @@ enum pyr_err client_topics_open(struct client *client,
     for (; held < count && err == PYR_OK; held += err == PYR_OK) {
         size_t bytes = strlen(names[held]);
         bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
-        struct client_topic *topic = is_name ? topic_hold(client, names[held]) : NULL;
+        struct client_topic *topic = is_name ? topic_retain(client, names[held]) : NULL;
         if (topic) {
             topic->is_missing = false; /* It may have been created since. */
             ret_topics[held] = topic;
@@ -411,7 +413,7 @@ void client_topic_close(struct client *client, struct client_topic *topic)
     client_unlock(client);
 }
 
-void client_topics_look(struct client *client)
+void client_topics_refresh(struct client *client)
 {
     client_lock(client);
     client->is_stale = client->is_stale || client->topics;
@@ -438,7 +440,7 @@ struct client_partition *client_topic_partition(struct client *client,
 {
     client_lock(client);
     /* A recreated topic may have fewer partitions than the caller saw. */
-    ASSERT(number < topic->room);
+    ASSERT(number < topic->capacity);
     struct client_partition *partition = topic->partitions[number].partition;
     client_unlock(client);
     return partition;

@@ -118,7 +118,7 @@ void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
     }
     call->state = CALL_WAITING;
     call->due_ns = due_ns;
-    call->is_linking = false;
+    call->is_connecting = false;
     list_push(&client->waiting, call);
     if (due_ns < client->wake_ns) {
         client_wake(client);
@@ -138,12 +138,13 @@ void call_end(struct client *client, struct client_call *call)
     client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
     transport_buffer_release(call->frame);
     call->frame = NULL;
-    if (call->is_open && call->error.code != PYR_OK) {
+    if (call->is_outcome_unknown && call->error.code != PYR_OK) {
         (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
     }
     if (stream) {
         stream_remove(stream, call);
-        stream->is_broken = stream->is_broken || (call->error.code != PYR_OK && !call->is_refused);
+        stream->is_broken =
+            stream->is_broken || (call->error.code != PYR_OK && !call->is_condition_failed);
         if (stream->is_broken || stream->is_draining) {
             client_wake(client); /* Later calls can now be sent or failed. */
         }
@@ -178,43 +179,43 @@ static void call_mark_sent(struct client *client,
     if (call->stream) {
         call->stream->sent_count++;
     }
-    uint64_t look_ns = now_ns + CLIENT_DOUBT_NS;
-    look_ns = call->deadline_ns < look_ns ? call->deadline_ns : look_ns;
-    if (look_ns < client->wake_ns) {
+    uint64_t check_ns = now_ns + CLIENT_UNRESPONSIVE_NS;
+    check_ns = call->deadline_ns < check_ns ? call->deadline_ns : check_ns;
+    if (check_ns < client->wake_ns) {
         client_wake(client);
     }
 }
 
 /* Reschedule @call, whose frame the transport rejected with @err. */
-static void call_unsent(struct client *client, struct client_call *call, enum pyr_err err)
+static void call_on_send_error(struct client *client, struct client_call *call, enum pyr_err err)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
     ASSERT(err != PYR_OK);
     ASSERT(call->state == CALL_SENT);
 
     if (err == PYR_ERR_CLOSED) {
-        links_lost(client, call->connection);
+        links_on_closed(client, call->connection);
     }
     call_wait(client, call, now_ns + (err == PYR_ERR_CLOSED ? 0 : CLIENT_BUSY_NS));
 }
 
-/* Handle the result of transport_answer for @call. */
-static void call_gone(struct client *client, struct client_call *call, enum pyr_err err)
+/* Handle the result of transport_send_on for @call. */
+static void call_on_send_result(struct client *client, struct client_call *call, enum pyr_err err)
 {
     ASSERT(call->state == CALL_SENT);
 
     if (err != PYR_OK) {
-        call_unsent(client, call, err);
-    } else if (call->is_silent) {
+        call_on_send_error(client, call, err);
+    } else if (call->is_one_way) {
         call_end_later(client, call);
     }
 }
 
 /* Return a connected link for @call. If there is none, request a connection or a metadata refresh
  * and return NULL. */
-static struct client_link *call_ready(struct client *client,
-                                      struct client_call *call,
-                                      uint64_t now_ns)
+static struct client_link *call_find_connected_link(struct client *client,
+                                                    struct client_call *call,
+                                                    uint64_t now_ns)
 {
     struct client_link *link = call_link(client, call, now_ns);
     ASSERT(call->state == CALL_WAITING);
@@ -224,11 +225,11 @@ static struct client_link *call_ready(struct client *client,
     }
     if (link) {
         link->is_wanted = true;
-        call->is_linking = true;
+        call->is_connecting = true;
     } else {
         client->is_stale = true;
     }
-    call->due_ns = now_ns + CLIENT_LOOK_NS;
+    call->due_ns = now_ns + CLIENT_POLL_NS;
     client_wake(client);
     return NULL;
 }
@@ -236,14 +237,15 @@ static struct client_link *call_ready(struct client *client,
 /* Send @call if possible, under the lock. Return false if it is still waiting. */
 static bool call_send(struct client *client, struct client_call *call, uint64_t now_ns)
 {
-    struct client_link *link = call_ready(client, call, now_ns);
+    struct client_link *link = call_find_connected_link(client, call, now_ns);
     if (!link) {
         return false;
     }
     call_mark_sent(client, call, link, now_ns);
-    call_gone(client, call,
-              transport_answer(client->transport, (struct connection_id){link->connection},
-                               TRANSPORT_BULK, call->frame));
+    call_on_send_result(client, call,
+                        transport_send_on(client->transport,
+                                          (struct connection_id){link->connection}, TRANSPORT_BULK,
+                                          call->frame));
     return call->state != CALL_WAITING;
 }
 
@@ -269,7 +271,7 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 /* -- Housekeeper work -- */
 
 /* Replace the last node's "not the leader" error with a message that is useful to the user. */
-static void leader_miss(struct client_call *call)
+static void set_no_leader_error(struct client_call *call)
 {
     ASSERT(call->error.code == PYR_ERR_NOT_LEADER);
 
@@ -288,12 +290,12 @@ static void call_expire(struct client *client, struct client_call *call)
     ASSERT(call->state != CALL_ENDED);
 
     if (call->state == CALL_SENT) {
-        call->is_open = true;
+        call->is_outcome_unknown = true;
         (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
     } else if (call->error.code == PYR_ERR_NOT_LEADER) {
-        leader_miss(call);
-    } else if (call->error.code == PYR_OK && client->trouble.code != PYR_OK) {
-        call->error = client->trouble;
+        set_no_leader_error(call);
+    } else if (call->error.code == PYR_OK && client->last_error.code != PYR_OK) {
+        call->error = client->last_error;
     } else if (call->error.code == PYR_OK) {
         (void)err_set(&call->error, PYR_ERR_BUSY, "timed out before any node accepted the request");
     }
@@ -305,21 +307,22 @@ static void call_expire(struct client *client, struct client_call *call)
 }
 
 /* Return the time at which the sent, idempotent @call is considered lost. */
-static uint64_t call_patience_ns(const struct client *client, const struct client_call *call)
+static uint64_t call_lost_at_ns(const struct client *client, const struct client_call *call)
 {
     const struct client_link *link = call->link;
-    uint64_t heard_ns = link->heard_ns > call->sent_ns ? link->heard_ns : call->sent_ns;
-    uint64_t doubt_ns = heard_ns + CLIENT_DOUBT_NS;
-    uint64_t end_ns = call->sent_ns + CLIENT_PATIENCE_NS;
+    uint64_t last_activity_ns =
+        link->last_response_ns > call->sent_ns ? link->last_response_ns : call->sent_ns;
+    uint64_t unresponsive_ns = last_activity_ns + CLIENT_UNRESPONSIVE_NS;
+    uint64_t end_ns = call->sent_ns + CLIENT_RESEND_NS;
     ASSERT(call->state == CALL_SENT);
 
-    doubt_ns = link->trust_ns > doubt_ns ? link->trust_ns : doubt_ns;
+    unresponsive_ns = link->trust_ns > unresponsive_ns ? link->trust_ns : unresponsive_ns;
     bool has_others = client->node_count > 1 && call->target != CLIENT_NODE;
-    return has_others && doubt_ns < end_ns ? doubt_ns : end_ns;
+    return has_others && unresponsive_ns < end_ns ? unresponsive_ns : end_ns;
 }
 
 /* Expire, retry or send @call as needed, and lower *@ret_next_ns to its next due time. */
-static void call_look(struct client *client,
+static void call_poll(struct client *client,
                       struct client_call *call,
                       uint64_t now_ns,
                       uint64_t *ret_next_ns)
@@ -330,10 +333,10 @@ static void call_look(struct client *client,
         call_expire(client, call);
         return;
     }
-    bool is_patient = call->state != CALL_SENT || !call->is_safe;
-    uint64_t patience_ns = is_patient ? IO_TIME_NEVER : call_patience_ns(client, call);
-    if (patience_ns <= now_ns) {
-        call->link->is_doubted = client->node_count > 1;
+    bool waits_for_deadline = call->state != CALL_SENT || !call->is_idempotent;
+    uint64_t lost_at_ns = waits_for_deadline ? IO_TIME_NEVER : call_lost_at_ns(client, call);
+    if (lost_at_ns <= now_ns) {
+        call->link->is_unresponsive = client->node_count > 1;
         call_lost(client, call, "the node is not responding");
         return;
     }
@@ -350,8 +353,8 @@ static void call_look(struct client *client,
         }
     }
     uint64_t next_ns = call->deadline_ns;
-    if (call->state == CALL_SENT && call->is_safe) {
-        next_ns = call_patience_ns(client, call);
+    if (call->state == CALL_SENT && call->is_idempotent) {
+        next_ns = call_lost_at_ns(client, call);
     } else if (call->state == CALL_WAITING && call->due_ns > now_ns) {
         next_ns = call->due_ns;
     }
@@ -359,19 +362,19 @@ static void call_look(struct client *client,
     *ret_next_ns = next_ns < *ret_next_ns ? next_ns : *ret_next_ns;
 }
 
-uint64_t calls_look(struct client *client, uint64_t now_ns)
+uint64_t calls_poll(struct client *client, uint64_t now_ns)
 {
     uint64_t next_ns = IO_TIME_NEVER;
 
     for (uint32_t index = 0; index < client->slots_used; index++) {
         if (client->slots[index].call) {
-            call_look(client, client->slots[index].call, now_ns, &next_ns);
+            call_poll(client, client->slots[index].call, now_ns, &next_ns);
         }
     }
     return next_ns;
 }
 
-bool calls_tell(struct client *client)
+bool calls_run_callback(struct client *client)
 {
     struct client_call *call = client->ended;
     if (!call) {
@@ -389,8 +392,8 @@ void calls_relink(struct client *client)
 {
     for (struct client_call *call = client->waiting; call; call = call->next) {
         ASSERT(call->state == CALL_WAITING);
-        if (call->is_linking) {
-            call->is_linking = false;
+        if (call->is_connecting) {
+            call->is_connecting = false;
             call->due_ns = 0;
         }
     }
@@ -403,7 +406,7 @@ void calls_close(struct client *client)
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;
         if (call) {
-            call->is_open = call->is_open || call->state == CALL_SENT;
+            call->is_outcome_unknown = call->is_outcome_unknown || call->state == CALL_SENT;
             (void)err_set(&call->error, PYR_ERR_CLOSED, "the client is closing");
             call_end_later(client, call);
         }
@@ -440,7 +443,7 @@ static enum pyr_err call_encode(struct client *client,
 }
 
 /* Allocate a slot and a correlation ID for @call. Return false if no slot is free. */
-static bool slot_take(struct client *client, struct client_call *call)
+static bool slot_acquire(struct client *client, struct client_call *call)
 {
     uint32_t index = client->slots_used;
     if (client->free_count > 0) {
@@ -467,9 +470,9 @@ static bool stream_is_flowing(const struct client_stream *stream)
 
 /* Register @call, under the lock. If the caller should send it, return a reference to its frame and
  * set @ret_connection. Return NULL if it was already sent or must wait. */
-static struct transport_buffer *call_begin(struct client *client,
-                                           struct client_call *call,
-                                           struct connection_id *ret_connection)
+static struct transport_buffer *call_register(struct client *client,
+                                              struct client_call *call,
+                                              struct connection_id *ret_connection)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
     ASSERT(call->state == CALL_ENDED);
@@ -489,7 +492,7 @@ static struct transport_buffer *call_begin(struct client *client,
         stream_send(client, call->stream, now_ns);
         return NULL;
     }
-    struct client_link *link = call_ready(client, call, now_ns);
+    struct client_link *link = call_find_connected_link(client, call, now_ns);
     if (!link) {
         return NULL;
     }
@@ -500,22 +503,22 @@ static struct transport_buffer *call_begin(struct client *client,
 
 /* Send @frame without the lock. The call may complete concurrently, so it is looked up again by
  * @correlation. */
-static void call_hand_over(struct client *client,
-                           uint64_t correlation,
-                           struct connection_id connection,
-                           struct transport_buffer *frame,
-                           bool is_silent)
+static void call_send_unlocked(struct client *client,
+                               uint64_t correlation,
+                               struct connection_id connection,
+                               struct transport_buffer *frame,
+                               bool is_one_way)
 {
-    enum pyr_err err = transport_answer(client->transport, connection, TRANSPORT_BULK, frame);
+    enum pyr_err err = transport_send_on(client->transport, connection, TRANSPORT_BULK, frame);
     transport_buffer_release(frame);
-    if (err == PYR_OK && !is_silent) {
+    if (err == PYR_OK && !is_one_way) {
         return;
     }
     client_lock(client);
     struct client_call *call = call_find(client, correlation);
     if (call && call->state == CALL_SENT && call->connection == connection.value) {
         ASSERT(call->correlation == correlation);
-        call_gone(client, call, err);
+        call_on_send_result(client, call, err);
     }
     client_unlock(client);
 }
@@ -530,20 +533,20 @@ enum pyr_err client_call_start(struct client *client,
     ASSERT(call->target != CLIENT_LEADER || call->partition);
 
     call->error.code = PYR_OK;
-    call->answer.kind = WIRE_NO_KIND;
+    call->response.kind = WIRE_NO_KIND;
     call->frame = frame;
     call->tries = 0;
     call->missing_ns = 0;
-    call->is_open = false;
+    call->is_outcome_unknown = false;
     client_lock(client);
-    bool is_taken = !client->is_closing && slot_take(client, call);
+    bool is_taken = !client->is_closing && slot_acquire(client, call);
     client_unlock(client);
     if (!is_taken) {
         transport_buffer_release(frame);
         return err_set(reterr, PYR_ERR_BUSY, "too many requests in flight (maximum %d)",
                        CLIENT_CALLS_MAX);
     }
-    message->version = WIRE_VERSION_LEAST;
+    message->version = WIRE_VERSION_MIN;
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;
@@ -552,10 +555,10 @@ enum pyr_err client_call_start(struct client *client,
 
     client_lock(client);
     uint64_t correlation = call->correlation;
-    bool is_silent = call->is_silent;
+    bool is_one_way = call->is_one_way;
     struct transport_buffer *sent = NULL;
     if (err == PYR_OK) {
-        sent = call_begin(client, call, &connection);
+        sent = call_register(client, call, &connection);
     } else {
         client->free_slots[client->free_count++] =
             (uint32_t)(correlation & ((1U << GENERATION_SHIFT) - 1));
@@ -564,12 +567,12 @@ enum pyr_err client_call_start(struct client *client,
     }
     client_unlock(client);
     if (sent) {
-        call_hand_over(client, correlation, connection, sent, is_silent);
+        call_send_unlocked(client, correlation, connection, sent, is_one_way);
     }
     return err;
 }
 
-void client_call_hurry(struct client *client, struct client_call *call)
+void client_call_cancel(struct client *client, struct client_call *call)
 {
     client_lock(client);
     ASSERT(call->done);
@@ -582,9 +585,9 @@ void client_call_release(struct client *client, struct client_call *call)
 {
     ASSERT(call->state == CALL_ENDED);
 
-    transport_buffer_release(call->answer_frame);
-    io_free(client->io, call->answer_rows);
-    call->answer_frame = NULL;
-    call->answer_rows = NULL;
-    call->answer.kind = WIRE_NO_KIND;
+    transport_buffer_release(call->response_frame);
+    io_free(client->io, call->response_rows);
+    call->response_frame = NULL;
+    call->response_rows = NULL;
+    call->response.kind = WIRE_NO_KIND;
 }

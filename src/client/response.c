@@ -14,93 +14,91 @@
 #include "client/internal.h"
 
 /* The status fields that all responses share. */
-struct verdict {
+struct status {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
-    bool is_unaware; /* The node has no metadata yet, so it is not the controller. */
+    bool has_no_metadata; /* The node has no metadata yet, so it is not the controller. */
 };
 
-static struct verdict verdict_of(const struct wire_message *answer)
+static struct status response_status(const struct wire_message *response)
 {
-#define VERDICT(body, at)                                 \
-    ((struct verdict){.err = answer->as.body.error,       \
-                      .message = answer->as.body.message, \
-                      .leader = (at)})
+#define STATUS(body, at)                                   \
+    ((struct status){.err = response->as.body.error,       \
+                     .message = response->as.body.message, \
+                     .leader = (at)})
     const struct node_id none = {0};
-    ASSERT(!wire_is_peer(answer->kind));
+    ASSERT(!wire_is_peer(response->kind));
 
-    switch ((uint32_t)answer->kind) {
-    case WIRE_PRODUCE_ANSWER:
-        return VERDICT(produce_answer, answer->as.produce_answer.leader);
-    case WIRE_FETCH_ANSWER:
-        return VERDICT(fetch_answer, answer->as.fetch_answer.leader);
-    case WIRE_FIND_OFFSET_ANSWER:
-        return VERDICT(find_offset_answer, answer->as.find_offset_answer.leader);
-    case WIRE_RAISE_TOKEN_ANSWER:
-    case WIRE_LEADER_MOVE_ANSWER:
-    case WIRE_LOG_TRIM_ANSWER:
-    case WIRE_VOTERS_BURY_ANSWER:
-        return VERDICT(log_answer, answer->as.log_answer.leader);
-    case WIRE_TOPIC_CREATE_ANSWER:
-    case WIRE_TOPIC_DELETE_ANSWER:
-    case WIRE_TOPIC_RESTORE_ANSWER:
-    case WIRE_TOPIC_ALTER_ANSWER:
-    case WIRE_PARTITION_MOVE_ANSWER:
-    case WIRE_NODE_LEAVE_ANSWER:
-        return VERDICT(topic_answer, answer->as.topic_answer.controller);
-    case WIRE_OFFSETS_COMMIT_ANSWER:
-    case WIRE_OFFSETS_FETCH_ANSWER:
-        return VERDICT(offsets_answer, answer->as.offsets_answer.leader);
-    case WIRE_GROUP_JOIN_ANSWER:
-        return VERDICT(group_join_answer, answer->as.group_join_answer.leader);
-    case WIRE_GROUP_SYNC_ANSWER:
-        return VERDICT(group_sync_answer, answer->as.group_sync_answer.leader);
-    case WIRE_GROUP_LIST_ANSWER:
-        return VERDICT(group_list_answer, answer->as.group_list_answer.leader);
-    case WIRE_GROUP_DESCRIBE_ANSWER:
-        return VERDICT(group_describe_answer, answer->as.group_describe_answer.leader);
-    case WIRE_GROUP_HEARTBEAT_ANSWER:
-    case WIRE_GROUP_LEAVE_ANSWER:
-    case WIRE_GROUP_DELETE_ANSWER:
-        return VERDICT(group_answer, answer->as.group_answer.leader);
-    case WIRE_PRODUCER_ID_ANSWER:
-        return VERDICT(producer_id_answer, none);
-    case WIRE_METADATA_ANSWER:
-        return VERDICT(metadata_answer, none);
-    case WIRE_NODE_STATUS_ANSWER:
-        return VERDICT(node_status_answer, none);
+    switch ((uint32_t)response->kind) {
+    case WIRE_PRODUCE_RESPONSE:
+        return STATUS(produce_response, response->as.produce_response.leader);
+    case WIRE_FETCH_RESPONSE:
+        return STATUS(fetch_response, response->as.fetch_response.leader);
+    case WIRE_FIND_OFFSET_RESPONSE:
+        return STATUS(find_offset_response, response->as.find_offset_response.leader);
+    case WIRE_RAISE_TOKEN_RESPONSE:
+    case WIRE_LEADER_MOVE_RESPONSE:
+    case WIRE_LOG_TRIM_RESPONSE:
+    case WIRE_FORCE_RECONFIGURE_RESPONSE:
+        return STATUS(log_response, response->as.log_response.leader);
+    case WIRE_TOPIC_CREATE_RESPONSE:
+    case WIRE_TOPIC_DELETE_RESPONSE:
+    case WIRE_TOPIC_RESTORE_RESPONSE:
+    case WIRE_TOPIC_ALTER_RESPONSE:
+    case WIRE_PARTITION_MOVE_RESPONSE:
+    case WIRE_NODE_LEAVE_RESPONSE:
+        return STATUS(topic_response, response->as.topic_response.controller);
+    case WIRE_OFFSETS_COMMIT_RESPONSE:
+    case WIRE_OFFSETS_FETCH_RESPONSE:
+        return STATUS(offsets_response, response->as.offsets_response.leader);
+    case WIRE_GROUP_JOIN_RESPONSE:
+        return STATUS(group_join_response, response->as.group_join_response.leader);
+    case WIRE_GROUP_SYNC_RESPONSE:
+        return STATUS(group_sync_response, response->as.group_sync_response.leader);
+    case WIRE_GROUP_LIST_RESPONSE:
+        return STATUS(group_list_response, response->as.group_list_response.leader);
+    case WIRE_GROUP_DESCRIBE_RESPONSE:
+        return STATUS(group_describe_response, response->as.group_describe_response.leader);
+    case WIRE_GROUP_HEARTBEAT_RESPONSE:
+    case WIRE_GROUP_LEAVE_RESPONSE:
+    case WIRE_GROUP_DELETE_RESPONSE:
+        return STATUS(group_response, response->as.group_response.leader);
+    case WIRE_PRODUCER_ID_RESPONSE:
+        return STATUS(producer_id_response, none);
+    case WIRE_METADATA_RESPONSE:
+        return STATUS(metadata_response, none);
+    case WIRE_NODE_STATUS_RESPONSE:
+        return STATUS(node_status_response, none);
     default:
-        return (struct verdict){.err = PYR_OK};
+        return (struct status){.err = PYR_OK};
     }
-#undef VERDICT
+#undef STATUS
 }
 
 /* Return whether to retry @call, and update the routing state from the error. */
-static bool can_retry(struct client *client,
-                      struct client_call *call,
-                      const struct verdict *verdict)
+static bool can_retry(struct client *client, struct client_call *call, const struct status *status)
 {
     const struct client_stream *stream = call->stream;
     uint64_t now_ns = io_now_mono_ns(client->io);
-    ASSERT(verdict->err != PYR_OK);
+    ASSERT(status->err != PYR_OK);
 
-    switch ((uint32_t)verdict->err) {
+    switch ((uint32_t)status->err) {
     case PYR_ERR_NOT_LEADER:
-        leader_note(client, call, verdict->leader);
+        apply_leader_hint(client, call, status->leader);
         return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
     case PYR_ERR_BUSY: /* If any node will do, try the next one. */
         client->controller =
-            verdict->is_unaware && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
-        client->turn += call->target == CLIENT_ANY ||
-                        (call->target == CLIENT_CONTROLLER && client->controller == 0);
+            status->has_no_metadata && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
+        client->round_robin += call->target == CLIENT_ANY ||
+                               (call->target == CLIENT_CONTROLLER && client->controller == 0);
         return true;
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:
         return true;
     case PYR_ERR_TIMEOUT:
-        call->is_open = true;
-        return call->is_safe;
+        call->is_outcome_unknown = true;
+        return call->is_idempotent;
     case PYR_ERR_NOT_FOUND:
         /* A newly created or moved log may not be open yet. */
         if (call->target != CLIENT_LEADER || call->partition->topic->is_missing) {
@@ -119,40 +117,40 @@ static bool can_retry(struct client *client,
 }
 
 /* Schedule a retry of @call, with backoff and jitter. */
-static void call_again(struct client *client, struct client_call *call)
+static void call_retry(struct client *client, struct client_call *call)
 {
-    uint64_t wait_ns = CLIENT_AGAIN_NS << (call->tries < 6 ? call->tries : 6);
+    uint64_t wait_ns = CLIENT_BACKOFF_NS << (call->tries < 6 ? call->tries : 6);
     ASSERT(call->state == CALL_SENT);
 
     /* Follow the first leader hint without delay. */
-    bool is_told = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
-                   call->target == CLIENT_LEADER && call->partition->leader != 0;
-    wait_ns = is_told ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
+    bool has_hint = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
+                    call->target == CLIENT_LEADER && call->partition->leader != 0;
+    wait_ns = has_hint ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
     call_wait(client, call, io_now_mono_ns(client->io) + wait_ns);
 }
 
-/* Apply @verdict to @call. Return true if the call is complete, false if it will be retried. */
-static bool call_judge(struct client *client,
-                       struct client_call *call,
-                       const struct verdict *verdict)
+/* Apply @status to @call. Return true if the call is complete, false if it will be retried. */
+static bool call_apply_status(struct client *client,
+                              struct client_call *call,
+                              const struct status *status)
 {
     ASSERT(call->state == CALL_SENT);
 
-    if (verdict->err == PYR_OK) {
+    if (status->err == PYR_OK) {
         call->error.code = PYR_OK;
-        call->is_open = false;
+        call->is_outcome_unknown = false;
         return true;
     }
-    (void)err_set(&call->error, verdict->err, "%.*s", (int)verdict->message.count,
-                  (const char *)verdict->message.data);
-    if (can_retry(client, call, verdict)) {
-        call_again(client, call);
+    (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
+                  (const char *)status->message.data);
+    if (can_retry(client, call, status)) {
+        call_retry(client, call);
         return false;
     }
     /* A definite error for an idempotent request also applies to its earlier attempts. */
-    bool is_sure = call->is_safe && verdict->err != PYR_ERR_TIMEOUT &&
-                   (verdict->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
-    call->is_open = call->is_open && !is_sure;
+    bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
+                   (status->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
+    call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
     return true;
 }
 
@@ -161,9 +159,9 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
     ASSERT(call->state == CALL_SENT);
 
     (void)err_set(&call->error, PYR_ERR_TIMEOUT, "no response: %s", reason);
-    call->is_open = true;
-    if (call->is_safe) {
-        call_again(client, call);
+    call->is_outcome_unknown = true;
+    if (call->is_idempotent) {
+        call_retry(client, call);
     } else {
         call_end_later(client, call);
     }
@@ -175,73 +173,74 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 static bool has_rows(uint32_t kind)
 {
     ASSERT(kind <= UINT16_MAX);
-    return kind == WIRE_METADATA_ANSWER || kind == WIRE_OFFSETS_FETCH_ANSWER ||
-           kind == WIRE_GROUP_JOIN_ANSWER || kind == WIRE_GROUP_LIST_ANSWER ||
-           kind == WIRE_GROUP_DESCRIBE_ANSWER;
+    return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
+           kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
+           kind == WIRE_GROUP_DESCRIBE_RESPONSE;
 }
 
-/* Decode @frame into @answer. The caller must free *@ret_rows, which holds its arrays. */
-static enum pyr_err answer_read(struct client *client,
-                                const struct transport_buffer *frame,
-                                struct wire_message *answer,
-                                void **ret_rows)
+/* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */
+static enum pyr_err response_decode(struct client *client,
+                                    const struct transport_buffer *frame,
+                                    struct wire_message *response,
+                                    void **ret_rows)
 {
     struct frame_header header;
     struct bytes data = {frame->data, frame->count};
-    struct wire_room room = {0};
+    struct wire_arena space = {0};
     enum pyr_err err = frame_peek(data, frame->count, &header, NULL);
     ASSERT(!*ret_rows);
 
     if (err == PYR_OK && has_rows(header.kind)) {
-        room.bytes = (size_t)header.field_bytes * WIRE_ROOM_FACTOR;
-        room.data = io_alloc_raw(client->io, room.bytes + 1, _Alignof(max_align_t));
-        if (!room.data) {
+        space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
+        space.data = io_alloc_raw(client->io, space.bytes + 1, _Alignof(max_align_t));
+        if (!space.data) {
             return PYR_ERR_NO_MEMORY;
         }
     }
-    err = err == PYR_OK ? wire_decode(data, &room, answer, NULL) : err;
+    err = err == PYR_OK ? wire_decode(data, &space, response, NULL) : err;
     if (err == PYR_OK) {
-        *ret_rows = room.data;
+        *ret_rows = space.data;
     } else {
-        io_free(client->io, room.data);
+        io_free(client->io, space.data);
     }
     return err;
 }
 
-void calls_answered(struct client *client,
-                    struct connection_id connection,
-                    struct transport_buffer *frame)
+void calls_on_response(struct client *client,
+                       struct connection_id connection,
+                       struct transport_buffer *frame)
 {
-    struct wire_message answer;
+    struct wire_message response;
     void *rows = NULL;
-    if (answer_read(client, frame, &answer, &rows) != PYR_OK) {
+    if (response_decode(client, frame, &response, &rows) != PYR_OK) {
         transport_close(client->transport, connection, "received an invalid response");
         transport_buffer_release(frame);
         return;
     }
-    struct verdict verdict = verdict_of(&answer);
-    verdict.is_unaware = answer.kind == WIRE_METADATA_ANSWER && verdict.err == PYR_ERR_BUSY;
+    struct status status = response_status(&response);
+    status.has_no_metadata = response.kind == WIRE_METADATA_RESPONSE && status.err == PYR_ERR_BUSY;
     client_lock(client);
-    struct client_call *call = call_find(client, answer.correlation);
-    bool is_its = call && call->state == CALL_SENT && call->connection == connection.value;
-    if (is_its) {
-        call->link->heard_ns = io_now_mono_ns(client->io);
-        call->link->is_doubted = false;
+    struct client_call *call = call_find(client, response.correlation);
+    bool is_current = call && call->state == CALL_SENT && call->connection == connection.value;
+    if (is_current) {
+        call->link->last_response_ns = io_now_mono_ns(client->io);
+        call->link->is_unresponsive = false;
     } else { /* The call has completed or was resent elsewhere. */
-        links_heard(client, connection.value, io_now_mono_ns(client->io));
+        links_on_response(client, connection.value, io_now_mono_ns(client->io));
     }
-    bool is_over = is_its && call_judge(client, call, &verdict);
-    if (is_over) {
+    bool is_complete = is_current && call_apply_status(client, call, &status);
+    if (is_complete) {
         /* A sequence gap has the same error code, but no end offset. */
-        call->is_refused = answer.kind == WIRE_PRODUCE_ANSWER && verdict.err == PYR_ERR_CONDITION &&
-                           answer.as.produce_answer.offset_end >= 0;
-        call->answer = answer;
-        call->answer_frame = frame;
-        call->answer_rows = rows;
+        call->is_condition_failed = response.kind == WIRE_PRODUCE_RESPONSE &&
+                                    status.err == PYR_ERR_CONDITION &&
+                                    response.as.produce_response.offset_end >= 0;
+        call->response = response;
+        call->response_frame = frame;
+        call->response_rows = rows;
         call_end(client, call);
     }
     client_unlock(client);
-    if (is_over) {
+    if (is_complete) {
         call->done(call);
         return;
     }
@@ -249,10 +248,10 @@ void calls_answered(struct client *client,
     transport_buffer_release(frame);
 }
 
-void calls_lost(struct client *client, struct connection_id connection, const char *reason)
+void calls_on_closed(struct client *client, struct connection_id connection, const char *reason)
 {
     client_lock(client);
-    links_lost(client, connection.value);
+    links_on_closed(client, connection.value);
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;
         if (call && call->state == CALL_SENT && call->connection == connection.value) {

@@ -13,25 +13,27 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 
-struct shelf {
+struct result_arena {
     uint8_t *at;
     uint8_t *end;
 };
 
 /** Allocate @count elements of @bytes each. @bytes must be a multiple of their alignment. */
-static inline void *shelf_rows(struct shelf *shelf, size_t count, size_t bytes)
+static inline void *result_arena_alloc(struct result_arena *result_arena,
+                                       size_t count,
+                                       size_t bytes)
 {
-    void *rows = shelf->at;
-    ASSERT(count * bytes <= (size_t)(shelf->end - shelf->at));
+    void *rows = result_arena->at;
+    ASSERT(count * bytes <= (size_t)(result_arena->end - result_arena->at));
 
-    shelf->at += count * bytes;
+    result_arena->at += count * bytes;
     return rows;
 }
 
 /** Return a NUL-terminated copy of @text. */
-static inline const char *shelf_text(struct shelf *shelf, struct bytes text)
+static inline const char *result_arena_string(struct result_arena *result_arena, struct bytes text)
 {
-    char *copy = shelf_rows(shelf, text.count + 1, 1);
+    char *copy = result_arena_alloc(result_arena, text.count + 1, 1);
     ASSERT(text.data || text.count == 0);
 
     if (text.count > 0) {

@@ -18,7 +18,7 @@ static struct client_link *replica_link(struct client *client,
     ASSERT(partition->leader == 0);
 
     for (uint32_t tries = 0; tries < partition->replica_count; tries++) {
-        uint32_t turn = partition->turn++ % partition->replica_count;
+        uint32_t turn = partition->round_robin++ % partition->replica_count;
         link = links_find(client, partition->replicas[turn], call->lane);
         if (link && !link_is_down(link, now_ns)) {
             return link;
@@ -57,19 +57,19 @@ struct client_link *call_link(struct client *client, struct client_call *call, u
     return NULL;
 }
 
-void leader_note(struct client *client, const struct client_call *call, struct node_id leader)
+void apply_leader_hint(struct client *client, const struct client_call *call, struct node_id leader)
 {
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
     client->is_stale = client->is_stale || is_unknown;
     /* It is only slow, or its peers have not noticed a failure yet. */
-    if (link && link->is_doubted) {
-        link->is_doubted = false;
-        link->trust_ns = io_now_mono_ns(client->io) + CLIENT_DOUBT_NS;
+    if (link && link->is_unresponsive) {
+        link->is_unresponsive = false;
+        link->trust_ns = io_now_mono_ns(client->io) + CLIENT_UNRESPONSIVE_NS;
     }
     if (call->target == CLIENT_CONTROLLER) {
         client->controller = leader.value;
-        client->turn += leader.value == 0 || is_unknown;
+        client->round_robin += leader.value == 0 || is_unknown;
     } else if (call->target == CLIENT_LEADER) {
         call->partition->leader = leader.value;
     }

@@ -159,7 +159,7 @@ static void put_object_end(struct text *text, size_t depth)
 }
 
 /* Return the component of the dotted @path at index @sections. */
-static struct bytes path_word(const char *path, size_t sections)
+static struct bytes path_component(const char *path, size_t sections)
 {
     const char *at = path;
     for (size_t passed = 0; passed < sections; passed++) {
@@ -191,11 +191,11 @@ void config_put_schema(const struct config_table *table, struct text *text)
         text_put(text, index == 0 ? "" : ",");
         for (size_t sections = count_sections(key->path); open < sections; open++) {
             put_line_start(text, 2 * open + 2);
-            text_put_json_string(text, path_word(key->path, open));
+            text_put_json_string(text, path_component(key->path, open));
             text_put(text, ": {");
             put_object_start(text, 2 * open + 3);
         }
-        put_property(key, path_word(key->path, open), 2 * open + 2, text);
+        put_property(key, path_component(key->path, open), 2 * open + 2, text);
         before = key->path;
     }
     for (; open > 0; open--) {

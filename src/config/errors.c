@@ -3,11 +3,11 @@
 
 #include "base/assert.h"
 
-enum { BLANK = 0x20, DELETE = 0x7F, UTF8_INNER_MASK = 0xC0, UTF8_INNER = 0x80 };
+enum { BLANK = 0x20, DELETE = 0x7F, UTF8_CONT_MASK = 0xC0, UTF8_CONT = 0x80 };
 
 void config_problem_add(struct config_problems *problems, const struct text *message)
 {
-    ASSERT(message->count < message->bytes_room);
+    ASSERT(message->count < message->capacity);
 
     if (problems->count < CONFIG_PROBLEMS_MAX) {
         struct config_problem *problem = &problems->list[problems->count];
@@ -17,12 +17,13 @@ void config_problem_add(struct config_problems *problems, const struct text *mes
     problems->count++; /* CFG-3 */
 }
 
-size_t config_problems_kept(const struct config_problems *problems)
+size_t config_problems_stored(const struct config_problems *problems)
 {
     return problems->count < CONFIG_PROBLEMS_MAX ? problems->count : CONFIG_PROBLEMS_MAX;
 }
 
-enum pyr_err config_problems_end(const struct config_problems *problems, struct pyr_error *reterr)
+enum pyr_err config_problems_result(const struct config_problems *problems,
+                                    struct pyr_error *reterr)
 {
     if (problems->count == 0) {
         return PYR_OK;
@@ -34,12 +35,12 @@ enum pyr_err config_problems_end(const struct config_problems *problems, struct 
                    problems->count - 1);
 }
 
-void config_put_shown(struct text *text, struct bytes bytes)
+void config_put_sanitized(struct text *text, struct bytes bytes)
 {
     size_t end = bytes.count;
     if (end > CONFIG_SHOWN_BYTES_MAX) {
         end = CONFIG_SHOWN_BYTES_MAX;
-        while (end > 0 && (bytes.data[end] & UTF8_INNER_MASK) == UTF8_INNER) {
+        while (end > 0 && (bytes.data[end] & UTF8_CONT_MASK) == UTF8_CONT) {
             end--;
         }
     }

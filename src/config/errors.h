@@ -35,15 +35,15 @@ struct config_problems {
 void config_problem_add(struct config_problems *problems, const struct text *message);
 
 /** Return the number of messages stored in @problems. */
-size_t config_problems_kept(const struct config_problems *problems);
+size_t config_problems_stored(const struct config_problems *problems);
 
 /** Return PYR_OK if the list is empty. Otherwise return PYR_ERR_INVALID, with the first message and
  * the number of others in @reterr. */
-MUST_CHECK enum pyr_err config_problems_end(const struct config_problems *problems,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err config_problems_result(const struct config_problems *problems,
+                                               struct pyr_error *reterr);
 
 /** Append user input @bytes (valid UTF-8) for display on one line: control characters become '?',
  * and anything past CONFIG_SHOWN_BYTES_MAX becomes "...". */
-void config_put_shown(struct text *text, struct bytes bytes);
+void config_put_sanitized(struct text *text, struct bytes bytes);
 
 #endif /* CONFIG_ERRORS_H */

@@ -7,9 +7,9 @@
 enum {
     BLANK = 0x20,
     ASCII_END = 0x80,
-    UTF8_INNER = 0x80,
-    UTF8_INNER_MASK = 0xC0,
-    UTF8_INNER_BITS = 6,
+    UTF8_CONT = 0x80,
+    UTF8_CONT_MASK = 0xC0,
+    UTF8_CONT_BITS = 6,
     ESCAPE_DIGITS = 4,
     ESCAPE_BYTES = 6,
     HEX_BITS = 4,
@@ -33,9 +33,9 @@ struct scanner {
     const uint8_t *data;
     size_t count;
     size_t at;
-    size_t spot_at; /* Byte offset that `spot` corresponds to. */
-    struct config_spot spot;
-    struct config_spot key_spot; /* Position of the next value's key. */
+    size_t position_offset; /* Byte offset that `position` corresponds to. */
+    struct config_position position;
+    struct config_position key_position; /* Position of the next value's key. */
     enum expected expected;
     size_t depth;
     size_t open[CONFIG_DEPTH_MAX]; /* Token indexes of unclosed objects and arrays. */
@@ -45,16 +45,16 @@ struct scanner {
 /* -- Characters -- */
 
 /* Decode @more UTF-8 continuation bytes into @code. Return false if one is missing or invalid. */
-static bool utf8_inner(struct bytes bytes, size_t more, uint32_t *code)
+static bool decode_continuation(struct bytes bytes, size_t more, uint32_t *code)
 {
     if (more >= bytes.count) {
         return false;
     }
     for (size_t at = 1; at <= more; at++) {
-        if ((bytes.data[at] & UTF8_INNER_MASK) != UTF8_INNER) {
+        if ((bytes.data[at] & UTF8_CONT_MASK) != UTF8_CONT) {
             return false;
         }
-        *code = *code << UTF8_INNER_BITS | (uint32_t)(bytes.data[at] & ~UTF8_INNER_MASK);
+        *code = *code << UTF8_CONT_BITS | (uint32_t)(bytes.data[at] & ~UTF8_CONT_MASK);
     }
     return true;
 }
@@ -79,7 +79,7 @@ static size_t utf8_bytes(struct bytes bytes)
         return 0;
     }
     uint32_t code = (uint8_t)(bytes.data[0] & ~forms[more].mask);
-    if (!utf8_inner(bytes, more, &code) || code < forms[more].least || code > code_last) {
+    if (!decode_continuation(bytes, more, &code) || code < forms[more].least || code > code_last) {
         return 0;
     }
     bool is_surrogate = code >= SURROGATE_FIRST && code <= SURROGATE_LAST;
@@ -87,46 +87,46 @@ static size_t utf8_bytes(struct bytes bytes)
 }
 
 /* Advance the line and column to byte offset @at, which must not move backward. */
-static struct config_spot spot_of(struct scanner *scanner, size_t at)
+static struct config_position advance_position(struct scanner *scanner, size_t at)
 {
-    ASSERT(at >= scanner->spot_at);
+    ASSERT(at >= scanner->position_offset);
 
-    for (; scanner->spot_at < at; scanner->spot_at++) {
-        if (scanner->data[scanner->spot_at] == '\n') {
-            scanner->spot.line++;
-            scanner->spot.column = 1;
-        } else if ((scanner->data[scanner->spot_at] & UTF8_INNER_MASK) != UTF8_INNER) {
-            scanner->spot.column++;
+    for (; scanner->position_offset < at; scanner->position_offset++) {
+        if (scanner->data[scanner->position_offset] == '\n') {
+            scanner->position.line++;
+            scanner->position.column = 1;
+        } else if ((scanner->data[scanner->position_offset] & UTF8_CONT_MASK) != UTF8_CONT) {
+            scanner->position.column++;
         }
     }
-    return scanner->spot;
+    return scanner->position;
 }
 
 /* Record the syntax error @why at offset @at. Always returns false. */
-static bool refuse(struct scanner *scanner, size_t at, const char *why)
+static bool syntax_error(struct scanner *scanner, size_t at, const char *why)
 {
     ASSERT(scanner->problem->count == 0);
 
-    (void)spot_of(scanner, at);
+    (void)advance_position(scanner, at);
     text_put(scanner->problem, why);
     return false;
 }
 
-static bool is_word_sign(uint8_t sign)
+static bool is_word_char(uint8_t byte)
 {
-    bool is_letter = (sign >= 'a' && sign <= 'z') || (sign >= 'A' && sign <= 'Z');
-    bool is_digit = sign >= '0' && sign <= '9';
-    return is_letter || is_digit || sign == '+' || sign == '-' || sign == '.' || sign == '_' ||
-           sign >= ASCII_END;
+    bool is_msg = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+    bool is_digit = byte >= '0' && byte <= '9';
+    return is_msg || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_' ||
+           byte >= ASCII_END;
 }
 
 /* Return the word or number at the current offset, or else the next character. */
-static struct bytes word_here(const struct scanner *scanner)
+static struct bytes peek_word(const struct scanner *scanner)
 {
     ASSERT(scanner->at < scanner->count);
 
     size_t end = scanner->at;
-    while (end < scanner->count && is_word_sign(scanner->data[end])) {
+    while (end < scanner->count && is_word_char(scanner->data[end])) {
         end++;
     }
     size_t count = end > scanner->at ? end - scanner->at : 1;
@@ -134,53 +134,53 @@ static struct bytes word_here(const struct scanner *scanner)
 }
 
 /* Record a syntax error that says @wanted was expected here. Always returns false. */
-static bool refuse_here(struct scanner *scanner, const char *wanted)
+static bool fail_expected(struct scanner *scanner, const char *wanted)
 {
     if (scanner->at == scanner->count) {
-        (void)spot_of(scanner, scanner->at);
+        (void)advance_position(scanner, scanner->at);
         text_format(scanner->problem, "the file ends too early; expected %s", wanted);
         return false;
     }
-    struct bytes word = word_here(scanner);
+    struct bytes word = peek_word(scanner);
     ASSERT(word.count > 0);
-    (void)spot_of(scanner, scanner->at);
+    (void)advance_position(scanner, scanner->at);
     text_put(scanner->problem, "found '");
-    config_put_shown(scanner->problem, word);
+    config_put_sanitized(scanner->problem, word);
     text_format(scanner->problem, "'; expected %s", wanted);
     return false;
 }
 
 /* -- Encoding, whitespace and comments -- */
 
-static bool check_bytes(struct scanner *scanner)
+static bool check_encoding(struct scanner *scanner)
 {
     static const uint8_t mark[] = {0xEF, 0xBB, 0xBF};
     ASSERT(scanner->at == 0);
 
     if (scanner->count >= sizeof mark && memcmp(scanner->data, mark, sizeof mark) == 0) {
-        return refuse(scanner, 0, "a byte order mark; allowed: UTF-8 without one");
+        return syntax_error(scanner, 0, "a byte order mark; allowed: UTF-8 without one");
     }
     size_t at = 0;
     while (at < scanner->count) {
         if (scanner->data[at] == 0) {
-            return refuse(scanner, at, "a zero byte; allowed: UTF-8 text");
+            return syntax_error(scanner, at, "a zero byte; allowed: UTF-8 text");
         }
         size_t bytes = utf8_bytes((struct bytes){scanner->data + at, scanner->count - at});
         if (bytes == 0) {
-            return refuse(scanner, at, "bytes that are not UTF-8; allowed: UTF-8 text");
+            return syntax_error(scanner, at, "bytes that are not UTF-8; allowed: UTF-8 text");
         }
         at += bytes;
     }
     return true;
 }
 
-static void comment_blank(struct scanner *scanner)
+static void blank_out_comment(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '/');
 
     while (scanner->at < scanner->count && scanner->data[scanner->at] != '\n') {
         /* Update the column first: blanking UTF-8 continuation bytes would change the count. */
-        (void)spot_of(scanner, scanner->at);
+        (void)advance_position(scanner, scanner->at);
         scanner->out->plain[scanner->at++] = ' ';
     }
 }
@@ -191,16 +191,17 @@ static bool skip_blanks(struct scanner *scanner)
     ASSERT(scanner->at <= scanner->count);
 
     while (scanner->at < scanner->count) {
-        uint8_t sign = scanner->data[scanner->at];
+        uint8_t byte = scanner->data[scanner->at];
         uint8_t next = scanner->at + 1 < scanner->count ? scanner->data[scanner->at + 1] : 0;
-        if (sign == ' ' || sign == '\t' || sign == '\n' || sign == '\r') {
+        if (byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r') {
             scanner->at++;
-        } else if (sign == '/' && next == '/') {
-            comment_blank(scanner);
-        } else if (sign == '#' || (sign == '/' && next == '*')) {
-            return refuse(scanner, scanner->at,
-                          sign == '#' ? "a comment with '#'; allowed: // to the end of the line"
-                                      : "a comment with '/*'; allowed: // to the end of the line");
+        } else if (byte == '/' && next == '/') {
+            blank_out_comment(scanner);
+        } else if (byte == '#' || (byte == '/' && next == '*')) {
+            return syntax_error(scanner, scanner->at,
+                                byte == '#'
+                                    ? "a comment with '#'; allowed: // to the end of the line"
+                                    : "a comment with '/*'; allowed: // to the end of the line");
         } else {
             break;
         }
@@ -214,10 +215,10 @@ static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_cod
 {
     uint32_t code = 0;
     for (size_t digit = at; digit < at + ESCAPE_DIGITS; digit++) {
-        uint8_t sign = digit < scanner->count ? scanner->data[digit] : 0;
-        uint8_t lower = (uint8_t)(sign | BLANK);
-        if (sign >= '0' && sign <= '9') {
-            code = code << HEX_BITS | (uint32_t)(sign - '0');
+        uint8_t byte = digit < scanner->count ? scanner->data[digit] : 0;
+        uint8_t lower = (uint8_t)(byte | BLANK);
+        if (byte >= '0' && byte <= '9') {
+            code = code << HEX_BITS | (uint32_t)(byte - '0');
         } else if (lower >= 'a' && lower <= 'f') {
             code = code << HEX_BITS | (uint32_t)(lower - 'a' + HEX_TEN);
         } else {
@@ -229,16 +230,17 @@ static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_cod
 }
 
 /* Consume a \uXXXX escape or a surrogate pair. */
-static bool take_code(struct scanner *scanner)
+static bool scan_unicode_escape(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '\\');
 
     uint32_t code = 0;
     if (!read_hex(scanner, scanner->at + 2, &code)) {
-        return refuse(scanner, scanner->at, "an escape \\u without four hexadecimal digits");
+        return syntax_error(scanner, scanner->at, "an escape \\u without four hexadecimal digits");
     }
     if (code == 0) {
-        return refuse(scanner, scanner->at, "the escape \\u0000; allowed: text without zero bytes");
+        return syntax_error(scanner, scanner->at,
+                            "the escape \\u0000; allowed: text without zero bytes");
     }
     size_t bytes = ESCAPE_BYTES;
     if (code >= SURROGATE_FIRST && code <= SURROGATE_LAST) {
@@ -249,7 +251,8 @@ static bool take_code(struct scanner *scanner)
                        read_hex(scanner, next + 2, &low) && low >= SURROGATE_LOW &&
                        low <= SURROGATE_LAST;
         if (!is_pair) {
-            return refuse(scanner, scanner->at, "half of a surrogate pair; allowed: both halves");
+            return syntax_error(scanner, scanner->at,
+                                "half of a surrogate pair; allowed: both halves");
         }
         bytes += ESCAPE_BYTES;
     }
@@ -257,53 +260,56 @@ static bool take_code(struct scanner *scanner)
     return true;
 }
 
-static bool take_escape(struct scanner *scanner)
+static bool scan_escape(struct scanner *scanner)
 {
     ASSERT(scanner->data[scanner->at] == '\\');
 
-    uint8_t sign = scanner->at + 1 < scanner->count ? scanner->data[scanner->at + 1] : 0;
-    if (sign == 'u') {
-        return take_code(scanner);
+    uint8_t byte = scanner->at + 1 < scanner->count ? scanner->data[scanner->at + 1] : 0;
+    if (byte == 'u') {
+        return scan_unicode_escape(scanner);
     }
-    if (sign == 0 || !memchr("\"\\/bfnrt", sign, sizeof "\"\\/bfnrt" - 1)) {
-        return refuse(scanner, scanner->at,
-                      "an unknown escape; allowed: \\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX");
+    if (byte == 0 || !memchr("\"\\/bfnrt", byte, sizeof "\"\\/bfnrt" - 1)) {
+        return syntax_error(
+            scanner, scanner->at,
+            "an unknown escape; allowed: \\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX");
     }
     scanner->at += 2;
     return true;
 }
 
 /* Consume a string. @ret_source includes the quotes. */
-static bool take_string(struct scanner *scanner, struct bytes *ret_source)
+static bool scan_string(struct scanner *scanner, struct bytes *ret_source)
 {
     size_t first = scanner->at;
     ASSERT(scanner->data[first] == '"');
 
-    (void)spot_of(scanner, first);
+    (void)advance_position(scanner, first);
     scanner->at++;
     while (scanner->at < scanner->count) {
-        uint8_t sign = scanner->data[scanner->at];
-        if (sign == '"') {
+        uint8_t byte = scanner->data[scanner->at];
+        if (byte == '"') {
             scanner->at++;
             *ret_source = (struct bytes){scanner->data + first, scanner->at - first};
             return true;
         }
-        if (sign == '\n') {
-            return refuse(scanner, first, "a string without its closing quote on the same line");
+        if (byte == '\n') {
+            return syntax_error(scanner, first,
+                                "a string without its closing quote on the same line");
         }
-        if (sign < BLANK) {
-            return refuse(scanner, scanner->at, "a control character in a string; write \\uXXXX");
+        if (byte < BLANK) {
+            return syntax_error(scanner, scanner->at,
+                                "a control character in a string; write \\uXXXX");
         }
-        if (sign != '\\') {
+        if (byte != '\\') {
             scanner->at++;
-        } else if (!take_escape(scanner)) {
+        } else if (!scan_escape(scanner)) {
             return false;
         }
     }
-    return refuse(scanner, first, "a string without its closing quote on the same line");
+    return syntax_error(scanner, first, "a string without its closing quote on the same line");
 }
 
-static size_t digits_at(struct bytes word, size_t at)
+static size_t count_digits(struct bytes word, size_t at)
 {
     ASSERT(at <= word.count);
 
@@ -317,13 +323,13 @@ static size_t digits_at(struct bytes word, size_t at)
 static bool is_number(struct bytes word)
 {
     size_t at = word.data[0] == '-' ? 1 : 0;
-    size_t digits = digits_at(word, at);
+    size_t digits = count_digits(word, at);
     if (digits == 0 || (digits > 1 && word.data[at] == '0')) {
         return false;
     }
     at += digits;
     if (at < word.count && word.data[at] == '.') {
-        digits = digits_at(word, at + 1);
+        digits = count_digits(word, at + 1);
         if (digits == 0) {
             return false;
         }
@@ -332,7 +338,7 @@ static bool is_number(struct bytes word)
     if (at < word.count && (word.data[at] | BLANK) == 'e') {
         at++;
         at += at < word.count && (word.data[at] == '+' || word.data[at] == '-') ? 1 : 0;
-        digits = digits_at(word, at);
+        digits = count_digits(word, at);
         if (digits == 0) {
             return false;
         }
@@ -342,7 +348,7 @@ static bool is_number(struct bytes word)
 }
 
 /* Consume a number, true, false or null. */
-static bool take_word(struct scanner *scanner, struct config_place *place)
+static bool scan_literal(struct scanner *scanner, struct config_token *token)
 {
     static const struct {
         const char *word;
@@ -350,24 +356,25 @@ static bool take_word(struct scanner *scanner, struct config_place *place)
     } words[] = {{"true", CONFIG_KIND_TRUE},
                  {"false", CONFIG_KIND_FALSE},
                  {"null", CONFIG_KIND_NULL}};
-    struct bytes word = word_here(scanner);
+    struct bytes word = peek_word(scanner);
     ASSERT(word.count > 0);
 
     bool is_known = is_number(word);
-    place->kind = CONFIG_KIND_NUMBER;
+    token->kind = CONFIG_KIND_NUMBER;
     for (size_t index = 0; index < sizeof words / sizeof *words; index++) {
         if (bytes_equal(word, bytes_of_text(words[index].word))) {
-            place->kind = words[index].kind;
+            token->kind = words[index].kind;
             is_known = true;
         }
     }
     if (!is_known) {
-        return refuse_here(scanner, "a value: \"text\", 16, true, false, {...} or [...]");
+        return fail_expected(scanner, "a value: \"text\", 16, true, false, {...} or [...]");
     }
     if (word.count > CONFIG_NUMBER_BYTES_MAX) {
-        return refuse(scanner, scanner->at, "a number of too many digits; allowed: 32 at most");
+        return syntax_error(scanner, scanner->at,
+                            "a number of too many digits; allowed: 32 at most");
     }
-    place->source = word;
+    token->source = word;
     scanner->at += word.count;
     return true;
 }
@@ -375,63 +382,63 @@ static bool take_word(struct scanner *scanner, struct config_place *place)
 /* -- State machine -- */
 
 /* Record a token, then consume the scalar or enter the object or array. */
-static bool take_value(struct scanner *scanner)
+static bool scan_value(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
     ASSERT(scanner->at < scanner->count);
 
-    if (out->place_count == CONFIG_VALUES_MAX) {
-        return refuse(scanner, scanner->at, "too many values; allowed: 1024 in a file");
+    if (out->token_count == CONFIG_VALUES_MAX) {
+        return syntax_error(scanner, scanner->at, "too many values; allowed: 1024 in a file");
     }
-    struct config_place *place = &out->places[out->place_count];
-    *place = (struct config_place){.key = scanner->key_spot,
-                                   .value = spot_of(scanner, scanner->at),
+    struct config_token *token = &out->tokens[out->token_count];
+    *token = (struct config_token){.key = scanner->key_position,
+                                   .value = advance_position(scanner, scanner->at),
                                    .source = {scanner->data + scanner->at, 1},
-                                   .end = out->place_count + 1};
-    scanner->key_spot = (struct config_spot){0};
-    uint8_t sign = scanner->data[scanner->at];
+                                   .end = out->token_count + 1};
+    scanner->key_position = (struct config_position){0};
+    uint8_t byte = scanner->data[scanner->at];
     scanner->expected = EXPECT_AFTER;
     bool is_taken = true;
-    if (sign == '{' || sign == '[') {
+    if (byte == '{' || byte == '[') {
         if (scanner->depth == CONFIG_DEPTH_MAX) {
-            return refuse(scanner, scanner->at, "nested too deep; allowed: 8 levels");
+            return syntax_error(scanner, scanner->at, "nested too deep; allowed: 8 levels");
         }
-        place->kind = sign == '{' ? CONFIG_KIND_OBJECT : CONFIG_KIND_LIST;
-        scanner->expected = sign == '{' ? EXPECT_FIRST_KEY : EXPECT_FIRST_VALUE;
-        scanner->open[scanner->depth++] = out->place_count;
+        token->kind = byte == '{' ? CONFIG_KIND_OBJECT : CONFIG_KIND_LIST;
+        scanner->expected = byte == '{' ? EXPECT_FIRST_KEY : EXPECT_FIRST_VALUE;
+        scanner->open[scanner->depth++] = out->token_count;
         scanner->at++;
-    } else if (sign == '"') {
-        place->kind = CONFIG_KIND_STRING;
-        is_taken = take_string(scanner, &place->source);
+    } else if (byte == '"') {
+        token->kind = CONFIG_KIND_STRING;
+        is_taken = scan_string(scanner, &token->source);
     } else {
-        is_taken = take_word(scanner, place);
+        is_taken = scan_literal(scanner, token);
     }
-    out->place_count += is_taken ? 1 : 0;
+    out->token_count += is_taken ? 1 : 0;
     return is_taken;
 }
 
-static bool take_key(struct scanner *scanner)
+static bool scan_key(struct scanner *scanner)
 {
     if (scanner->at == scanner->count || scanner->data[scanner->at] != '"') {
-        return refuse_here(scanner, "a key in double quotes");
+        return fail_expected(scanner, "a key in double quotes");
     }
     struct bytes source = {0};
-    struct config_spot spot = spot_of(scanner, scanner->at);
-    if (!take_string(scanner, &source) || !skip_blanks(scanner)) {
+    struct config_position position = advance_position(scanner, scanner->at);
+    if (!scan_string(scanner, &source) || !skip_blanks(scanner)) {
         return false;
     }
     ASSERT(source.count >= 2);
     if (scanner->at == scanner->count || scanner->data[scanner->at] != ':') {
-        return refuse_here(scanner, "':' after the key");
+        return fail_expected(scanner, "':' after the key");
     }
     scanner->at++;
-    scanner->key_spot = spot;
+    scanner->key_position = position;
     scanner->expected = EXPECT_VALUE;
     return true;
 }
 
 /* Consume the closing bracket of the innermost object or array. Return false if it is not next. */
-static bool take_end(struct scanner *scanner)
+static bool scan_close(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
     ASSERT(scanner->depth <= CONFIG_DEPTH_MAX);
@@ -439,11 +446,11 @@ static bool take_end(struct scanner *scanner)
     if (scanner->depth == 0 || scanner->at == scanner->count) {
         return false;
     }
-    struct config_place *place = &out->places[scanner->open[scanner->depth - 1]];
-    if (scanner->data[scanner->at] != (place->kind == CONFIG_KIND_OBJECT ? '}' : ']')) {
+    struct config_token *token = &out->tokens[scanner->open[scanner->depth - 1]];
+    if (scanner->data[scanner->at] != (token->kind == CONFIG_KIND_OBJECT ? '}' : ']')) {
         return false;
     }
-    place->end = out->place_count;
+    token->end = out->token_count;
     scanner->depth--;
     scanner->at++;
     scanner->expected = EXPECT_AFTER;
@@ -451,17 +458,17 @@ static bool take_end(struct scanner *scanner)
 }
 
 /* Consume the comma or closing bracket after a value. */
-static bool take_after(struct scanner *scanner)
+static bool scan_separator(struct scanner *scanner)
 {
     ASSERT(scanner->depth > 0);
 
-    if (take_end(scanner)) {
+    if (scan_close(scanner)) {
         return true;
     }
-    const struct config_place *open = &scanner->out->places[scanner->open[scanner->depth - 1]];
+    const struct config_token *open = &scanner->out->tokens[scanner->open[scanner->depth - 1]];
     bool is_object = open->kind == CONFIG_KIND_OBJECT;
     if (scanner->at == scanner->count || scanner->data[scanner->at] != ',') {
-        return refuse_here(scanner, is_object ? "',' or '}'" : "',' or ']'");
+        return fail_expected(scanner, is_object ? "',' or '}'" : "',' or ']'");
     }
     scanner->at++;
     if (!skip_blanks(scanner)) {
@@ -470,7 +477,7 @@ static bool take_after(struct scanner *scanner)
     bool is_end = scanner->at < scanner->count &&
                   (scanner->data[scanner->at] == '}' || scanner->data[scanner->at] == ']');
     if (is_end) {
-        return refuse(scanner, scanner->at, "trailing comma; remove it");
+        return syntax_error(scanner, scanner->at, "trailing comma; remove it");
     }
     scanner->expected = is_object ? EXPECT_KEY : EXPECT_VALUE;
     return true;
@@ -480,38 +487,38 @@ static bool step(struct scanner *scanner)
 {
     switch (scanner->expected) {
     case EXPECT_FIRST_KEY:
-        return take_end(scanner) || take_key(scanner);
+        return scan_close(scanner) || scan_key(scanner);
     case EXPECT_KEY:
-        return take_key(scanner);
+        return scan_key(scanner);
     case EXPECT_FIRST_VALUE:
-        if (take_end(scanner)) {
+        if (scan_close(scanner)) {
             return true;
         }
         break;
     case EXPECT_AFTER:
-        return take_after(scanner);
+        return scan_separator(scanner);
     case EXPECT_VALUE:
         break;
     }
     if (scanner->at == scanner->count) {
-        return refuse_here(scanner, "a value");
+        return fail_expected(scanner, "a value");
     }
     ASSERT(scanner->at < scanner->count);
-    return take_value(scanner);
+    return scan_value(scanner);
 }
 
 static bool scan_all(struct scanner *scanner)
 {
-    if (!check_bytes(scanner)) {
+    if (!check_encoding(scanner)) {
         return false;
     }
-    scanner->spot_at = 0;
-    scanner->spot = (struct config_spot){.line = 1, .column = 1};
+    scanner->position_offset = 0;
+    scanner->position = (struct config_position){.line = 1, .column = 1};
     if (!skip_blanks(scanner)) {
         return false;
     }
     if (scanner->at == scanner->count) {
-        return refuse(scanner, scanner->at, "the file is empty; allowed: one object, {...}");
+        return syntax_error(scanner, scanner->at, "the file is empty; allowed: one object, {...}");
     }
     do {
         if (!step(scanner) || !skip_blanks(scanner)) {
@@ -519,14 +526,14 @@ static bool scan_all(struct scanner *scanner)
         }
     } while (scanner->depth > 0 || scanner->expected != EXPECT_AFTER);
     if (scanner->at < scanner->count) {
-        return refuse_here(scanner, "end of file after the top-level value");
+        return fail_expected(scanner, "end of file after the top-level value");
     }
     return true;
 }
 
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
-                 struct config_spot *ret_spot,
+                 struct config_position *ret_position,
                  struct text *ret_problem)
 {
     ASSERT_STATIC(CONFIG_FILE_BYTES_MAX == 65536, "update the number in the error message");
@@ -538,13 +545,13 @@ bool config_scan(struct bytes input,
 
     struct scanner scanner = {.out = scan,
                               .data = (const uint8_t *)scan->plain,
-                              .spot = {.line = 1, .column = 1},
+                              .position = {.line = 1, .column = 1},
                               .expected = EXPECT_VALUE,
                               .problem = ret_problem};
-    scan->place_count = 0;
+    scan->token_count = 0;
     scan->plain_count = 0;
     scan->plain[0] = '\0';
-    *ret_spot = scanner.spot;
+    *ret_position = scanner.position;
     if (input.count > CONFIG_FILE_BYTES_MAX) {
         text_put(ret_problem, "the file is too large; allowed: 65536 bytes");
         return false;
@@ -555,7 +562,7 @@ bool config_scan(struct bytes input,
     scan->plain[input.count] = '\0';
     scan->plain_count = input.count;
     scanner.count = input.count;
-    bool is_sound = scan_all(&scanner);
-    *ret_spot = scanner.spot;
-    return is_sound;
+    bool is_valid = scan_all(&scanner);
+    *ret_position = scanner.position;
+    return is_valid;
 }

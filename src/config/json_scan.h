@@ -34,33 +34,33 @@ enum config_kind {
 };
 
 /* A 1-based line and column. Columns count characters, not bytes. */
-struct config_spot {
+struct config_position {
     uint32_t line;
     uint32_t column;
 };
 
 /* One JSON value and its position in the input. */
-struct config_place {
+struct config_token {
     enum config_kind kind;
-    struct config_spot key;   /* Position of its key; zero outside an object. */
-    struct config_spot value; /* Position of the value. */
-    struct bytes source;      /* Source text; only the opening bracket of an object or array. */
-    size_t end;               /* Index of the first token after this value and its children. */
+    struct config_position key;   /* Position of its key; zero outside an object. */
+    struct config_position value; /* Position of the value. */
+    struct bytes source;          /* Source text; only the opening bracket of an object or array. */
+    size_t end;                   /* Index of the first token after this value and its children. */
 };
 
 /* The scanned input and its tokens. */
 struct config_scan {
     char plain[CONFIG_FILE_BYTES_MAX + 1]; /* Input with comments blanked; tokens point into it. */
     size_t plain_count;
-    struct config_place places[CONFIG_VALUES_MAX];
-    size_t place_count;
+    struct config_token tokens[CONFIG_VALUES_MAX];
+    size_t token_count;
 };
 
-/** Scan @input into @scan. Return false on a syntax error, with its position in *@ret_spot and its
+/** Scan @input into @scan. Return false on a syntax error, with its position in *@ret_position and its
  * description in @ret_problem. */
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
-                 struct config_spot *ret_spot,
+                 struct config_position *ret_position,
                  struct text *ret_problem);
 
 #endif /* CONFIG_JSON_SCAN_H */

@@ -24,11 +24,11 @@ static const struct config_key rows[] = {
 #undef CONFIG_KEY
 };
 
-static const struct config_table table_of_all = {.keys = rows, .count = CONFIG_KEY_COUNT};
+static const struct config_table all_keys = {.keys = rows, .count = CONFIG_KEY_COUNT};
 
 /* -- Names -- */
 
-static struct bytes last_word(struct bytes path)
+static struct bytes last_component(struct bytes path)
 {
     size_t at = path.count;
     while (at > 0 && path.data[at - 1] != '.') {
@@ -37,7 +37,7 @@ static struct bytes last_word(struct bytes path)
     return (struct bytes){.data = path.data + at, .count = path.count - at};
 }
 
-static size_t least_of(size_t first, size_t second)
+static size_t min_of(size_t first, size_t second)
 {
     return first < second ? first : second;
 }
@@ -47,13 +47,13 @@ static size_t least_of(size_t first, size_t second)
 const struct config_table *config_table(void)
 {
     ASSERT_STATIC(sizeof rows / sizeof *rows == CONFIG_KEY_COUNT, "each row is counted");
-    return &table_of_all;
+    return &all_keys;
 }
 
-struct config_target config_begin(struct config_loaded *loaded)
+struct config_target config_init(struct config_loaded *loaded)
 {
     struct config_target target = {
-        .table = &table_of_all,
+        .table = &all_keys,
         .values = &loaded->config,
         .origins = loaded->origins,
         .file_name = "",
@@ -114,23 +114,23 @@ bool config_is_rejected(const struct config_target *target, const char *path)
     return target->origins[index].is_rejected;
 }
 
-size_t config_distance(struct bytes left, struct bytes right)
+size_t config_edit_distance(struct bytes left, struct bytes right)
 {
-    left.count = least_of(left.count, CONFIG_PATH_BYTES_MAX);
-    right.count = least_of(right.count, CONFIG_PATH_BYTES_MAX);
+    left.count = min_of(left.count, CONFIG_PATH_BYTES_MAX);
+    right.count = min_of(right.count, CONFIG_PATH_BYTES_MAX);
 
     /* Levenshtein distance, computed one row at a time. */
     size_t row[CONFIG_PATH_BYTES_MAX + 1];
     for (size_t at = 0; at <= right.count; at++) {
         row[at] = at;
     }
-    for (size_t letter = 0; letter < left.count; letter++) {
+    for (size_t left_index = 0; left_index < left.count; left_index++) {
         size_t diagonal = row[0];
-        row[0] = letter + 1;
+        row[0] = left_index + 1;
         for (size_t at = 1; at <= right.count; at++) {
-            size_t changed = diagonal + (left.data[letter] == right.data[at - 1] ? 0 : 1);
+            size_t changed = diagonal + (left.data[left_index] == right.data[at - 1] ? 0 : 1);
             diagonal = row[at];
-            row[at] = least_of(changed, least_of(row[at], row[at - 1]) + 1);
+            row[at] = min_of(changed, min_of(row[at], row[at - 1]) + 1);
         }
     }
     return row[right.count];
@@ -142,23 +142,23 @@ struct candidate {
 };
 
 /* Update @best if @key or one of its enclosing sections is closer to @path. */
-static void closest_of(struct bytes key, struct bytes path, struct candidate *best)
+static void update_closest(struct bytes key, struct bytes path, struct candidate *best)
 {
     for (size_t end = 1; end <= key.count; end++) {
         struct bytes name = {.data = key.data, .count = end};
         bool is_name = end == key.count || key.data[end] == '.';
-        size_t distance = is_name ? config_distance(path, name) : SIZE_MAX;
+        size_t distance = is_name ? config_edit_distance(path, name) : SIZE_MAX;
         if (distance < best->distance) {
             *best = (struct candidate){.name = name, .distance = distance};
         }
     }
 }
 
-bool config_nearest(const struct config_table *table, struct bytes path, struct bytes *ret_path)
+bool config_suggest_key(const struct config_table *table, struct bytes path, struct bytes *ret_path)
 {
     struct candidate best = {.distance = SIZE_MAX};
     for (size_t index = 0; index < table->count; index++) {
-        closest_of(bytes_of_text(table->keys[index].path), path, &best);
+        update_closest(bytes_of_text(table->keys[index].path), path, &best);
     }
     size_t bound = best.name.count / DISTANCE_SHARE;
     if (best.distance <= (bound > DISTANCE_MIN ? bound : DISTANCE_MIN)) {
@@ -167,7 +167,7 @@ bool config_nearest(const struct config_table *table, struct bytes path, struct 
     }
     for (size_t index = 0; path.data && index < table->count; index++) {
         struct bytes key = bytes_of_text(table->keys[index].path);
-        if (bytes_equal(last_word(key), last_word(path))) {
+        if (bytes_equal(last_component(key), last_component(path))) {
             *ret_path = key;
             return true;
         }

@@ -191,7 +191,7 @@ const struct config_table *config_table(void);
 
 /** Set @loaded to the defaults and return a target that writes to it. @loaded must outlive the
  * target. */
-struct config_target config_begin(struct config_loaded *loaded);
+struct config_target config_init(struct config_loaded *loaded);
 
 /** Set every value of @target to its default. */
 void config_defaults(struct config_target *target);
@@ -210,10 +210,12 @@ bool config_is_rejected(const struct config_target *target, const char *path);
 
 /** Suggest a key or section for the misspelled @path. Return false if none is close. *@ret_path
  * points into the table. */
-bool config_nearest(const struct config_table *table, struct bytes path, struct bytes *ret_path);
+bool config_suggest_key(const struct config_table *table,
+                        struct bytes path,
+                        struct bytes *ret_path);
 
 /** Return the edit distance between @left and @right, each truncated to CONFIG_PATH_BYTES_MAX. */
-size_t config_distance(struct bytes left, struct bytes right);
+size_t config_edit_distance(struct bytes left, struct bytes right);
 
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct text *text);

@@ -51,30 +51,30 @@ bool config_set_nodes(const struct config_key *key, void *values, const struct c
 }
 
 /* Parse and add one node, "1" or "1=host:port". */
-static bool typed_add(struct config_nodes *nodes, struct bytes word)
+static bool parse_node(struct config_nodes *nodes, struct bytes word)
 {
-    char room[CONFIG_NUMBER_BYTES_MAX];
+    char buffer[CONFIG_NUMBER_BYTES_MAX];
     const uint8_t *equals = word.count > 0 ? memchr(word.data, '=', word.count) : NULL;
     struct bytes digits = {word.data, equals ? (size_t)(equals - word.data) : word.count};
     struct bytes address = {equals ? equals + 1 : NULL, equals ? word.count - digits.count - 1 : 0};
     int64_t id = 0;
     ASSERT(digits.count <= word.count);
-    if (digits.count >= sizeof room || (equals && address.count == 0)) {
+    if (digits.count >= sizeof buffer || (equals && address.count == 0)) {
         return false;
     }
-    struct text text = text_of(room, sizeof room);
+    struct text text = text_of(buffer, sizeof buffer);
     text_put_bytes(&text, digits);
-    return parse_number(room, any_node, &id, NULL) == PYR_OK &&
+    return parse_number(buffer, any_node, &id, NULL) == PYR_OK &&
            config_nodes_add(nodes, id, address);
 }
 
-bool config_set_typed_nodes(const struct config_key *key, void *values, const char *text)
+bool config_parse_nodes(const struct config_key *key, void *values, const char *text)
 {
     struct config_nodes nodes = {.count = 0};
     while (*text != '\0') {
         size_t count = strcspn(text, ",");
         bool is_last = text[count] == '\0';
-        bool is_added = typed_add(&nodes, (struct bytes){(const uint8_t *)text, count});
+        bool is_added = parse_node(&nodes, (struct bytes){(const uint8_t *)text, count});
         if (!is_added || (!is_last && text[count + 1] == '\0')) {
             return false; /* Trailing comma. */
         }

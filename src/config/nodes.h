@@ -23,7 +23,7 @@ size_t config_nodes_find(const struct config_nodes *nodes, int64_t id);
 bool config_set_nodes(const struct config_key *key, void *values, const struct config_nodes *nodes);
 
 /** Set @key from @text, either "1,2,3" or "1=host:port,...". Return false if it is invalid. */
-bool config_set_typed_nodes(const struct config_key *key, void *values, const char *text);
+bool config_parse_nodes(const struct config_key *key, void *values, const char *text);
 
 /** Append @nodes to @text as JSON. */
 void config_put_nodes(const struct config_nodes *nodes, struct text *text);

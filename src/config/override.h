@@ -16,9 +16,9 @@
 void config_put_variable(const struct config_key *key, struct text *text);
 
 /** Apply overrides from @environment, a NULL-terminated array of "NAME=value" strings. */
-void config_environment(struct config_target *target,
-                        const char *const *environment,
-                        struct config_problems *problems);
+void config_apply_environment(struct config_target *target,
+                              const char *const *environment,
+                              struct config_problems *problems);
 
 /** Apply one --set option. @assignment has the form "key=value". */
 void config_override(struct config_target *target,

@@ -16,7 +16,7 @@
 struct level {
     const cJSON *item;
     const cJSON *next;  /* Next member to parse. */
-    size_t first_place; /* Token index of the first member. */
+    size_t first_token; /* Token index of the first member. */
     size_t path_bytes;  /* Length of this object's key path. */
 };
 
@@ -24,8 +24,8 @@ struct reader {
     struct config_target *target;
     const struct config_scan *scan;
     struct config_problems *problems;
-    size_t place; /* Refers to the current member. */
-    char path_room[CONFIG_PATH_BYTES_MAX * 2];
+    size_t token; /* Refers to the current member. */
+    char path_buffer[CONFIG_PATH_BYTES_MAX * 2];
     struct text path; /* Refers to the current member. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
@@ -33,43 +33,45 @@ struct reader {
 
 /* -- Problems -- */
 
-/* Report the error @what for the current key at @spot. */
-static void problem_at(struct reader *reader, struct config_spot spot, const struct text *what)
+/* Report the error @what for the current key at @position. */
+static void report_at(struct reader *reader,
+                      struct config_position position,
+                      const struct text *what)
 {
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text message = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text message = text_of(buffer, sizeof buffer);
 
-    text_format(&message, "%s:%u:%u: ", reader->target->file_name, spot.line, spot.column);
+    text_format(&message, "%s:%u:%u: ", reader->target->file_name, position.line, position.column);
     if (reader->path.count > 0) {
-        config_put_shown(&message,
-                         (struct bytes){(const uint8_t *)reader->path.data, reader->path.count});
+        config_put_sanitized(
+            &message, (struct bytes){(const uint8_t *)reader->path.data, reader->path.count});
         text_put(&message, ": ");
     }
     text_put(&message, what->data);
     config_problem_add(reader->problems, &message);
 }
 
-static void put_found(struct text *text, const struct config_place *place)
+static void put_found(struct text *text, const struct config_token *token)
 {
     text_put(text, "found ");
-    if (place->kind == CONFIG_KIND_OBJECT || place->kind == CONFIG_KIND_LIST) {
-        text_put(text, place->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
+    if (token->kind == CONFIG_KIND_OBJECT || token->kind == CONFIG_KIND_LIST) {
+        text_put(text, token->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
     } else {
-        config_put_shown(text, place->source);
+        config_put_sanitized(text, token->source);
     }
     text_put(text, "; allowed: ");
 }
 
-static void problem_unknown(struct reader *reader, const struct config_place *place)
+static void report_unknown_key(struct reader *reader, const struct config_token *token)
 {
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text what = text_of(buffer, sizeof buffer);
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
     struct bytes nearest;
-    ASSERT(path.count < sizeof reader->path_room);
+    ASSERT(path.count < sizeof reader->path_buffer);
 
     text_put(&what, "unknown key");
-    if (config_nearest(reader->target->table, path, &nearest)) {
+    if (config_suggest_key(reader->target->table, path, &nearest)) {
         config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
         text_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"
@@ -79,24 +81,24 @@ static void problem_unknown(struct reader *reader, const struct config_place *pl
     } else {
         text_put(&what, "; docs/reference/configuration.md has all keys");
     }
-    problem_at(reader, place->key, &what);
+    report_at(reader, token->key, &what);
 }
 
-static void problem_value(struct reader *reader,
-                          const struct config_place *place,
-                          const struct config_key *key)
+static void report_invalid_value(struct reader *reader,
+                                 const struct config_token *token,
+                                 const struct config_key *key)
 {
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text what = text_of(buffer, sizeof buffer);
 
     config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
-    put_found(&what, place);
+    put_found(&what, token);
     if (key) {
         config_put_allowed(key, &what);
     } else {
         text_put(&what, "an object, {...}");
     }
-    problem_at(reader, place->value, &what);
+    report_at(reader, token->value, &what);
 }
 
 /* -- Values -- */
@@ -162,15 +164,15 @@ static bool set_nodes(const struct config_key *key, void *values, const cJSON *i
 
 static bool set_value(const struct config_key *key,
                       void *values,
-                      const struct config_place *place,
+                      const struct config_token *token,
                       const cJSON *item)
 {
-    switch (place->kind) {
+    switch (token->kind) {
     case CONFIG_KIND_TRUE:
     case CONFIG_KIND_FALSE:
-        return config_set_flag(key, values, place->kind == CONFIG_KIND_TRUE);
+        return config_set_flag(key, values, token->kind == CONFIG_KIND_TRUE);
     case CONFIG_KIND_NUMBER:
-        return set_number(key, values, place->source);
+        return set_number(key, values, token->source);
     case CONFIG_KIND_STRING:
         ASSERT(cJSON_IsString(item)); /* CFG-4 */
         return config_set_string(key, values, item->valuestring);
@@ -187,20 +189,20 @@ static bool set_value(const struct config_key *key,
 /* -- Tree traversal -- */
 
 /* Report an error and return true if @item repeats an earlier key of its object. */
-static bool is_doubled(struct reader *reader, const struct level *level, const cJSON *item)
+static bool check_duplicate(struct reader *reader, const struct level *level, const cJSON *item)
 {
-    size_t place = level->first_place;
+    size_t token = level->first_token;
     for (const cJSON *other = level->item->child; other != item; other = other->next) {
-        ASSERT(place < reader->place);
+        ASSERT(token < reader->token);
         if (strcmp(other->string, item->string) != 0) {
-            place = reader->scan->places[place].end;
+            token = reader->scan->tokens[token].end;
             continue;
         }
-        char room[CONFIG_PROBLEM_BYTES_MAX];
-        struct text what = text_of(room, sizeof room);
+        char buffer[CONFIG_PROBLEM_BYTES_MAX];
+        struct text what = text_of(buffer, sizeof buffer);
         text_format(&what, "duplicate key; first set on line %u",
-                    reader->scan->places[place].key.line);
-        problem_at(reader, reader->scan->places[reader->place].key, &what);
+                    reader->scan->tokens[token].key.line);
+        report_at(reader, reader->scan->tokens[reader->token].key, &what);
         return true;
     }
     return false;
@@ -212,52 +214,52 @@ static void level_push(struct reader *reader, const cJSON *item)
 
     reader->levels[reader->depth++] = (struct level){.item = item,
                                                      .next = item->child,
-                                                     .first_place = reader->place + 1,
+                                                     .first_token = reader->token + 1,
                                                      .path_bytes = reader->path.count};
-    reader->place++;
+    reader->token++;
 }
 
 /* Parse the object member @item, descending into it if it is a section. */
-static void member_read(struct reader *reader, const struct level *level, const cJSON *item)
+static void parse_member(struct reader *reader, const struct level *level, const cJSON *item)
 {
-    ASSERT(reader->place < reader->scan->place_count); /* CFG-4 */
-    const struct config_place *place = &reader->scan->places[reader->place];
+    ASSERT(reader->token < reader->scan->token_count); /* CFG-4 */
+    const struct config_token *token = &reader->scan->tokens[reader->token];
     struct config_target *target = reader->target;
-    ASSERT(place->key.line > 0); /* CFG-4: the token has a key, like its item. */
+    ASSERT(token->key.line > 0); /* CFG-4: the token has a key, like its item. */
 
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
-    bool is_name = !strchr(item->string, '.') && !reader->path.is_cut;
+    bool is_name = !strchr(item->string, '.') && !reader->path.is_truncated;
     size_t index = 0;
-    if (is_doubled(reader, level, item)) {
+    if (check_duplicate(reader, level, item)) {
         config_mark_rejected(target, path);
-        reader->place = place->end;
+        reader->token = token->end;
     } else if (is_name && config_find(target->table, path, &index)) {
         const struct config_key *key = &target->table->keys[index];
-        if (set_value(key, target->values, place, item)) {
+        if (set_value(key, target->values, token, item)) {
             target->origins[index] = (struct config_origin){.source = CONFIG_SOURCE_FILE,
-                                                            .line = place->value.line,
-                                                            .column = place->value.column};
+                                                            .line = token->value.line,
+                                                            .column = token->value.column};
         } else {
-            problem_value(reader, place, key); /* CFG-5 */
+            report_invalid_value(reader, token, key); /* CFG-5 */
         }
-        reader->place = place->end;
+        reader->token = token->end;
     } else if (is_name && config_is_section(target->table, path)) {
-        if (place->kind == CONFIG_KIND_OBJECT) {
+        if (token->kind == CONFIG_KIND_OBJECT) {
             level_push(reader, item);
             return;
         }
-        problem_value(reader, place, NULL);
-        reader->place = place->end;
+        report_invalid_value(reader, token, NULL);
+        reader->token = token->end;
     } else {
-        problem_unknown(reader, place);
-        reader->place = place->end;
+        report_unknown_key(reader, token);
+        reader->token = token->end;
     }
 }
 
 static void walk(struct reader *reader, const cJSON *root)
 {
     if (!cJSON_IsObject(root)) {
-        problem_value(reader, &reader->scan->places[0], NULL);
+        report_invalid_value(reader, &reader->scan->tokens[0], NULL);
         return;
     }
     level_push(reader, root);
@@ -269,15 +271,15 @@ static void walk(struct reader *reader, const cJSON *root)
             continue;
         }
         level->next = item->next;
-        ASSERT(reader->place < reader->scan->place_count); /* CFG-4 */
+        ASSERT(reader->token < reader->scan->token_count); /* CFG-4 */
         reader->path.count = level->path_bytes;
         reader->path.data[level->path_bytes] = '\0';
-        reader->path.is_cut = false;
+        reader->path.is_truncated = false;
         text_put(&reader->path, level->path_bytes > 0 ? "." : "");
         text_put(&reader->path, item->string);
-        member_read(reader, level, item);
+        parse_member(reader, level, item);
     }
-    ASSERT(reader->place == reader->scan->place_count); /* CFG-4 */
+    ASSERT(reader->token == reader->scan->token_count); /* CFG-4 */
 }
 
 enum pyr_err config_read(struct config_target *target,
@@ -288,14 +290,14 @@ enum pyr_err config_read(struct config_target *target,
                          struct pyr_error *reterr)
 {
     struct reader reader = {.target = target, .scan = scan, .problems = problems};
-    reader.path = text_of(reader.path_room, sizeof reader.path_room);
+    reader.path = text_of(reader.path_buffer, sizeof reader.path_buffer);
     target->file_name = file_name;
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text why = text_of(room, sizeof room);
-    struct config_spot spot;
-    if (!config_scan(input, scan, &spot, &why)) {
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text why = text_of(buffer, sizeof buffer);
+    struct config_position position;
+    if (!config_scan(input, scan, &position, &why)) {
         config_mark_rejected(target, bytes_of_text(""));
-        problem_at(&reader, spot, &why);
+        report_at(&reader, position, &why);
         return PYR_OK;
     }
     cJSON *root = cJSON_ParseWithLength(scan->plain, scan->plain_count);

@@ -22,7 +22,7 @@ static const struct {
     {"replication.quorum.read_quorum", {"replication.quorum.replication_factor"}},
     {"replication.quorum.replication_factor", {"node.cluster_nodes"}},
     {"replication.heartbeat_ms", {"replication.election_timeout_ms"}},
-    {"topics.defaults.hand_over_at_once", {"topics.defaults.sync"}},
+    {"topics.defaults.write_through", {"topics.defaults.sync"}},
     {"storage.segment_config.sync_on_write", {"storage.cache_config.enabled"}},
     {"node.node_id", {"node.cluster_nodes"}},
     {"network.peer_address", {"network.allow_insecure"}},
@@ -44,13 +44,13 @@ static bool depends_on_rejected(const struct config_target *target, const char *
     return is_rejected;
 }
 
-void config_refuse(const struct config_target *target,
-                   const char *path,
-                   const char *what,
-                   struct config_problems *problems)
+void config_report_invalid(const struct config_target *target,
+                           const char *path,
+                           const char *what,
+                           struct config_problems *problems)
 {
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text message = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text message = text_of(buffer, sizeof buffer);
     size_t index = 0;
     bool is_found = config_find(target->table, bytes_of_text(path), &index);
     ASSERT(is_found);
@@ -66,10 +66,10 @@ void config_refuse(const struct config_target *target,
 }
 
 /* Default a quorum to the majority. Return false if it exceeds the replication factor. */
-static bool quorum_settle(const struct config_target *target,
-                          const char *path,
-                          int64_t *quorum,
-                          struct config_problems *problems)
+static bool resolve_quorum(const struct config_target *target,
+                           const char *path,
+                           int64_t *quorum,
+                           struct config_problems *problems)
 {
     const struct config *config = target->values;
     int64_t replicas = config->topic.replication_factor;
@@ -81,14 +81,14 @@ static bool quorum_settle(const struct config_target *target,
     if (*quorum <= replicas) {
         return true;
     }
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text what = text_of(buffer, sizeof buffer);
     text_format(&what, "at most replication_factor, which is %" PRId64, replicas);
-    config_refuse(target, path, what.data, problems);
+    config_report_invalid(target, path, what.data, problems);
     return false;
 }
 
-static void quorums_settle(struct config_target *target, struct config_problems *problems)
+static void validate_quorums(struct config_target *target, struct config_problems *problems)
 {
     struct config_topic *topic = &((struct config *)target->values)->topic;
     size_t nodes = ((struct config *)target->values)->node.cluster_nodes.count;
@@ -96,42 +96,42 @@ static void quorums_settle(struct config_target *target, struct config_problems 
         if (config_is_rejected(target, "node.cluster_nodes")) {
             config_mark_rejected(target, bytes_of_text("replication.quorum.replication_factor"));
         }
-        topic->replication_factor = nodes > REPLICATION_FACTOR_USUAL ? REPLICATION_FACTOR_USUAL
-                                    : nodes > 0                      ? (int64_t)nodes
-                                                                     : 1;
+        topic->replication_factor = nodes > REPLICATION_FACTOR_DEFAULT ? REPLICATION_FACTOR_DEFAULT
+                                    : nodes > 0                        ? (int64_t)nodes
+                                                                       : 1;
     }
     ASSERT(topic->replication_factor >= 1);
 
     bool has_write =
-        quorum_settle(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);
+        resolve_quorum(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);
     bool has_read =
-        quorum_settle(target, "replication.quorum.read_quorum", &topic->read_quorum, problems);
+        resolve_quorum(target, "replication.quorum.read_quorum", &topic->read_quorum, problems);
     if (!has_write || !has_read || topic->unclean_election ||
         topic->write_quorum + topic->read_quorum > topic->replication_factor) {
         return; /* CFG-6 */
     }
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(room, sizeof room);
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text what = text_of(buffer, sizeof buffer);
     text_format(&what,
                 "write_quorum + read_quorum > replication_factor (%" PRId64
                 "), where read_quorum is %" PRId64
                 "; or set unclean_election to accept that a failover may lose acknowledged records",
                 topic->replication_factor, topic->read_quorum);
-    config_refuse(target, "replication.quorum.write_quorum", what.data, problems);
+    config_report_invalid(target, "replication.quorum.write_quorum", what.data, problems);
 }
 
-void config_settle(struct config_target *target, struct config_problems *problems)
+void config_validate(struct config_target *target, struct config_problems *problems)
 {
     ASSERT(target->table == config_table());
 
     const struct config *config = target->values;
-    quorums_settle(target, problems);
-    if (config->topic.hand_over_at_once && config->topic.sync != PYR_SYNC_OS) {
-        config_refuse(target, "topics.defaults.hand_over_at_once",
-                      "true only where topics.defaults.sync is \"os\"", problems);
+    validate_quorums(target, problems);
+    if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
+        config_report_invalid(target, "topics.defaults.write_through",
+                              "true only where topics.defaults.sync is \"os\"", problems);
     }
     if (config->topic.sync_on_write && config->node.cache_enabled) {
-        config_refuse(target, "storage.segment_config.sync_on_write",
-                      "true only where storage.cache_config.enabled is false", problems);
+        config_report_invalid(target, "storage.segment_config.sync_on_write",
+                              "true only where storage.cache_config.enabled is false", problems);
     }
 }

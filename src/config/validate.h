@@ -15,21 +15,21 @@
 #include "config/errors.h"
 #include "config/keys.h"
 
-/** Fill in derived defaults and validate @target, which must come from config_begin. */
-void config_settle(struct config_target *target, struct config_problems *problems);
+/** Fill in derived defaults and validate @target, which must come from config_init. */
+void config_validate(struct config_target *target, struct config_problems *problems);
 
 /** Fill in and validate the settings specific to a node: peers and listeners. Call after
- * config_settle. */
-void config_settle_node(struct config_target *target, struct config_problems *problems);
+ * config_validate. */
+void config_validate_node(struct config_target *target, struct config_problems *problems);
 
 /** Return whether @address is reachable only from this machine. */
 bool config_is_local(const char *address);
 
 /** Report that the value of key @path is invalid; @what describes the allowed values. Reports
  * nothing if the error may only be a consequence of a value that was already rejected. */
-void config_refuse(const struct config_target *target,
-                   const char *path,
-                   const char *what,
-                   struct config_problems *problems);
+void config_report_invalid(const struct config_target *target,
+                           const char *path,
+                           const char *what,
+                           struct config_problems *problems);
 
 #endif /* CONFIG_VALIDATE_H */

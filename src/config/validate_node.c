@@ -13,7 +13,7 @@
 #include "config/validate.h"
 
 /* Write the default address of node @id in a single-machine cluster, given the base @port. */
-static void address_default(char *address, int64_t port, int64_t id)
+static void set_default_address(char *address, int64_t port, int64_t id)
 {
     struct text text = text_of(address, CONFIG_TEXT_BYTES_MAX);
     ASSERT(id >= 1);
@@ -21,7 +21,7 @@ static void address_default(char *address, int64_t port, int64_t id)
 }
 
 /* Fill in missing addresses. An empty node list becomes just this node. */
-static void nodes_settle(struct config_node *node)
+static void fill_addresses(struct config_node *node)
 {
     struct config_nodes *nodes = &node->cluster_nodes;
     bool is_alone = nodes->count == 0;
@@ -33,8 +33,8 @@ static void nodes_settle(struct config_node *node)
     size_t own = config_nodes_find(nodes, node->node_id);
     ASSERT(own < nodes->count);
     for (size_t index = 0; index < nodes->count && !has_addresses; index++) {
-        address_default(nodes->nodes[index].address, PORT_PEERS,
-                        is_alone ? 1 : nodes->nodes[index].id);
+        set_default_address(nodes->nodes[index].address, PORT_PEERS,
+                            is_alone ? 1 : nodes->nodes[index].id);
     }
     if (node->peer_address[0] == '\0') {
         memcpy(node->peer_address, nodes->nodes[own].address, sizeof node->peer_address);
@@ -43,10 +43,10 @@ static void nodes_settle(struct config_node *node)
     }
     int64_t place = is_alone || has_addresses ? 1 : node->node_id;
     if (node->client_address[0] == '\0') {
-        address_default(node->client_address, PORT_CLIENTS, place);
+        set_default_address(node->client_address, PORT_CLIENTS, place);
     }
     if (node->http_address[0] == '\0') {
-        address_default(node->http_address, PORT_HTTP, place);
+        set_default_address(node->http_address, PORT_HTTP, place);
     }
 }
 
@@ -67,7 +67,7 @@ bool config_is_local(const char *address)
 }
 
 /* Reject a non-loopback @address unless network.allow_insecure is set. */
-static void listener_check(const struct config_target *target,
+static void check_listener(const struct config_target *target,
                            const char *path,
                            const char *address,
                            struct config_problems *problems)
@@ -75,15 +75,17 @@ static void listener_check(const struct config_target *target,
     const struct config *config = target->values;
     bool is_set = address[0] != '\0'; /* No default is filled in if node.node_id is wrong. */
     if (is_set && !config->node.allow_insecure && !config_is_local(address)) {
-        config_refuse(target, path,
-                      "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "
-                      "give anyone who can connect full access",
-                      problems);
+        config_report_invalid(
+            target, path,
+            "a loopback address such as 127.0.0.1:9193; or set network.allow_insecure to "
+            "give anyone who can connect full access",
+            problems);
     }
 }
 
 /* Reject settings that only embedded stores support (docs/decisions/0014). */
-static void embedded_check(const struct config_target *target, struct config_problems *problems)
+static void reject_embedded_keys(const struct config_target *target,
+                                 struct config_problems *problems)
 {
     const struct config *config = target->values;
 
@@ -96,7 +98,7 @@ static void embedded_check(const struct config_target *target, struct config_pro
          "false: a node repairs unreadable data, but with mmap a read error would crash it"},
         {config->topic.sync_on_write, "storage.segment_config.sync_on_write",
          "false: a node syncs its WAL before it acknowledges, and writes segments later"},
-        {config->topic.hand_over_at_once, "topics.defaults.hand_over_at_once",
+        {config->topic.write_through, "topics.defaults.write_through",
          "false: only an embedded store supports this key"},
         {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
          "\"none\": a node stores batches as their producers compressed them"},
@@ -106,34 +108,35 @@ static void embedded_check(const struct config_target *target, struct config_pro
 
     for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
         if (keys[index].is_set) {
-            config_refuse(target, keys[index].path, keys[index].allowed, problems);
+            config_report_invalid(target, keys[index].path, keys[index].allowed, problems);
         }
     }
 }
 
-void config_settle_node(struct config_target *target, struct config_problems *problems)
+void config_validate_node(struct config_target *target, struct config_problems *problems)
 {
     struct config *config = target->values;
     ASSERT(target->table == config_table());
 
     struct config_nodes *nodes = &config->node.cluster_nodes;
     if (nodes->count > 0 && config_nodes_find(nodes, config->node.node_id) == nodes->count) {
-        config_refuse(target, "node.node_id", "an id listed in node.cluster_nodes", problems);
+        config_report_invalid(target, "node.node_id", "an id listed in node.cluster_nodes",
+                              problems);
     } else {
-        nodes_settle(&config->node);
+        fill_addresses(&config->node);
     }
     if (config->topic.replication_factor > (int64_t)nodes->count) {
-        char room[CONFIG_PROBLEM_BYTES_MAX];
-        struct text what = text_of(room, sizeof room);
+        char buffer[CONFIG_PROBLEM_BYTES_MAX];
+        struct text what = text_of(buffer, sizeof buffer);
         text_format(&what, "at most the number of nodes in node.cluster_nodes (%zu)", nodes->count);
-        config_refuse(target, "replication.quorum.replication_factor", what.data, problems);
+        config_report_invalid(target, "replication.quorum.replication_factor", what.data, problems);
     }
-    embedded_check(target, problems);
-    listener_check(target, "network.peer_address", config->node.peer_address, problems);
-    listener_check(target, "network.client_address", config->node.client_address, problems);
-    listener_check(target, "network.http_address", config->node.http_address, problems);
-    if (config->node.heartbeat_ms * HEARTBEATS_A_TIMEOUT > config->node.election_timeout_ms) {
-        config_refuse(target, "replication.heartbeat_ms",
-                      "at most a third of replication.election_timeout_ms", problems);
+    reject_embedded_keys(target, problems);
+    check_listener(target, "network.peer_address", config->node.peer_address, problems);
+    check_listener(target, "network.client_address", config->node.client_address, problems);
+    check_listener(target, "network.http_address", config->node.http_address, problems);
+    if (config->node.heartbeat_ms * HEARTBEATS_PER_TIMEOUT > config->node.election_timeout_ms) {
+        config_report_invalid(target, "replication.heartbeat_ms",
+                              "at most a third of replication.election_timeout_ms", problems);
     }
 }

@@ -43,13 +43,13 @@ static bool is_in_range(const struct config_range *range, int64_t number)
 }
 
 /* Copy @text into a buffer of CONFIG_TEXT_BYTES_MAX bytes and zero the rest. */
-static void text_keep(char *room, const char *text)
+static void store_string(char *buffer, const char *text)
 {
     size_t count = strlen(text);
     ASSERT(count < CONFIG_TEXT_BYTES_MAX);
 
-    memset(room, 0, CONFIG_TEXT_BYTES_MAX);
-    memcpy(room, text, count + 1);
+    memset(buffer, 0, CONFIG_TEXT_BYTES_MAX);
+    memcpy(buffer, text, count + 1);
 }
 
 bool config_next_choice(struct bytes *rest, struct bytes *ret_word)
@@ -87,7 +87,7 @@ static bool set_text(const struct config_key *key, void *values, const char *tex
     if (!is_in_range(&key->range, (int64_t)strlen(text))) {
         return false;
     }
-    text_keep(field_of(key, values), text);
+    store_string(field_of(key, values), text);
     return true;
 }
 
@@ -103,7 +103,7 @@ static bool set_milliseconds(const struct config_key *key, void *values, const c
 }
 
 /* Parse a comma-separated list. An empty string is the empty list. */
-static bool set_typed_texts(const struct config_key *key, void *values, const char *text)
+static bool parse_string_list(const struct config_key *key, void *values, const char *text)
 {
     ASSERT(key->type == CONFIG_TYPE_TEXTS);
 
@@ -199,7 +199,7 @@ bool config_set_texts(const struct config_key *key, void *values, const struct c
     return true;
 }
 
-bool config_set_typed(const struct config_key *key, void *values, const char *text)
+bool config_parse_value(const struct config_key *key, void *values, const char *text)
 {
     if (key->type == CONFIG_TYPE_FLAG) {
         bool is_true = strcmp(text, "true") == 0;
@@ -207,10 +207,10 @@ bool config_set_typed(const struct config_key *key, void *values, const char *te
         return (is_true || is_false) && config_set_flag(key, values, is_true);
     }
     if (key->type == CONFIG_TYPE_TEXTS) {
-        return set_typed_texts(key, values, text);
+        return parse_string_list(key, values, text);
     }
     if (key->type == CONFIG_TYPE_NODES) {
-        return config_set_typed_nodes(key, values, text);
+        return config_parse_nodes(key, values, text);
     }
     int64_t number = 0;
     if (is_numeric(key) && parse_number(text, any_number, &number, NULL) == PYR_OK) {
@@ -396,7 +396,7 @@ void config_put_allowed(const struct config_key *key, struct text *text)
     }
 }
 
-void config_put_typed(const struct config_key *key, struct text *text)
+void config_put_allowed_cli(const struct config_key *key, struct text *text)
 {
     if (key->type == CONFIG_TYPE_NODES) {
         text_format(text,

@@ -8,71 +8,75 @@
 /* Batches of single appends never exceed this. A larger batch, from one call, is not compressed. */
 #define SCRATCH_BYTES ((size_t)(1 << 20))
 
-enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error *reterr)
+enum pyr_err compressor_init(struct compressor *compressor, struct io *io, struct pyr_error *reterr)
 {
-    ASSERT(packer->scratch.count == 0 || packer->scratch.data);
+    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
 
-    *packer = (struct packer){.io = io};
-    packer->workspace.count = compress_pack_workspace_bytes();
-    packer->workspace.data = io_alloc(io, packer->workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
-    packer->scratch.count = SCRATCH_BYTES;
-    packer->scratch.data = io_alloc(io, packer->scratch.count, COMPRESS_WORKSPACE_ALIGNMENT);
-    if (!packer->workspace.data || !packer->scratch.data) {
-        packer_deinit(packer);
+    *compressor = (struct compressor){.io = io};
+    compressor->workspace.count = compress_encode_workspace_bytes();
+    compressor->workspace.data =
+        io_alloc(io, compressor->workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
+    compressor->scratch.count = SCRATCH_BYTES;
+    compressor->scratch.data =
+        io_alloc(io, compressor->scratch.count, COMPRESS_WORKSPACE_ALIGNMENT);
+    if (!compressor->workspace.data || !compressor->scratch.data) {
+        compressor_deinit(compressor);
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory while allocating compression buffers");
     }
     return PYR_OK;
 }
 
-void packer_deinit(struct packer *packer)
+void compressor_deinit(struct compressor *compressor)
 {
-    if (packer->io) {
-        io_free(packer->io, packer->workspace.data);
-        io_free(packer->io, packer->scratch.data);
+    if (compressor->io) {
+        io_free(compressor->io, compressor->workspace.data);
+        io_free(compressor->io, compressor->scratch.data);
     }
-    *packer = (struct packer){0};
+    *compressor = (struct compressor){0};
 }
 
 /* Compress the records of @builder into the scratch buffer. Returns the size of the compressed
  * batch, or 0 if the batch should stay uncompressed. */
-static size_t pack_try(struct packer *packer, const struct builder *builder)
+static size_t try_compress(struct compressor *compressor, const struct builder *builder)
 {
-    ASSERT(packer->scratch.count == 0 || packer->scratch.data);
+    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
 
     struct bytes records = builder_records(builder);
-    if (!packer->io || !adaptive_should_try(&packer->adaptive, records.count)) {
+    if (!compressor->io || !adaptive_should_try(&compressor->adaptive, records.count)) {
         return 0;
     }
-    size_t room = adaptive_room(records.count);
-    if (room > packer->scratch.count - BATCH_HEADER_BYTES) {
+    size_t capacity = adaptive_output_limit(records.count);
+    if (capacity > compressor->scratch.count - BATCH_HEADER_BYTES) {
         return 0;
     }
-    struct bytes_mut out = {packer->scratch.data + BATCH_HEADER_BYTES, room};
-    size_t packed = 0;
-    uint64_t begin_ns = io_now_mono_ns(packer->io);
-    enum pyr_err err = compress_pack(records, packer->workspace, out, &packed, NULL);
-    uint64_t duration_ns = io_now_mono_ns(packer->io) - begin_ns;
-    packed = err == PYR_OK ? packed : 0;
-    if (!adaptive_learn(&packer->adaptive, records.count, packed, duration_ns)) {
+    struct bytes_mut out = {compressor->scratch.data + BATCH_HEADER_BYTES, capacity};
+    size_t compressed_bytes = 0;
+    uint64_t begin_ns = io_now_mono_ns(compressor->io);
+    enum pyr_err err =
+        compress_encode(records, compressor->workspace, out, &compressed_bytes, NULL);
+    uint64_t duration_ns = io_now_mono_ns(compressor->io) - begin_ns;
+    compressed_bytes = err == PYR_OK ? compressed_bytes : 0;
+    if (!adaptive_record_attempt(&compressor->adaptive, records.count, compressed_bytes,
+                                 duration_ns)) {
         return 0;
     }
-    return BATCH_HEADER_BYTES + packed;
+    return BATCH_HEADER_BYTES + compressed_bytes;
 }
 
-size_t packer_seal(struct packer *packer, struct builder *builder)
+size_t compressor_seal(struct compressor *compressor, struct builder *builder)
 {
-    ASSERT(packer->scratch.count == 0 || packer->scratch.data);
+    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
     ASSERT(builder->record_count > 0);
 
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
-    size_t packed = pack_try(packer, builder);
-    if (packed == 0) {
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    size_t compressed_bytes = try_compress(compressor, builder);
+    if (compressed_bytes == 0) {
         return builder_seal(builder, &stamp).count;
     }
-    ASSERT(packed < builder_bytes(builder));
-    struct bytes_mut batch = {packer->scratch.data, packed};
-    builder_seal_packed(builder, &stamp, BATCH_CODEC_LZ4, batch);
-    memcpy(builder->data, batch.data, packed);
-    return packed;
+    ASSERT(compressed_bytes < builder_bytes(builder));
+    struct bytes_mut batch = {compressor->scratch.data, compressed_bytes};
+    builder_seal_compressed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+    memcpy(builder->data, batch.data, compressed_bytes);
+    return compressed_bytes;
 }

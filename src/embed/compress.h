@@ -19,21 +19,23 @@
 struct io;
 
 /* Compression buffers and state of one log. A zeroed struct disables compression. */
-struct packer {
+struct compressor {
     struct io *io;
     struct bytes_mut workspace;
     struct bytes_mut scratch; /* Receives the compressed batch. */
     struct adaptive adaptive;
 };
 
-/** Enable compression and allocate its buffers. The caller must free them with packer_deinit. Can
+/** Enable compression and allocate its buffers. The caller must free them with compressor_deinit. Can
  * fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err packer_init(struct packer *packer, struct io *io, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
+                                        struct io *io,
+                                        struct pyr_error *reterr);
 
-/** Free the buffers of @packer. Safe on a zeroed struct. */
-void packer_deinit(struct packer *packer);
+/** Free the buffers of @compressor. Safe on a zeroed struct. */
+void compressor_deinit(struct compressor *compressor);
 
 /** Seal the batch of @builder in place, compressed if worthwhile, and return its size. */
-size_t packer_seal(struct packer *packer, struct builder *builder);
+size_t compressor_seal(struct compressor *compressor, struct builder *builder);
 
 #endif /* EMBED_COMPRESS_H */

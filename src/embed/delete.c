@@ -18,30 +18,30 @@ enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct p
     store_lock(store);
     err = shard_health(log->partition->shard, reterr);
     if (err == PYR_OK) {
-        log_show(log);
+        log_flush_for_readers(log);
         err = partition_delete_before(log->partition, offset, reterr);
     }
     while (err == PYR_OK && log->partition->start_durable < offset) {
         shard_step(log->partition->shard);
         struct waiter waiter = {.kind = WAITER_PROGRESS, .log = log};
-        err = store_wait_unlock(store, &waiter, io_now_mono_ns(store->io) + ROOM_RETRY_NS);
+        err = store_wait_unlock(store, &waiter, io_now_mono_ns(store->io) + SPACE_RETRY_NS);
         store_lock(store);
         err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
         if (err == PYR_OK) {
             err = shard_health(log->partition->shard, reterr);
         }
     }
-    store_tend(store);
+    store_ensure_driver(store);
     store_unlock(store);
     return err;
 }
 
 /* -- Whole logs -- */
 
-enum pyr_err log_name_put(const char *topic,
-                          uint32_t partition,
-                          char *ret_name,
-                          struct pyr_error *reterr)
+enum pyr_err log_format_name(const char *topic,
+                             uint32_t partition,
+                             char *ret_name,
+                             struct pyr_error *reterr)
 {
     char name[LOG_NAME_BYTES_MAX];
     int written = snprintf(name, sizeof name, "%s-%" PRIu32, topic ? topic : "", partition);
@@ -61,26 +61,26 @@ enum pyr_err pyr_store_delete_log(struct pyr_store *store,
     char name[LOG_NAME_BYTES_MAX];
     enum pyr_err err = store_check_fork(store, reterr);
     if (err == PYR_OK) {
-        err = log_name_put(topic, partition, name, reterr);
+        err = log_format_name(topic, partition, name, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     struct shard *shard = store_shard_of(store, name);
     store_lock(store);
-    log_seal_ready(store, SEAL_ROUND_ALL);
+    log_seal_ready(store, SEAL_TRIGGER_SYNC);
     err = shard_partition_delete(shard, name, reterr);
     while (err == PYR_ERR_BUSY) {
-        log_seal_ready(store, SEAL_ROUND_ALL);
-        store_wait_room(store, shard);
+        log_seal_ready(store, SEAL_TRIGGER_SYNC);
+        store_wait_for_space(store, shard);
         err = shard_partition_delete(shard, name, reterr);
     }
     if (err == PYR_OK) {
         /* Run one loop iteration, to wake readers that are waiting at the end of the deleted
          * log. */
-        store_wait_room(store, shard);
+        store_wait_for_space(store, shard);
     }
-    store_tend(store);
+    store_ensure_driver(store);
     store_unlock(store);
     return err;
 }
@@ -95,9 +95,9 @@ enum pyr_err pyr_store_restore_log(struct pyr_store *store,
     struct log_id id;
     enum pyr_err err = store_check_fork(store, reterr);
     if (err == PYR_OK) {
-        err = log_name_put(topic, partition, name, reterr);
+        err = log_format_name(topic, partition, name, reterr);
     }
-    if (err == PYR_OK && log_id && !deleted_id_get(log_id, &id)) {
+    if (err == PYR_OK && log_id && !deleted_id_parse(log_id, &id)) {
         err = err_set(reterr, PYR_ERR_INVALID, "log_id: '%.64s' is not 32 hexadecimal digits",
                       log_id);
     }
@@ -105,14 +105,14 @@ enum pyr_err pyr_store_restore_log(struct pyr_store *store,
         return err;
     }
     struct shard *shard = store_shard_of(store, name);
-    const struct log_id *given = log_id ? &id : NULL;
+    const struct log_id *wanted_id = log_id ? &id : NULL;
     store_lock(store);
-    err = shard_partition_restore(shard, name, given, reterr);
+    err = shard_partition_restore(shard, name, wanted_id, reterr);
     while (err == PYR_ERR_BUSY) {
-        store_wait_room(store, shard);
-        err = shard_partition_restore(shard, name, given, reterr);
+        store_wait_for_space(store, shard);
+        err = shard_partition_restore(shard, name, wanted_id, reterr);
     }
-    store_tend(store);
+    store_ensure_driver(store);
     store_unlock(store);
     return err;
 }

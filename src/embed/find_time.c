@@ -11,10 +11,10 @@
 
 /* Find the offset at which to start scanning for @timestamp_ms: the first matching batch in the
  * segments, or else the first offset not yet flushed to a segment. */
-static enum pyr_err time_place(struct pyr_log *log,
-                               int64_t timestamp_ms,
-                               int64_t *ret_offset,
-                               struct pyr_error *reterr)
+static enum pyr_err find_scan_start(struct pyr_log *log,
+                                    int64_t timestamp_ms,
+                                    int64_t *ret_offset,
+                                    struct pyr_error *reterr)
 {
     struct pyr_store *store = log->store;
     struct partition *partition = log->partition;
@@ -43,10 +43,10 @@ static enum pyr_err time_place(struct pyr_log *log,
 
 /* Advance @reader to the first record at or after @timestamp_ms. If there is none, *@ret_offset is
  * the end of the log. */
-static enum pyr_err time_scan(struct pyr_reader *reader,
-                              int64_t timestamp_ms,
-                              int64_t *ret_offset,
-                              struct pyr_error *reterr)
+static enum pyr_err scan_to_timestamp(struct pyr_reader *reader,
+                                      int64_t timestamp_ms,
+                                      int64_t *ret_offset,
+                                      struct pyr_error *reterr)
 {
     struct pyr_record record = {.timestamp_ms = INT64_MIN};
     enum pyr_err err = PYR_OK;
@@ -67,7 +67,7 @@ enum pyr_err pyr_log_find_time(struct pyr_log *log,
     int64_t offset = 0;
     enum pyr_err err = store_check_fork(store, reterr);
     if (err == PYR_OK) {
-        err = time_place(log, timestamp_ms, &offset, reterr);
+        err = find_scan_start(log, timestamp_ms, &offset, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -81,7 +81,7 @@ enum pyr_err pyr_log_find_time(struct pyr_log *log,
     if (err != PYR_OK) {
         return err;
     }
-    err = time_scan(reader, timestamp_ms, &offset, reterr);
+    err = scan_to_timestamp(reader, timestamp_ms, &offset, reterr);
     pyr_reader_close(reader);
     if (err != PYR_OK) {
         return err;

@@ -32,55 +32,55 @@ struct pyr_kv {
     struct kv_table *table;
     bool is_cache;
     uint64_t memory_max; /* Memory limit of the table. */
-    bool is_past;        /* A read-only historical view that shares the live table's log. */
+    bool is_historical;  /* A read-only historical view that shares the live table's log. */
     int64_t opened_at;   /* Log end offset when the table was opened. */
-    bool has_to_wait;    /* Writes must wait for the disk before they are published. */
+    bool waits_for_disk; /* Writes must wait for the disk before they are published. */
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
-    uint64_t admitted;   /* Changes accepted and rejected. Guarded by the lock. */
-    uint64_t refused;
+    uint64_t accepted;   /* Changes accepted and rejected. Guarded by the lock. */
+    uint64_t rejected;
     pthread_mutex_t lock; /* Guards the table's writer state and reader slots. */
 
     /* Secondary indexes; see kv_secondary.c. */
-    struct kv_second seconds[KV_FIELDS_MAX];
+    struct kv_secondary secondaries[KV_FIELDS_MAX];
     const char *names[KV_FIELDS_MAX];
-    uint32_t second_count;
-    char *texts; /* Storage for the index names and field paths. */
+    uint32_t secondary_count;
+    char *index_strings; /* Storage for the index names and field paths. */
 
     /* Snapshots; see kv_snapshot.c. The counters are guarded by `lock`. */
-    pthread_mutex_t save_lock; /* Allows one snapshot at a time. */
-    int64_t offset_start;      /* Log start offset when the table was loaded. */
-    bool is_whole;         /* No record has been appended to the log except through the table. */
-    int64_t version_saved; /* The next open replays the log from this version. */
-    uint64_t bytes_saved;  /* Size of the last snapshot. */
-    uint64_t bytes_new;    /* Bytes written to the log since the last snapshot. */
-    pthread_t saver;
-    bool has_saver;         /* The snapshot thread was started and must be joined. */
-    atomic_bool is_saving;  /* The snapshot thread is running. */
-    atomic_bool is_closing; /* Asks the snapshot thread to stop. */
+    pthread_mutex_t snapshot_lock; /* Allows one snapshot at a time. */
+    int64_t offset_start;          /* Log start offset when the table was loaded. */
+    bool is_complete;         /* No record has been appended to the log except through the table. */
+    int64_t snapshot_version; /* The next open replays the log from this version. */
+    uint64_t snapshot_bytes;  /* Size of the last snapshot. */
+    uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
+    pthread_t snapshot_thread;
+    bool has_snapshot_thread;    /* The snapshot thread was started and must be joined. */
+    atomic_bool is_snapshotting; /* The snapshot thread is running. */
+    atomic_bool is_closing;      /* Asks the snapshot thread to stop. */
 };
 
 struct pyr_kv_reader {
     const struct kv_table *table; /* Same as kv->table; saves a load on each lookup. */
     struct pyr_kv *kv;
-    struct kv_seat *seat;      /* Protects the results of point lookups. */
-    struct kv_seat *scan_seat; /* Protects the results of scans. */
+    struct kv_reader_slot *slot;      /* Protects the results of point lookups. */
+    struct kv_reader_slot *scan_slot; /* Protects the results of scans. */
     bool is_pinned;
 
     /* Scan state; see kv_scan.c. */
     struct kv_cursor cursor;
     struct pyr_kv_range range;
-    bool has_begun; /* The cursor is on an entry that has been returned. */
+    bool has_started; /* The cursor is on an entry that has been returned. */
     bool is_scanning;
     uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;
-    const struct kv_second *by; /* The secondary index being scanned, or NULL. */
-    struct kv_seat *by_seat;    /* Reader slot in that index. */
-    uint8_t *by_range;          /* The range's bounds, encoded as index keys. */
-    bool is_scan_pinned;        /* The scan is pinned, although the reader is not. */
+    const struct kv_secondary *secondary;  /* The secondary index being scanned, or NULL. */
+    struct kv_reader_slot *secondary_slot; /* Reader slot in that index. */
+    uint8_t *secondary_range;              /* The range's bounds, encoded as index keys. */
+    bool is_scan_pinned;                   /* The scan is pinned, although the reader is not. */
 };
 
 /* The read set of a transaction; see kv_txn.h. */
-struct kv_reads;
+struct kv_read_set;
 
 /** Acquire the table lock. */
 void kv_lock(struct pyr_kv *kv);
@@ -90,15 +90,15 @@ void kv_unlock(struct pyr_kv *kv);
 
 /** Record that the table appended the records of @receipt, about @bytes in total, and start a
  * snapshot if one is due. The caller holds the table lock. */
-void kv_note_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
+void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes);
 
 /** Delete the expired keys among the next few, or evict cold keys from a full cache. Returns
  * whether any tombstones were appended; they take effect once the log has committed up to
  * kv->offset_end. The caller holds the table lock, and no entries may be staged. */
-bool kv_sweep(struct pyr_kv *kv);
+bool kv_expire_or_evict(struct pyr_kv *kv);
 
 /** Convert @entry to the public struct pyr_kv_entry. */
-static inline void kv_entry_show(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
+static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
     ret_entry->key = entry->data;
     ret_entry->key_bytes = entry->key_bytes;
@@ -108,11 +108,11 @@ static inline void kv_entry_show(const struct kv_entry *entry, struct pyr_kv_ent
 }
 
 /** Make all versions below @offset_end visible in the table and its indexes. Thread-safe. */
-void kv_show(struct pyr_kv *kv, int64_t offset_end);
+void kv_publish(struct pyr_kv *kv, int64_t offset_end);
 
 /** Prune the versions that no reader can need from the table and its indexes. The caller holds the
  * table lock, and no entries may be staged. */
-void kv_settle(struct pyr_kv *kv);
+void kv_prune(struct pyr_kv *kv);
 
 /* -- Secondary indexes (the caller holds the table lock) -- */
 
@@ -127,18 +127,20 @@ MUST_CHECK enum pyr_err kv_indexes_open(struct pyr_kv *kv,
 void kv_indexes_close(struct pyr_kv *kv);
 
 /** Stage @change in all indexes. @older is the key's newest entry before the change, or NULL.
- * @ret_marks has one element per index, and must be rolled back even after an error. */
+ * @ret_staged has one element per index, and must be rolled back even after an error. */
 MUST_CHECK enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
                                          const struct kv_entry *older,
                                          const struct kv_change *change,
-                                         struct kv_second_marks *ret_marks,
+                                         struct kv_secondary_staged *ret_staged,
                                          struct pyr_error *reterr);
 
-/** Confirm the staged index entries in @marks with the given @version. */
-void kv_indexes_confirm(struct pyr_kv *kv, const struct kv_second_marks *marks, int64_t version);
+/** Confirm the staged index entries in @staged with the given @version. */
+void kv_indexes_confirm(struct pyr_kv *kv,
+                        const struct kv_secondary_staged *staged,
+                        int64_t version);
 
-/** Roll back the index entries in @marks, which must be the most recently staged ones. */
-void kv_indexes_revoke(struct pyr_kv *kv, const struct kv_second_marks *marks);
+/** Roll back the index entries in @staged, which must be the most recently staged ones. */
+void kv_indexes_rollback(struct pyr_kv *kv, const struct kv_secondary_staged *staged);
 
 /* -- Scans -- */
 
@@ -153,22 +155,22 @@ struct bytes kv_range_end(const struct pyr_kv_reader *reader);
 
 /** Write like pyr_kv_write, but also fail with PYR_ERR_CONDITION if anything in the read set @reads
  * (which may be NULL) has changed. */
-MUST_CHECK enum pyr_err kv_write_after(struct pyr_kv *kv,
-                                       const struct kv_reads *reads,
-                                       const struct pyr_kv_write *writes,
-                                       size_t count,
-                                       struct pyr_receipt *ret_receipt,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                                         const struct kv_read_set *reads,
+                                         const struct pyr_kv_write *writes,
+                                         size_t count,
+                                         struct pyr_receipt *ret_receipt,
+                                         struct pyr_error *reterr);
 
 /** Load the table from its snapshot. Returns false if there is no usable snapshot. */
-bool kv_load(struct pyr_kv *kv, const struct kv_table_options *options);
+bool kv_load_snapshot(struct pyr_kv *kv, const struct kv_table_options *options);
 
 /** Start a background snapshot if enough has been written since the last one. The caller holds the
  * table lock. */
-void kv_save_if_due(struct pyr_kv *kv);
+void kv_snapshot_if_due(struct pyr_kv *kv);
 
 /** Cancel any background snapshot, and write a final one if worthwhile. No other call may be in
  * progress. */
-void kv_save_stop(struct pyr_kv *kv);
+void kv_snapshot_on_close(struct pyr_kv *kv);
 
 #endif /* EMBED_KV_H */

@@ -14,42 +14,43 @@
 #include "kv/replay.h"
 
 /* Progress of the replay. */
-struct past {
+struct replay {
     int64_t version;    /* Replay stops at this version. */
     int64_t offset_end; /* End offset of the records replayed so far. */
-    bool is_whole;      /* No gaps in the offsets so far. */
+    bool is_gapless;    /* No gaps in the offsets so far. */
 };
 
-static void look_for_gaps(struct past *past, struct bytes run)
+static void check_for_gaps(struct replay *replay, struct bytes batches)
 {
-    ASSERT(run.count > 0);
+    ASSERT(batches.count > 0);
     size_t taken = 0;
-    int64_t at = past->offset_end;
-    while (taken < run.count && at < past->version) {
+    int64_t at = replay->offset_end;
+    while (taken < batches.count && at < replay->version) {
         struct batch_header header;
-        struct bytes rest = {run.data + taken, run.count - taken};
+        struct bytes rest = {batches.data + taken, batches.count - taken};
         enum pyr_err err = batch_header_read(rest, &header, NULL);
         ASSERT(err == PYR_OK); /* The reader has validated the batch. */
-        past->is_whole = past->is_whole && header.base_offset == at &&
-                         header.record_count == header.last_offset_delta + 1;
+        replay->is_gapless = replay->is_gapless && header.base_offset == at &&
+                             header.record_count == header.last_offset_delta + 1;
         taken += header.bytes;
         at = batch_offset_end(&header);
     }
 }
 
-static enum pyr_err fold(struct pyr_kv *kv, struct past *past, struct pyr_error *reterr)
+static enum pyr_err replay_log(struct pyr_kv *kv, struct replay *replay, struct pyr_error *reterr)
 {
     ASSERT(kv->table);
     struct pyr_reader *reader = NULL;
-    enum pyr_err err = pyr_reader_open(kv->log, past->offset_end, &reader, reterr);
-    while (err == PYR_OK && past->offset_end < past->version) {
+    enum pyr_err err = pyr_reader_open(kv->log, replay->offset_end, &reader, reterr);
+    while (err == PYR_OK && replay->offset_end < replay->version) {
         const void *data = NULL;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         if (err == PYR_OK) {
-            struct bytes run = {data, bytes};
-            look_for_gaps(past, run);
-            err = kv_table_replay_below(kv->table, run, past->version, &past->offset_end, reterr);
+            struct bytes batches = {data, bytes};
+            check_for_gaps(replay, batches);
+            err = kv_table_replay_below(kv->table, batches, replay->version, &replay->offset_end,
+                                        reterr);
         }
     }
     pyr_reader_close(reader);
@@ -57,85 +58,87 @@ static enum pyr_err fold(struct pyr_kv *kv, struct past *past, struct pyr_error 
 }
 
 /* Fail if compaction may have removed a record that the requested version needs. */
-static enum pyr_err past_check(const struct pyr_kv *kv,
-                               const struct past *past,
-                               struct pyr_error *reterr)
+static enum pyr_err check_not_compacted(const struct pyr_kv *kv,
+                                        const struct replay *replay,
+                                        struct pyr_error *reterr)
 {
     store_lock(kv->log->store);
     int64_t thinned_to = kv->log->partition->thinned_to;
     store_unlock(kv->log->store);
     int64_t opened_at = kv->opened_at;
-    if (past->is_whole || (past->version >= thinned_to && past->version >= opened_at)) {
+    if (replay->is_gapless || (replay->version >= thinned_to && replay->version >= opened_at)) {
         return PYR_OK;
     }
     return err_set(
         reterr, PYR_ERR_OUT_OF_RANGE,
         "the log has been compacted, so the table can no longer be rebuilt as of version %" PRId64,
-        past->version);
+        replay->version);
 }
 
 /* Check that the log still starts at offset 0, and that the requested version exists. */
-static enum pyr_err begin(struct pyr_kv *kv, struct past *past, struct pyr_error *reterr)
+static enum pyr_err check_version_range(struct pyr_kv *kv,
+                                        struct replay *replay,
+                                        struct pyr_error *reterr)
 {
     store_lock(kv->log->store);
-    past->offset_end = kv->log->partition->offset_start;
+    replay->offset_end = kv->log->partition->offset_start;
     store_unlock(kv->log->store);
-    int64_t shown = kv_table_shown(kv->table);
-    if (past->offset_end == 0 && past->version >= 0 && past->version <= shown) {
+    int64_t visible_end = kv_table_visible_end(kv->table);
+    if (replay->offset_end == 0 && replay->version >= 0 && replay->version <= visible_end) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                    "cannot open the table as of version %" PRId64
                    ": the log must start at 0 and include that version, but has offsets %" PRId64
                    " to %" PRId64,
-                   past->version, past->offset_end, shown);
+                   replay->version, replay->offset_end, visible_end);
 }
 
-enum pyr_err pyr_kv_open_past(struct pyr_kv *kv,
-                              int64_t version,
-                              const struct pyr_kv_options *options,
-                              struct pyr_kv **ret_past,
-                              struct pyr_error *reterr)
+enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
+                               int64_t version,
+                               const struct pyr_kv_options *options,
+                               struct pyr_kv **ret_view,
+                               struct pyr_error *reterr)
 {
     struct io *io = kv->log->store->io;
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
-    const struct pyr_kv_options *given = options ? options : &defaults;
+    const struct pyr_kv_options *effective = options ? options : &defaults;
     const struct kv_table_options table_options = {.io = io,
                                                    .seed = io_random_seed(io),
-                                                   .bytes_max = given->memory_max_size,
-                                                   .is_ordered = given->is_ordered};
-    struct past past = {.version = version, .is_whole = true};
+                                                   .bytes_max = effective->memory_max_size,
+                                                   .is_ordered = effective->is_ordered};
+    struct replay replay = {.version = version, .is_gapless = true};
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK) {
-        err = begin(kv, &past, reterr);
+        err = check_version_range(kv, &replay, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    struct pyr_kv *made = io_alloc(io, sizeof *made, _Alignof(struct pyr_kv));
-    if (!made) {
+    struct pyr_kv *view = io_alloc(io, sizeof *view, _Alignof(struct pyr_kv));
+    if (!view) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a table");
     }
-    made->log = kv->log;
-    made->is_past = true;
-    (void)pthread_mutex_init(&made->lock, NULL);
-    (void)pthread_mutex_init(&made->save_lock, NULL);
-    err = kv_table_create(&table_options, &made->table, reterr);
+    view->log = kv->log;
+    view->is_historical = true;
+    (void)pthread_mutex_init(&view->lock, NULL);
+    (void)pthread_mutex_init(&view->snapshot_lock, NULL);
+    err = kv_table_create(&table_options, &view->table, reterr);
     if (err == PYR_OK) {
-        err = fold(made, &past, reterr);
+        err = replay_log(view, &replay, reterr);
     }
     if (err == PYR_OK) {
-        err = past_check(kv, &past, reterr);
+        err = check_not_compacted(kv, &replay, reterr);
     }
     if (err == PYR_OK) {
-        made->offset_end = past.offset_end;
-        err = kv_indexes_open(made, given, reterr);
+        view->offset_end = replay.offset_end;
+        err = kv_indexes_open(view, effective, reterr);
     }
     if (err != PYR_OK) {
-        pyr_kv_close(made);
+        pyr_kv_close(view);
         return err;
     }
-    *ret_past = made;
+    *ret_view = view;
     return PYR_OK;
 }

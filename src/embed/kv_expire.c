@@ -26,41 +26,41 @@ static int64_t log_now_ms(struct pyr_kv *kv)
 }
 
 /* Keep only those @entries that have expired at @now_ms, and return their number. */
-static size_t keep_over(const struct kv_entry **entries, size_t count, int64_t now_ms)
+static size_t filter_expired(const struct kv_entry **entries, size_t count, int64_t now_ms)
 {
     size_t kept = 0;
     for (size_t index = 0; index < count; index++) {
-        if (kv_entry_end_ms(entries[index]) <= now_ms) {
+        if (kv_entry_expiry_ms(entries[index]) <= now_ms) {
             entries[kept++] = entries[index];
         }
     }
     return kept;
 }
 
-bool kv_sweep(struct pyr_kv *kv)
+bool kv_expire_or_evict(struct pyr_kv *kv)
 {
     ASSERT(kv->table);
     const struct kv_entry *entries[KV_SWEEP_MAX];
-    struct kv_entry *marks[KV_SWEEP_MAX];
-    struct kv_second_marks fields[KV_SWEEP_MAX][KV_FIELDS_MAX];
+    struct kv_entry *tombstones[KV_SWEEP_MAX];
+    struct kv_secondary_staged index_updates[KV_SWEEP_MAX][KV_FIELDS_MAX];
     struct pyr_record records[KV_SWEEP_MAX];
     struct pyr_receipt receipt = {0};
-    size_t over = kv_table_find_over(kv->table, entries);
-    size_t count = over > 0 ? over : kv_table_find_cold(kv->table, entries);
+    size_t expired = kv_table_find_expired(kv->table, entries);
+    size_t count = expired > 0 ? expired : kv_table_find_cold(kv->table, entries);
     int64_t now_ms = count > 0 ? log_now_ms(kv) : 0;
-    if (over > 0) {
-        count = keep_over(entries, over, now_ms);
+    if (expired > 0) {
+        count = filter_expired(entries, expired, now_ms);
     }
     size_t staged = 0;
     for (; staged < count; staged++) {
         struct bytes key = kv_entry_key(entries[staged]);
         const struct kv_change change = {.key = key, .is_deletion = true};
-        if (kv_table_stage(kv->table, &change, &marks[staged], NULL) != PYR_OK) {
+        if (kv_table_stage(kv->table, &change, &tombstones[staged], NULL) != PYR_OK) {
             break;
         }
-        if (kv_indexes_stage(kv, entries[staged], &change, fields[staged], NULL) != PYR_OK) {
-            kv_indexes_revoke(kv, fields[staged]);
-            kv_table_revoke(kv->table, marks[staged]);
+        if (kv_indexes_stage(kv, entries[staged], &change, index_updates[staged], NULL) != PYR_OK) {
+            kv_indexes_rollback(kv, index_updates[staged]);
+            kv_table_rollback(kv->table, tombstones[staged]);
             break;
         }
         records[staged] =
@@ -71,15 +71,15 @@ bool kv_sweep(struct pyr_kv *kv)
     }
     if (pyr_log_append_start(kv->log, records, staged, &receipt, NULL) != PYR_OK) {
         for (size_t index = staged; index > 0; index--) {
-            kv_indexes_revoke(kv, fields[index - 1]);
-            kv_table_revoke(kv->table, marks[index - 1]);
+            kv_indexes_rollback(kv, index_updates[index - 1]);
+            kv_table_rollback(kv->table, tombstones[index - 1]);
         }
         return false; /* A later pass will find these keys again. */
     }
     for (size_t index = 0; index < staged; index++) {
-        kv_table_confirm(kv->table, marks[index], receipt.offset + (int64_t)index);
-        kv_indexes_confirm(kv, fields[index], receipt.offset + (int64_t)index);
+        kv_table_confirm(kv->table, tombstones[index], receipt.offset + (int64_t)index);
+        kv_indexes_confirm(kv, index_updates[index], receipt.offset + (int64_t)index);
     }
-    kv_note_append(kv, &receipt, 0);
+    kv_on_append(kv, &receipt, 0);
     return true;
 }

@@ -30,7 +30,7 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
 }
 
 /* Replay the log into the table, starting at @offset_end (EMB-7). */
-static enum pyr_err fold(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
+static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
     ASSERT(kv->table);
     struct pyr_reader *reader = NULL;
@@ -41,7 +41,7 @@ static enum pyr_err fold(struct pyr_kv *kv, int64_t offset_end, struct pyr_error
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
         if (err == PYR_OK) {
             err = kv_table_replay(kv->table, (struct bytes){data, bytes}, &offset_end, reterr);
-            kv->bytes_new += bytes;
+            kv->bytes_since_snapshot += bytes;
         }
     }
     pyr_reader_close(reader);
@@ -50,45 +50,45 @@ static enum pyr_err fold(struct pyr_kv *kv, int64_t offset_end, struct pyr_error
 }
 
 /* Build the table from its snapshot and the tail of the log, or else from the whole log. */
-static enum pyr_err make_table(struct pyr_kv *kv,
-                               const struct pyr_kv_options *given,
+static enum pyr_err load_table(struct pyr_kv *kv,
+                               const struct pyr_kv_options *effective,
                                struct pyr_error *reterr)
 {
     struct pyr_store *store = kv->log->store;
     const struct kv_table_options options = {
         .io = store->io,
         .seed = io_random_seed(store->io),
-        .bytes_max = given->memory_max_size,
-        .is_ordered = given->is_ordered,
-        .is_cache = given->is_cache,
+        .bytes_max = effective->memory_max_size,
+        .is_ordered = effective->is_ordered,
+        .is_cache = effective->is_cache,
     };
     store_lock(store);
     kv->offset_start = kv->log->partition->offset_start;
     store_unlock(store);
-    kv->is_whole = true;
-    if (kv_load(kv, &options)) {
-        return fold(kv, kv->version_saved, reterr);
+    kv->is_complete = true;
+    if (kv_load_snapshot(kv, &options)) {
+        return replay_log(kv, kv->snapshot_version, reterr);
     }
     enum pyr_err err = kv_table_create(&options, &kv->table, reterr);
-    return err == PYR_OK ? fold(kv, kv->offset_start, reterr) : err;
+    return err == PYR_OK ? replay_log(kv, kv->offset_start, reterr) : err;
 }
 
 /* Restart with an empty cache, because its contents exceed the new memory limit. The log is trimmed
  * too, so that it still matches the table. */
 static enum pyr_err empty_cache(struct pyr_kv *kv,
-                                const struct pyr_kv_options *given,
+                                const struct pyr_kv_options *effective,
                                 struct pyr_error *reterr)
 {
-    ASSERT(given->is_cache);
+    ASSERT(effective->is_cache);
     kv_table_destroy(kv->table);
     kv->table = NULL;
     struct pyr_log_stat stat;
     pyr_log_stat(kv->log, &stat);
     enum pyr_err err = pyr_log_delete_before(kv->log, stat.offset_committed, reterr);
-    return err == PYR_OK ? make_table(kv, given, reterr) : err;
+    return err == PYR_OK ? load_table(kv, effective, reterr) : err;
 }
 
-static bool has_to_wait(const struct pyr_log *log)
+static bool waits_for_disk(const struct pyr_log *log)
 {
     const struct partition_options *options = &log->partition->options;
     ASSERT(options->policy <= PARTITION_POLICY_OS);
@@ -123,12 +123,12 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     }
     struct pyr_kv_options defaults;
     pyr_kv_options_init(&defaults);
-    const struct pyr_kv_options *given = options ? options : &defaults;
-    if (given->is_cache && given->index_count > 0) {
+    const struct pyr_kv_options *effective = options ? options : &defaults;
+    if (effective->is_cache && effective->index_count > 0) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "table '%s': a cache cannot have secondary indexes", name);
     }
-    if (given->cache_hit_percent > (given->is_cache ? 100 : 0)) {
+    if (effective->cache_hit_percent > (effective->is_cache ? 100 : 0)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "table '%s': cache_hit_percent requires is_cache, and must be at most 100",
                        name);
@@ -137,32 +137,32 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     if (!kv) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open table '%s'", name);
     }
-    enum pyr_err err = open_log(store, name, given, &kv->log, reterr);
+    enum pyr_err err = open_log(store, name, effective, &kv->log, reterr);
     if (err != PYR_OK) {
         goto fail_free;
     }
-    kv->is_cache = given->is_cache;
-    kv->memory_max = given->memory_max_size;
-    err = make_table(kv, given, reterr);
-    if (err == PYR_ERR_NO_MEMORY && given->is_cache) {
-        err = empty_cache(kv, given, reterr);
+    kv->is_cache = effective->is_cache;
+    kv->memory_max = effective->memory_max_size;
+    err = load_table(kv, effective, reterr);
+    if (err == PYR_ERR_NO_MEMORY && effective->is_cache) {
+        err = empty_cache(kv, effective, reterr);
     }
     if (err == PYR_OK) {
-        err = kv_indexes_open(kv, given, reterr);
+        err = kv_indexes_open(kv, effective, reterr);
     }
     if (err != PYR_OK) {
         goto fail_close;
     }
-    if (given->memory_warm_bytes > 0) {
-        kv_table_warm(kv->table, given->memory_warm_bytes);
+    if (effective->memory_warm_bytes > 0) {
+        kv_table_prefault(kv->table, effective->memory_warm_bytes);
     }
-    if (given->cache_hit_percent > 0) {
-        kv_table_aim(kv->table, given->cache_hit_percent);
+    if (effective->cache_hit_percent > 0) {
+        kv_table_set_hit_target(kv->table, effective->cache_hit_percent);
     }
-    kv->has_to_wait = has_to_wait(kv->log);
+    kv->waits_for_disk = waits_for_disk(kv->log);
     kv->opened_at = kv->offset_end;
     (void)pthread_mutex_init(&kv->lock, NULL);
-    (void)pthread_mutex_init(&kv->save_lock, NULL);
+    (void)pthread_mutex_init(&kv->snapshot_lock, NULL);
     *ret_kv = kv;
     return PYR_OK;
 
@@ -182,16 +182,16 @@ void pyr_kv_close(struct pyr_kv *kv)
         return; /* A forked child must not touch its parent's table. */
     }
     struct io *io = kv->log->store->io;
-    if (!kv->is_past) {
-        kv_save_stop(kv);
+    if (!kv->is_historical) {
+        kv_snapshot_on_close(kv);
     }
     kv_indexes_close(kv);
     kv_table_destroy(kv->table);
-    if (!kv->is_past) {
+    if (!kv->is_historical) {
         pyr_log_close(kv->log);
     }
     (void)pthread_mutex_destroy(&kv->lock);
-    (void)pthread_mutex_destroy(&kv->save_lock);
+    (void)pthread_mutex_destroy(&kv->snapshot_lock);
     io_free(io, kv);
 }
 
@@ -205,22 +205,22 @@ void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
     ASSERT(kv->table);
     struct kv_table_stat stat;
     kv_lock(kv);
-    kv_settle(kv);
+    kv_prune(kv);
     kv_table_stat(kv->table, &stat);
     *ret_stat = (struct pyr_kv_stat){
         .keys = stat.keys,
         .bytes = stat.bytes,
         .bytes_max = stat.bytes_max,
-        .pieces_held = stat.retired,
-        .version_end = stat.shown,
-        .version_saved = kv->version_saved,
+        .allocations_retired = stat.retired,
+        .version_end = stat.visible_end,
+        .snapshot_version = kv->snapshot_version,
         .hits = stat.hits,
         .misses = stat.misses,
         .keys_evicted = stat.evicted,
-        .keys_spared = stat.spared,
-        .bytes_wanted = stat.bytes_wanted,
-        .changes_admitted = kv->admitted,
-        .changes_refused = kv->refused,
+        .evictions_skipped = stat.reinserted,
+        .bytes_target = stat.bytes_target,
+        .changes_accepted = kv->accepted,
+        .changes_rejected = kv->rejected,
     };
     kv_unlock(kv);
 }

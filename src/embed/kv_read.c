@@ -27,13 +27,13 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
     reader->kv = kv;
     reader->table = kv->table;
     kv_lock(kv);
-    reader->seat = kv_table_join(kv->table);
-    reader->scan_seat = reader->seat ? kv_table_join(kv->table) : NULL;
-    if (reader->seat && !reader->scan_seat) {
-        kv_table_leave(kv->table, reader->seat);
+    reader->slot = kv_table_add_reader(kv->table);
+    reader->scan_slot = reader->slot ? kv_table_add_reader(kv->table) : NULL;
+    if (reader->slot && !reader->scan_slot) {
+        kv_table_remove_reader(kv->table, reader->slot);
     }
     kv_unlock(kv);
-    if (!reader->scan_seat) {
+    if (!reader->scan_slot) {
         io_free(io, reader);
         return err_set(reterr, PYR_ERR_BUSY,
                        "the table already has the maximum of %d readers and transactions",
@@ -51,20 +51,20 @@ void pyr_kv_reader_close(struct pyr_kv_reader *reader)
     struct pyr_kv *kv = reader->kv;
     kv_scan_end(reader);
     kv_lock(kv);
-    kv_table_leave(kv->table, reader->seat);
-    kv_table_leave(kv->table, reader->scan_seat);
+    kv_table_remove_reader(kv->table, reader->slot);
+    kv_table_remove_reader(kv->table, reader->scan_slot);
     kv_unlock(kv);
     io_free(kv->log->store->io, reader->prefix_end);
-    io_free(kv->log->store->io, reader->by_range);
+    io_free(kv->log->store->io, reader->secondary_range);
     io_free(kv->log->store->io, reader);
 }
 
 /* -- Point lookups -- */
 
-static inline void show_any(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
+static inline void export_or_null(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)
 {
     if (entry) {
-        kv_entry_show(entry, ret_entry);
+        kv_entry_export(entry, ret_entry);
     } else {
         *ret_entry = (struct pyr_kv_entry){.version = -1};
     }
@@ -76,9 +76,9 @@ bool pyr_kv_get(struct pyr_kv_reader *reader,
                 struct pyr_kv_entry *ret_entry)
 {
     const struct kv_entry *entry =
-        kv_table_get(reader->table, reader->seat, (struct bytes){key, key_bytes});
+        kv_table_get(reader->table, reader->slot, (struct bytes){key, key_bytes});
     if (entry && ret_entry) {
-        kv_entry_show(entry, ret_entry);
+        kv_entry_export(entry, ret_entry);
     }
     return entry;
 }
@@ -92,55 +92,55 @@ size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
     size_t found = 0;
-    uint64_t look = kv_table_look(reader->table, reader->seat);
+    uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
     for (size_t first = 0; first < count; first += KV_GROUP) {
         size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
         for (size_t index = 0; index < group; index++) {
             wanted[index] = (struct bytes){keys[first + index].data, keys[first + index].bytes};
         }
-        found += kv_table_get_group(reader->table, reader->seat, wanted, group, entries);
+        found += kv_table_get_group(reader->table, reader->slot, wanted, group, entries);
         for (size_t index = 0; index < group; index++) {
-            show_any(entries[index], &ret_entries[first + index]);
+            export_or_null(entries[index], &ret_entries[first + index]);
         }
     }
-    kv_table_hold(reader->seat, look);
+    kv_table_read_end(reader->slot, epoch);
     return found;
 }
 
 /* -- Pinning and releasing -- */
 
 /* End an index scan, because it is pinned to a version that the reader is about to leave. */
-static void end_scan_by_index(struct pyr_kv_reader *reader)
+static void end_index_scan(struct pyr_kv_reader *reader)
 {
-    if (reader->by) {
+    if (reader->secondary) {
         kv_scan_end(reader);
     }
 }
 
 int64_t pyr_kv_pin(struct pyr_kv_reader *reader)
 {
-    end_scan_by_index(reader);
+    end_index_scan(reader);
     reader->is_pinned = true;
     kv_lock(reader->kv);
-    int64_t shown = kv_table_pin(reader->kv->table, reader->seat);
-    kv_table_pin_alike(reader->kv->table, reader->scan_seat, reader->seat);
+    int64_t visible_end = kv_table_pin(reader->kv->table, reader->slot);
+    kv_table_pin_same(reader->kv->table, reader->scan_slot, reader->slot);
     kv_unlock(reader->kv);
-    return shown;
+    return visible_end;
 }
 
 void pyr_kv_unpin(struct pyr_kv_reader *reader)
 {
-    end_scan_by_index(reader);
+    end_index_scan(reader);
     reader->is_pinned = false;
     kv_lock(reader->kv);
-    kv_table_unpin(reader->kv->table, reader->seat);
-    kv_table_unpin(reader->kv->table, reader->scan_seat);
+    kv_table_unpin(reader->kv->table, reader->slot);
+    kv_table_unpin(reader->kv->table, reader->scan_slot);
     kv_unlock(reader->kv);
 }
 
-void pyr_kv_rest(struct pyr_kv_reader *reader)
+void pyr_kv_release(struct pyr_kv_reader *reader)
 {
     kv_scan_end(reader);
-    kv_table_rest(reader->scan_seat);
-    kv_table_rest(reader->seat);
+    kv_table_release(reader->scan_slot);
+    kv_table_release(reader->slot);
 }

@@ -13,85 +13,85 @@
 /* -- Conflict detection -- */
 
 /* Return whether @key is in the part of @span that was actually read. */
-static bool span_holds(const struct kv_span *span, struct bytes key)
+static bool span_contains(const struct kv_span *span, struct bytes key)
 {
-    if (!span->is_over && !span->reached.data) {
+    if (!span->is_finished && !span->last_key.data) {
         return false; /* The scan never advanced. */
     }
-    bool is_from = kv_compare(key, span->first) >= 0;
-    bool is_to = !span->has_end || kv_compare(key, span->end) < 0;
-    if (!span->is_over && span->is_backward) {
-        is_from = kv_compare(key, span->reached) >= 0;
-    } else if (!span->is_over) {
-        is_to = kv_compare(key, span->reached) <= 0;
+    bool is_above_first = kv_compare(key, span->first) >= 0;
+    bool is_below_end = !span->has_end || kv_compare(key, span->end) < 0;
+    if (!span->is_finished && span->is_backward) {
+        is_above_first = kv_compare(key, span->last_key) >= 0;
+    } else if (!span->is_finished) {
+        is_below_end = kv_compare(key, span->last_key) <= 0;
     }
-    return is_from && is_to;
+    return is_above_first && is_below_end;
 }
 
-static bool reads_hold(const struct kv_reads *reads, struct bytes key)
+static bool read_set_contains(const struct kv_read_set *reads, struct bytes key)
 {
     struct kv_view view;
     if (!MUTANT(kv_commits_unchecked_keys) && kv_map_get(&reads->keys, key, &view)) {
         return true;
     }
     const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
-    while (span && !span_holds(span, key)) {
+    while (span && !span_contains(span, key)) {
         span = span->next;
     }
     return span;
 }
 
 /* Find a conflict by checking each change made since the transaction began against @reads. */
-static const struct kv_entry *changed_by_news(const struct kv_table *table,
-                                              const struct kv_reads *reads)
+static const struct kv_entry *conflict_from_changes(const struct kv_table *table,
+                                                    const struct kv_read_set *reads)
 {
-    ASSERT(kv_table_has_news(table, reads->version));
-    struct kv_queue_place place = {.block = NULL};
-    const struct kv_entry *entry = kv_table_news(table, &place);
+    ASSERT(kv_table_tracks_changes(table, reads->version));
+    struct kv_queue_cursor cursor = {.block = NULL};
+    const struct kv_entry *entry = kv_table_prev_change(table, &cursor);
     while (entry && kv_entry_version(entry) >= reads->version) {
-        if (reads_hold(reads, kv_entry_key(entry))) { /* EMB-8 */
+        if (read_set_contains(reads, kv_entry_key(entry))) { /* EMB-8 */
             return entry;
         }
-        entry = kv_table_news(table, &place);
+        entry = kv_table_prev_change(table, &cursor);
     }
     return NULL;
 }
 
 /* Return the newest entry of a key in @span that was written at or after @version, or NULL. */
-static const struct kv_entry *span_changed(const struct kv_table *table,
-                                           const struct kv_span *span,
-                                           int64_t version)
+static const struct kv_entry *find_span_conflict(const struct kv_table *table,
+                                                 const struct kv_span *span,
+                                                 int64_t version)
 {
     struct bytes first = span->first;
     struct bytes end = span->has_end ? span->end : (struct bytes){NULL, 0};
-    if (!span->is_over && !span->reached.data) {
+    if (!span->is_finished && !span->last_key.data) {
         return NULL;
     }
-    if (!span->is_over && span->is_backward) {
-        first = span->reached;
-    } else if (!span->is_over) {
-        end = span->reached;
+    if (!span->is_finished && span->is_backward) {
+        first = span->last_key;
+    } else if (!span->is_finished) {
+        end = span->last_key;
     }
     const struct kv_entry *entry = NULL;
-    bool has_end = span->has_end || (!span->is_over && !span->is_backward);
+    bool has_end = span->has_end || (!span->is_finished && !span->is_backward);
     if (!has_end || kv_compare(first, end) < 0) {
         entry = kv_table_find_newer(table, first, end, version);
     }
-    if (!entry && span->reached.data) { /* The last key returned is part of the range too. */
-        const struct kv_entry *last = kv_table_newest(table, span->reached);
+    if (!entry && span->last_key.data) { /* The last key returned is part of the range too. */
+        const struct kv_entry *last = kv_table_newest(table, span->last_key);
         entry = last && kv_entry_version(last) >= version ? last : NULL;
     }
     return entry;
 }
 
 /* Find a conflict by looking up each key and range of @reads in the table. */
-static const struct kv_entry *changed_by_reads(const struct kv_table *table,
-                                               const struct kv_reads *reads)
+static const struct kv_entry *conflict_from_reads(const struct kv_table *table,
+                                                  const struct kv_read_set *reads)
 {
     struct kv_view key;
-    bool is_there = !MUTANT(kv_commits_unchecked_keys) &&
+    bool is_found = !MUTANT(kv_commits_unchecked_keys) &&
                     kv_map_seek(&reads->keys, (struct bytes){(const uint8_t *)"", 0}, &key);
-    for (; is_there; is_there = kv_map_next(&reads->keys, &key)) {
+    for (; is_found; is_found = kv_map_next(&reads->keys, &key)) {
         const struct kv_entry *entry = kv_table_newest(table, key.key);
         if (entry && kv_entry_version(entry) >= reads->version) { /* EMB-8 */
             return entry;
@@ -99,7 +99,7 @@ static const struct kv_entry *changed_by_reads(const struct kv_table *table,
     }
     const struct kv_span *span = MUTANT(kv_commits_unchecked_ranges) ? NULL : reads->spans;
     for (; span; span = span->next) {
-        const struct kv_entry *entry = span_changed(table, span, reads->version); /* EMB-8 */
+        const struct kv_entry *entry = find_span_conflict(table, span, reads->version); /* EMB-8 */
         if (entry) {
             return entry;
         }
@@ -107,24 +107,26 @@ static const struct kv_entry *changed_by_reads(const struct kv_table *table,
     return NULL;
 }
 
-const struct kv_entry *kv_reads_changed(const struct pyr_kv *kv, const struct kv_reads *reads)
+const struct kv_entry *kv_read_set_conflict(const struct pyr_kv *kv,
+                                            const struct kv_read_set *reads)
 {
     ASSERT(kv->offset_end >= reads->version);
-    uint64_t news = (uint64_t)(kv->offset_end - reads->version);
-    bool is_less = news * (1 + reads->span_count) < reads->keys.count + reads->steps;
-    return is_less && kv_table_has_news(kv->table, reads->version)
-               ? changed_by_news(kv->table, reads)
-               : changed_by_reads(kv->table, reads);
+    uint64_t change_count = (uint64_t)(kv->offset_end - reads->version);
+    bool has_fewer_changes =
+        change_count * (1 + reads->span_count) < reads->keys.count + reads->steps;
+    return has_fewer_changes && kv_table_tracks_changes(kv->table, reads->version)
+               ? conflict_from_changes(kv->table, reads)
+               : conflict_from_reads(kv->table, reads);
 }
 
 /* -- Scans -- */
 
 /* Compute the bounds of the scan that @reader has started. The data of @ret_end is NULL if there is
- * no upper bound. @ret_is_behind is set if the lower bound is exclusive. */
+ * no upper bound. @ret_is_exclusive is set if the lower bound is exclusive. */
 static void scan_bounds(const struct pyr_kv_reader *reader,
                         struct bytes *ret_first,
                         struct bytes *ret_end,
-                        bool *ret_is_behind)
+                        bool *ret_is_exclusive)
 {
     struct bytes after = {reader->range.after.data, reader->range.after.bytes};
     *ret_first = kv_range_first(reader);
@@ -132,13 +134,13 @@ static void scan_bounds(const struct pyr_kv_reader *reader,
     if (ret_end->count == 0) {
         ret_end->data = NULL;
     }
-    *ret_is_behind = false;
+    *ret_is_exclusive = false;
     if (!after.data) {
         return;
     }
     if (!reader->range.is_backward && kv_compare(after, *ret_first) >= 0) {
         *ret_first = after;
-        *ret_is_behind = true;
+        *ret_is_exclusive = true;
     } else if (reader->range.is_backward && (!ret_end->data || kv_compare(after, *ret_end) < 0)) {
         *ret_end = after;
     }
@@ -149,12 +151,12 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
 {
     struct bytes first;
     struct bytes end;
-    bool is_behind = false;
-    scan_bounds(txn->reader, &first, &end, &is_behind);
-    size_t bytes = sizeof(struct kv_span) + first.count + is_behind + end.count;
+    bool is_exclusive = false;
+    scan_bounds(txn->reader, &first, &end, &is_exclusive);
+    size_t bytes = sizeof(struct kv_span) + first.count + is_exclusive + end.count;
     struct io *io = txn->kv->log->store->io;
     struct kv_span *span =
-        kv_txn_take(txn, bytes) ? io_alloc(io, bytes, _Alignof(struct kv_span)) : NULL;
+        kv_txn_charge(txn, bytes) ? io_alloc(io, bytes, _Alignof(struct kv_span)) : NULL;
     if (!span) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_NO_MEMORY,
@@ -166,10 +168,10 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
         memcpy(span->data, first.data, first.count);
     }
     if (end.count > 0) {
-        memcpy(span->data + first.count + is_behind, end.data, end.count);
+        memcpy(span->data + first.count + is_exclusive, end.data, end.count);
     }
     /* For an exclusive bound, append a zero byte, which gives the next possible key. */
-    span->first = (struct bytes){span->data, first.count + is_behind};
+    span->first = (struct bytes){span->data, first.count + is_exclusive};
     span->end = (struct bytes){span->data + span->first.count, end.count};
     span->has_end = end.data;
     span->is_backward = txn->reader->range.is_backward;
@@ -183,64 +185,64 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 {
     ASSERT(txn->reader);
     struct pyr_error error = {0};
-    txn->has_ahead = false;
-    txn->is_table_over = false;
+    txn->has_lookahead = false;
+    txn->is_table_exhausted = false;
     if (range && range->index) {
         (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction cannot scan a secondary index");
         kv_txn_fail(txn, &error);
-        pyr_kv_rest(txn->reader);
+        pyr_kv_release(txn->reader);
     } else if (pyr_kv_scan(txn->reader, range, &error) != PYR_OK) {
         kv_txn_fail(txn, &error);
     } else if (!span_add(txn)) {
-        pyr_kv_rest(txn->reader);
+        pyr_kv_release(txn->reader);
     }
 }
 
 /* Find the transaction's next own write in @span, and return whether there is one. */
-static bool find_own(const struct pyr_kv_txn *txn,
-                     const struct kv_span *span,
-                     struct kv_view *ret_own)
+static bool find_next_own_write(const struct pyr_kv_txn *txn,
+                                const struct kv_span *span,
+                                struct kv_view *ret_own)
 {
     const struct kv_map *writes = &txn->writes;
     if (writes->count == 0) {
         return false;
     }
     if (span->is_backward) {
-        bool is_bound = span->reached.data || span->has_end;
-        struct bytes end = span->reached.data ? span->reached : span->end;
-        bool is_there =
+        bool is_bound = span->last_key.data || span->has_end;
+        struct bytes end = span->last_key.data ? span->last_key : span->end;
+        bool is_found =
             is_bound ? kv_map_before(writes, end, ret_own) : kv_map_last(writes, ret_own);
-        return is_there && kv_compare(ret_own->key, span->first) >= 0;
+        return is_found && kv_compare(ret_own->key, span->first) >= 0;
     }
-    bool is_there = span->reached.data ? kv_map_after(writes, span->reached, ret_own)
-                                       : kv_map_seek(writes, span->first, ret_own);
-    return is_there && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
+    bool is_found = span->last_key.data ? kv_map_after(writes, span->last_key, ret_own)
+                                        : kv_map_seek(writes, span->first, ret_own);
+    return is_found && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
 }
 
 /* Advance to the next key of @span and store it in @ret_entry. Returns false if the transaction has
  * deleted that key, or at the end, where the span is marked as finished. */
-static bool step(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
+static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
 {
-    if (!txn->has_ahead && !txn->is_table_over) {
-        txn->has_ahead = pyr_kv_next(txn->reader, &txn->ahead);
-        txn->is_table_over = !txn->has_ahead;
+    if (!txn->has_lookahead && !txn->is_table_exhausted) {
+        txn->has_lookahead = pyr_kv_next(txn->reader, &txn->lookahead);
+        txn->is_table_exhausted = !txn->has_lookahead;
     }
-    struct bytes ahead = {txn->ahead.key, txn->ahead.key_bytes};
+    struct bytes ahead = {txn->lookahead.key, txn->lookahead.key_bytes};
     struct kv_view own;
-    bool has_own = find_own(txn, span, &own);
-    int order = has_own && txn->has_ahead ? kv_compare(own.key, ahead) : 0;
+    bool has_own = find_next_own_write(txn, span, &own);
+    int order = has_own && txn->has_lookahead ? kv_compare(own.key, ahead) : 0;
     order = span->is_backward ? -order : order;
     if (!has_own || order > 0) {
-        span->is_over = !txn->has_ahead;
-        span->reached = span->is_over ? span->reached : ahead;
-        *ret_entry = txn->ahead;
-        txn->has_ahead = false;
-        return !span->is_over;
+        span->is_finished = !txn->has_lookahead;
+        span->last_key = span->is_finished ? span->last_key : ahead;
+        *ret_entry = txn->lookahead;
+        txn->has_lookahead = false;
+        return !span->is_finished;
     }
     /* The transaction's write shadows the table's entry for the same key. */
-    txn->has_ahead = txn->has_ahead && order != 0;
-    span->reached = own.key;
-    const struct kv_own *written = kv_txn_own(&own);
+    txn->has_lookahead = txn->has_lookahead && order != 0;
+    span->last_key = own.key;
+    const struct kv_txn_write *written = kv_txn_write_of(&own);
     *ret_entry = (struct pyr_kv_entry){.key = own.key.data,
                                        .key_bytes = own.key.count,
                                        .value = written->value,
@@ -253,13 +255,13 @@ bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
 {
     struct pyr_kv_entry entry;
     struct kv_span *span = txn->reads.spans;
-    bool is_there = false;
-    while (span && !span->is_over && !is_there && txn->failed.code == PYR_OK) {
-        is_there = step(txn, span, &entry);
+    bool is_found = false;
+    while (span && !span->is_finished && !is_found && txn->failed.code == PYR_OK) {
+        is_found = merge_next(txn, span, &entry);
         txn->reads.steps++;
     }
-    if (is_there && ret_entry) {
+    if (is_found && ret_entry) {
         *ret_entry = entry;
     }
-    return is_there;
+    return is_found;
 }

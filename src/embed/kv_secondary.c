@@ -9,29 +9,29 @@
 #include "base/assert.h"
 #include "embed/kv.h"
 
-void kv_show(struct pyr_kv *kv, int64_t offset_end)
+void kv_publish(struct pyr_kv *kv, int64_t offset_end)
 {
-    ASSERT(kv->second_count <= KV_FIELDS_MAX);
-    for (uint32_t index = 0; index < kv->second_count; index++) {
-        kv_table_show(kv->seconds[index].table, offset_end);
+    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->secondary_count; index++) {
+        kv_table_publish(kv->secondaries[index].table, offset_end);
     }
-    kv_table_show(kv->table, offset_end);
+    kv_table_publish(kv->table, offset_end);
 }
 
-void kv_settle(struct pyr_kv *kv)
+void kv_prune(struct pyr_kv *kv)
 {
-    ASSERT(kv->second_count <= KV_FIELDS_MAX);
-    for (uint32_t index = 0; index < kv->second_count; index++) {
-        kv_table_settle(kv->seconds[index].table);
+    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->secondary_count; index++) {
+        kv_table_prune(kv->secondaries[index].table);
     }
-    kv_table_settle(kv->table);
+    kv_table_prune(kv->table);
 }
 
 /* -- Opening -- */
 
-static enum pyr_err index_check(const struct pyr_kv_options *options,
-                                size_t at,
-                                struct pyr_error *reterr)
+static enum pyr_err check_index_definition(const struct pyr_kv_options *options,
+                                           size_t at,
+                                           struct pyr_error *reterr)
 {
     const struct pyr_kv_index *index = &options->indexes[at];
     if (!index->name || index->name[0] == 0) {
@@ -57,16 +57,16 @@ static enum pyr_err index_check(const struct pyr_kv_options *options,
 }
 
 /* Copy the string @text (empty if NULL) to *@at, advance *@at, and return the copy. */
-static const char *keep(const char *text, char **at)
+static const char *copy_string(const char *text, char **at)
 {
-    const char *kept = *at;
+    const char *copy = *at;
     size_t bytes = text ? strlen(text) : 0;
     if (bytes > 0) {
         memcpy(*at, text, bytes);
     }
     (*at)[bytes] = 0;
     *at += bytes + 1;
-    return kept;
+    return copy;
 }
 
 static struct kv_field field_of(const struct pyr_kv_index *index, char **at)
@@ -78,7 +78,7 @@ static struct kv_field field_of(const struct pyr_kv_index *index, char **at)
     };
 
     ASSERT(index->kind <= PYR_KV_INDEX_BYTES);
-    const char *path = keep(index->field, at);
+    const char *path = copy_string(index->field, at);
     return (struct kv_field){.kind = kinds[index->kind],
                              .path = {(const uint8_t *)path, strlen(path)},
                              .first = index->first,
@@ -89,7 +89,7 @@ enum pyr_err kv_indexes_open(struct pyr_kv *kv,
                              const struct pyr_kv_options *options,
                              struct pyr_error *reterr)
 {
-    ASSERT(kv->second_count == 0);
+    ASSERT(kv->secondary_count == 0);
     struct io *io = kv->log->store->io;
     if (options->index_count > KV_FIELDS_MAX || (options->index_count > 0 && !options->indexes)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -98,38 +98,38 @@ enum pyr_err kv_indexes_open(struct pyr_kv *kv,
     }
     size_t bytes = 0;
     for (size_t index = 0; index < options->index_count; index++) {
-        enum pyr_err err = index_check(options, index, reterr);
+        enum pyr_err err = check_index_definition(options, index, reterr);
         if (err != PYR_OK) {
             return err;
         }
         const char *field = options->indexes[index].field;
         bytes += strlen(options->indexes[index].name) + (field ? strlen(field) : 0) + 2;
     }
-    kv->texts = bytes > 0 ? io_alloc(io, bytes, 1) : NULL;
-    if (bytes > 0 && !kv->texts) {
+    kv->index_strings = bytes > 0 ? io_alloc(io, bytes, 1) : NULL;
+    if (bytes > 0 && !kv->index_strings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while copying the index names");
     }
-    char *at = kv->texts;
+    char *at = kv->index_strings;
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && kv->second_count < options->index_count) {
-        const struct pyr_kv_index *given = &options->indexes[kv->second_count];
-        struct kv_second *second = &kv->seconds[kv->second_count];
-        kv->names[kv->second_count++] = keep(given->name, &at);
-        second->field = field_of(given, &at);
-        err = kv_second_init(second, io, kv->table, io_random_seed(io), options->memory_max_size,
-                             reterr);
+    while (err == PYR_OK && kv->secondary_count < options->index_count) {
+        const struct pyr_kv_index *definition = &options->indexes[kv->secondary_count];
+        struct kv_secondary *secondary = &kv->secondaries[kv->secondary_count];
+        kv->names[kv->secondary_count++] = copy_string(definition->name, &at);
+        secondary->field = field_of(definition, &at);
+        err = kv_secondary_init(secondary, io, kv->table, io_random_seed(io),
+                                options->memory_max_size, reterr);
     }
     return err;
 }
 
 void kv_indexes_close(struct pyr_kv *kv)
 {
-    ASSERT(kv->second_count <= KV_FIELDS_MAX);
-    while (kv->second_count > 0) {
-        kv_second_deinit(&kv->seconds[--kv->second_count], kv->log->store->io);
+    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
+    while (kv->secondary_count > 0) {
+        kv_secondary_deinit(&kv->secondaries[--kv->secondary_count], kv->log->store->io);
     }
-    io_free(kv->log->store->io, kv->texts);
-    kv->texts = NULL;
+    io_free(kv->log->store->io, kv->index_strings);
+    kv->index_strings = NULL;
 }
 
 /* -- Writing -- */
@@ -137,32 +137,35 @@ void kv_indexes_close(struct pyr_kv *kv)
 enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
                               const struct kv_entry *older,
                               const struct kv_change *change,
-                              struct kv_second_marks *ret_marks,
+                              struct kv_secondary_staged *ret_staged,
                               struct pyr_error *reterr)
 {
-    ASSERT(kv->second_count <= KV_FIELDS_MAX);
+    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < kv->second_count; index++) {
-        ret_marks[index] = (struct kv_second_marks){.gone = NULL};
+    for (uint32_t index = 0; index < kv->secondary_count; index++) {
+        ret_staged[index] = (struct kv_secondary_staged){.removed = NULL};
         if (err == PYR_OK) {
-            err = kv_second_stage(&kv->seconds[index], older, change, &ret_marks[index], reterr);
+            err = kv_secondary_stage(&kv->secondaries[index], older, change, &ret_staged[index],
+                                     reterr);
         }
     }
     return err;
 }
 
-void kv_indexes_confirm(struct pyr_kv *kv, const struct kv_second_marks *marks, int64_t version)
+void kv_indexes_confirm(struct pyr_kv *kv,
+                        const struct kv_secondary_staged *staged,
+                        int64_t version)
 {
     ASSERT(version >= 0);
-    for (uint32_t index = 0; index < kv->second_count; index++) {
-        kv_second_confirm(&kv->seconds[index], &marks[index], version);
+    for (uint32_t index = 0; index < kv->secondary_count; index++) {
+        kv_secondary_confirm(&kv->secondaries[index], &staged[index], version);
     }
 }
 
-void kv_indexes_revoke(struct pyr_kv *kv, const struct kv_second_marks *marks)
+void kv_indexes_rollback(struct pyr_kv *kv, const struct kv_secondary_staged *staged)
 {
-    ASSERT(kv->second_count <= KV_FIELDS_MAX);
-    for (uint32_t index = 0; index < kv->second_count; index++) {
-        kv_second_revoke(&kv->seconds[index], &marks[index]);
+    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
+    for (uint32_t index = 0; index < kv->secondary_count; index++) {
+        kv_secondary_rollback(&kv->secondaries[index], &staged[index]);
     }
 }

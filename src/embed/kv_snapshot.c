@@ -28,96 +28,98 @@
 #define SPACE_FACTOR 2
 
 /* Write the path of the snapshot file to @path, which holds PATH_BYTES_MAX bytes. */
-static bool path_of(const struct pyr_kv *kv, char *path)
+static bool snapshot_path(const struct pyr_kv *kv, char *path)
 {
-    char folder[PATH_BYTES_MAX];
-    folder_path(&kv->log->store->folder, kv->log->partition->name, folder);
-    return segment_path_join(path, folder, SEGMENT_TABLE_FILE_NAME);
+    char dir[PATH_BYTES_MAX];
+    dir_path(&kv->log->store->dir, kv->log->partition->name, dir);
+    return segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME);
 }
 
-/* Store in @place the epoch and checksum of the batch that contains its offset_end - 1, or zeros if
+/* Store in @position the epoch and checksum of the batch that contains its offset_end - 1, or zeros if
  * compaction has removed that batch. */
-static enum pyr_err mark_read(struct pyr_log *log,
-                              struct kv_saved_place *place,
-                              struct pyr_error *reterr)
+static enum pyr_err read_last_batch_id(struct pyr_log *log,
+                                       struct kv_snapshot_position *position,
+                                       struct pyr_error *reterr)
 {
-    ASSERT(place->offset_end > 0);
+    ASSERT(position->offset_end > 0);
     struct pyr_reader *reader = NULL;
     const void *data = NULL;
     size_t bytes = 0;
     struct batch_header header = {0};
-    enum pyr_err err = pyr_reader_open(log, place->offset_end - 1, &reader, reterr);
+    enum pyr_err err = pyr_reader_open(log, position->offset_end - 1, &reader, reterr);
     if (err == PYR_OK) {
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
     }
     if (err == PYR_OK) {
         err = batch_header_read((struct bytes){data, bytes}, &header, reterr);
     }
-    bool is_it = err == PYR_OK && header.base_offset < place->offset_end;
-    place->epoch = is_it ? header.epoch : 0;
-    place->crc = is_it ? header.crc : 0;
+    bool is_found = err == PYR_OK && header.base_offset < position->offset_end;
+    position->epoch = is_found ? header.epoch : 0;
+    position->crc = is_found ? header.crc : 0;
     pyr_reader_close(reader);
     return err;
 }
 
 /* -- Loading -- */
 
-/* Return whether the snapshot at @place belongs to this log, and the log has not diverged from
+/* Return whether the snapshot at @position belongs to this log, and the log has not diverged from
  * it. */
-static bool is_of_log(const struct pyr_kv *kv, const struct kv_saved_place *place)
+static bool snapshot_matches_log(const struct pyr_kv *kv,
+                                 const struct kv_snapshot_position *position)
 {
     const struct partition *partition = kv->log->partition;
     store_lock(kv->log->store);
-    bool has_place = log_id_equal(&place->log, &partition->id) &&
-                     place->offset_start == partition->offset_start &&
-                     place->offset >= partition->purge_wanted && /* KV-15 */
-                     place->offset_end > place->offset_start &&
-                     place->offset_end <= partition->offset_committed;
-    bool is_rewritten = place->offset_end <= partition->cleaned_to;
+    bool is_in_log = log_id_equal(&position->log, &partition->id) &&
+                     position->offset_start == partition->offset_start &&
+                     position->offset >= partition->purge_wanted && /* KV-15 */
+                     position->offset_end > position->offset_start &&
+                     position->offset_end <= partition->offset_committed;
+    bool is_rewritten = position->offset_end <= partition->cleaned_to;
     store_unlock(kv->log->store);
-    if (!has_place || is_rewritten) {
+    if (!is_in_log || is_rewritten) {
         /* Compaction changes checksums, but only in sealed segments, which are never truncated. */
-        return has_place;
+        return is_in_log;
     }
-    struct kv_saved_place mark = *place;
-    return mark_read(kv->log, &mark, NULL) == PYR_OK && mark.epoch == place->epoch &&
-           mark.crc == place->crc;
+    struct kv_snapshot_position actual = *position;
+    return read_last_batch_id(kv->log, &actual, NULL) == PYR_OK &&
+           actual.epoch == position->epoch && actual.crc == position->crc;
 }
 
-bool kv_load(struct pyr_kv *kv, const struct kv_table_options *options)
+bool kv_load_snapshot(struct pyr_kv *kv, const struct kv_table_options *options)
 {
     ASSERT(!kv->table);
     char path[PATH_BYTES_MAX];
-    struct kv_loader loader;
-    if (!path_of(kv, path) || kv_loader_open(&loader, options->io, path, NULL) != PYR_OK) {
+    struct kv_snapshot_reader reader;
+    if (!snapshot_path(kv, path) ||
+        kv_snapshot_reader_open(&reader, options->io, path, NULL) != PYR_OK) {
         return false;
     }
     struct kv_table_options seeded = *options;
-    seeded.seed = loader.head.seed;
-    bool is_loaded = is_of_log(kv, &loader.head.place) &&
+    seeded.seed = reader.header.seed;
+    bool is_loaded = snapshot_matches_log(kv, &reader.header.position) &&
                      kv_table_create(&seeded, &kv->table, NULL) == PYR_OK &&
-                     kv_loader_fill(&loader, kv->table, NULL) == PYR_OK;
+                     kv_snapshot_reader_load(&reader, kv->table, NULL) == PYR_OK;
     if (is_loaded) {
-        kv->version_saved = loader.head.place.offset;
-        kv->bytes_saved = (uint64_t)loader.head.bytes;
+        kv->snapshot_version = reader.header.position.offset;
+        kv->snapshot_bytes = (uint64_t)reader.header.bytes;
     } else {
         kv_table_destroy(kv->table);
         kv->table = NULL;
     }
-    kv_loader_close(&loader);
+    kv_snapshot_reader_close(&reader);
     return is_loaded;
 }
 
 /* -- Writing -- */
 
-static enum pyr_err space_check(struct pyr_kv *kv, struct pyr_error *reterr)
+static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr)
 {
     struct kv_table_stat stat;
     uint64_t space = 0;
     kv_lock(kv);
     kv_table_stat(kv->table, &stat);
     kv_unlock(kv);
-    int error = io_space(kv->log->store->io, kv->log->store->folder.path, &space);
+    int error = io_space(kv->log->store->io, kv->log->store->dir.path, &space);
     if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
                        "%" PRIu64
@@ -128,161 +130,168 @@ static enum pyr_err space_check(struct pyr_kv *kv, struct pyr_error *reterr)
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "check free disk space");
 }
 
-static enum pyr_err saver_run(struct pyr_kv *kv, struct kv_saver *saver, struct pyr_error *reterr)
+static enum pyr_err write_blocks(struct pyr_kv *kv,
+                                 struct kv_snapshot_writer *writer,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(saver->offset <= kv_table_shown(kv->table));
+    ASSERT(writer->offset <= kv_table_visible_end(kv->table));
     enum pyr_err err = PYR_OK;
-    bool is_over = false;
-    while (err == PYR_OK && !is_over) {
+    bool is_done = false;
+    while (err == PYR_OK && !is_done) {
         err = atomic_load_explicit(&kv->is_closing, memory_order_relaxed)
                   ? err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed")
-                  : kv_saver_step(saver, &is_over, reterr);
+                  : kv_snapshot_writer_step(writer, &is_done, reterr);
     }
     return err;
 }
 
 /* Finish the snapshot. The log is synced first, because the snapshot omits keys that later records
  * supply. */
-static enum pyr_err saver_finish(struct pyr_kv *kv,
-                                 struct kv_saver *saver,
-                                 struct pyr_error *reterr)
+static enum pyr_err finish_snapshot(struct pyr_kv *kv,
+                                    struct kv_snapshot_writer *writer,
+                                    struct pyr_error *reterr)
 {
     struct pyr_log *log = kv->log;
-    struct kv_saved_place place = {.log = log->partition->id, .offset = saver->offset};
-    place.offset_end = kv_table_shown(kv->table);
+    struct kv_snapshot_position position = {.log = log->partition->id, .offset = writer->offset};
+    position.offset_end = kv_table_visible_end(kv->table);
     enum pyr_err err = pyr_log_sync(log, reterr); /* KV-14 */
     if (err == PYR_OK) {
-        err = mark_read(log, &place, reterr);
+        err = read_last_batch_id(log, &position, reterr);
     }
     store_lock(log->store);
-    place.offset_start = log->partition->offset_start;
+    position.offset_start = log->partition->offset_start;
     store_unlock(log->store);
     kv_lock(kv);
-    bool is_whole = kv->is_whole && place.offset_start == kv->offset_start;
+    bool is_complete = kv->is_complete && position.offset_start == kv->offset_start;
     kv_unlock(kv);
-    if (err == PYR_OK && !is_whole) {
+    if (err == PYR_OK && !is_complete) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
                       "cannot write a snapshot: the log was appended to or trimmed directly; "
                       "reopen the table first");
     }
-    return err == PYR_OK ? kv_saver_end(saver, &place, reterr) : err;
+    return err == PYR_OK ? kv_snapshot_writer_finish(writer, &position, reterr) : err;
 }
 
-static enum pyr_err save_through(struct pyr_kv *kv, struct kv_seat *seat, struct pyr_error *reterr)
+static enum pyr_err write_snapshot(struct pyr_kv *kv,
+                                   struct kv_reader_slot *slot,
+                                   struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    struct kv_saver saver;
-    if (!path_of(kv, path)) {
+    struct kv_snapshot_writer writer;
+    if (!snapshot_path(kv, path)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "cannot write a snapshot: the store's path is too long");
     }
-    enum pyr_err err = kv_saver_open(&saver, kv->table, seat, path, reterr);
+    enum pyr_err err = kv_snapshot_writer_open(&writer, kv->table, slot, path, reterr);
     if (err == PYR_OK) {
-        err = saver_run(kv, &saver, reterr);
+        err = write_blocks(kv, &writer, reterr);
     }
     if (err == PYR_OK) {
-        err = saver_finish(kv, &saver, reterr);
+        err = finish_snapshot(kv, &writer, reterr);
     }
     if (err == PYR_OK) {
         kv_lock(kv);
-        kv->version_saved = saver.offset;
-        kv->bytes_saved = (uint64_t)saver.bytes;
+        kv->snapshot_version = writer.offset;
+        kv->snapshot_bytes = (uint64_t)writer.bytes;
         kv_unlock(kv);
         store_lock(kv->log->store);
-        partition_purge_below(kv->log->partition, saver.offset);
+        partition_purge_below(kv->log->partition, writer.offset);
         store_unlock(kv->log->store);
     }
-    kv_saver_close(&saver);
+    kv_snapshot_writer_close(&writer);
     return err;
 }
 
-enum pyr_err pyr_kv_save(struct pyr_kv *kv, struct pyr_error *reterr)
+enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
 {
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_past) {
+    if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
     }
     if (err != PYR_OK) {
         return err;
     }
-    int error = pthread_mutex_lock(&kv->save_lock);
+    int error = pthread_mutex_lock(&kv->snapshot_lock);
     ASSERT(error == 0);
     kv_lock(kv);
-    uint64_t bytes_new = kv->bytes_new;
-    struct kv_seat *seat = kv_table_join(kv->table);
-    bool has_news = kv_table_shown(kv->table) > kv->version_saved;
-    kv->bytes_new = 0; /* A failed snapshot is retried after the same amount of new data. */
+    uint64_t bytes_new = kv->bytes_since_snapshot;
+    struct kv_reader_slot *slot = kv_table_add_reader(kv->table);
+    bool has_changes = kv_table_visible_end(kv->table) > kv->snapshot_version;
+    kv->bytes_since_snapshot =
+        0; /* A failed snapshot is retried after the same amount of new data. */
     kv_unlock(kv);
-    if (!seat) {
+    if (!slot) {
         err =
             err_set(reterr, PYR_ERR_BUSY,
                     "cannot write a snapshot: the table has reached its maximum number of readers");
-    } else if (has_news) {
-        err = space_check(kv, reterr);
-        err = err == PYR_OK ? save_through(kv, seat, reterr) : err;
+    } else if (has_changes) {
+        err = check_disk_space(kv, reterr);
+        err = err == PYR_OK ? write_snapshot(kv, slot, reterr) : err;
     }
     kv_lock(kv);
-    if (seat) {
-        kv_table_leave(kv->table, seat);
+    if (slot) {
+        kv_table_remove_reader(kv->table, slot);
     }
-    kv->bytes_new += has_news ? 0 : bytes_new;
+    kv->bytes_since_snapshot += has_changes ? 0 : bytes_new;
     kv_unlock(kv);
-    error = pthread_mutex_unlock(&kv->save_lock);
+    error = pthread_mutex_unlock(&kv->snapshot_lock);
     ASSERT(error == 0);
     return err;
 }
 
 /* -- Automatic snapshots -- */
 
-static void *saver_thread(void *arg)
+static void *snapshot_thread_main(void *arg)
 {
     struct pyr_kv *kv = arg;
-    (void)!pyr_kv_save(kv, NULL); /* A failure only makes the next open slower. */
-    atomic_store_explicit(&kv->is_saving, false, memory_order_release);
+    (void)!pyr_kv_snapshot(kv, NULL); /* A failure only makes the next open slower. */
+    atomic_store_explicit(&kv->is_snapshotting, false, memory_order_release);
     return NULL;
 }
 
-static void join(struct pyr_kv *kv)
+static void join_snapshot_thread(struct pyr_kv *kv)
 {
-    if (kv->has_saver) {
-        int error = pthread_join(kv->saver, NULL);
+    if (kv->has_snapshot_thread) {
+        int error = pthread_join(kv->snapshot_thread, NULL);
         ASSERT(error == 0);
-        kv->has_saver = false;
+        kv->has_snapshot_thread = false;
     }
 }
 
-void kv_save_if_due(struct pyr_kv *kv)
+void kv_snapshot_if_due(struct pyr_kv *kv)
 {
     ASSERT(kv->table);
-    bool is_due = kv->bytes_new >= KV_SAVE_BYTES && kv->bytes_new >= kv->bytes_saved;
-    if (!is_due || atomic_load_explicit(&kv->is_saving, memory_order_acquire)) {
+    bool is_due =
+        kv->bytes_since_snapshot >= KV_SAVE_BYTES && kv->bytes_since_snapshot >= kv->snapshot_bytes;
+    if (!is_due || atomic_load_explicit(&kv->is_snapshotting, memory_order_acquire)) {
         return;
     }
-    join(kv); /* The previous thread has already finished. */
+    join_snapshot_thread(kv); /* The previous thread has already finished. */
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
     int error = pthread_sigmask(SIG_SETMASK, &all, &before);
     ASSERT(error == 0);
-    atomic_store_explicit(&kv->is_saving, true, memory_order_relaxed);
-    kv->has_saver = pthread_create(&kv->saver, NULL, saver_thread, kv) == 0;
-    if (!kv->has_saver) {
-        atomic_store_explicit(&kv->is_saving, false, memory_order_relaxed);
-        kv->bytes_new = 0;
+    atomic_store_explicit(&kv->is_snapshotting, true, memory_order_relaxed);
+    kv->has_snapshot_thread =
+        pthread_create(&kv->snapshot_thread, NULL, snapshot_thread_main, kv) == 0;
+    if (!kv->has_snapshot_thread) {
+        atomic_store_explicit(&kv->is_snapshotting, false, memory_order_relaxed);
+        kv->bytes_since_snapshot = 0;
     }
     error = pthread_sigmask(SIG_SETMASK, &before, NULL);
     ASSERT(error == 0);
 }
 
-void kv_save_stop(struct pyr_kv *kv)
+void kv_snapshot_on_close(struct pyr_kv *kv)
 {
     ASSERT(kv->table);
     atomic_store_explicit(&kv->is_closing, true, memory_order_relaxed);
-    join(kv);
+    join_snapshot_thread(kv);
     atomic_store_explicit(&kv->is_closing, false, memory_order_relaxed);
-    if (kv->bytes_new >= KV_SAVE_BYTES / KV_SAVE_CLOSE_SHARE &&
-        kv->bytes_new >= kv->bytes_saved / KV_SAVE_CLOSE_SHARE) {
-        (void)!pyr_kv_save(kv, NULL);
+    if (kv->bytes_since_snapshot >= KV_SAVE_BYTES / KV_SAVE_CLOSE_SHARE &&
+        kv->bytes_since_snapshot >= kv->snapshot_bytes / KV_SAVE_CLOSE_SHARE) {
+        (void)!pyr_kv_snapshot(kv, NULL);
     }
 }

@@ -15,7 +15,7 @@ void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
     }
 }
 
-bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes)
+bool kv_txn_charge(struct pyr_kv_txn *txn, uint64_t bytes)
 {
     txn->bytes += bytes;
     if (txn->bytes + txn->reads.keys.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
@@ -29,12 +29,13 @@ bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes)
     return false;
 }
 
-struct kv_own *kv_txn_own(const struct kv_view *view)
+struct kv_txn_write *kv_txn_write_of(const struct kv_view *view)
 {
-    struct kv_own *own = NULL;
+    struct kv_txn_write *buffered = NULL;
     ASSERT(view->value.count == sizeof(void *));
-    memcpy(&own, view->value.data, view->value.count); /* The map stores a pointer as its value. */
-    return own;
+    memcpy(&buffered, view->value.data,
+           view->value.count); /* The map stores a pointer as its value. */
+    return buffered;
 }
 
 /* -- Begin, commit and abort -- */
@@ -73,13 +74,13 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
     pyr_kv_reader_close(txn->reader);
     kv_map_clear(&txn->reads.keys);
     struct kv_view view;
-    bool is_there = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
-    for (; is_there; is_there = kv_map_next(&txn->writes, &view)) {
-        io_free(io, kv_txn_own(&view));
+    bool is_found = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
+    for (; is_found; is_found = kv_map_next(&txn->writes, &view)) {
+        io_free(io, kv_txn_write_of(&view));
     }
     kv_map_clear(&txn->writes);
     while (txn->events) {
-        struct kv_own *event = txn->events;
+        struct kv_txn_write *event = txn->events;
         txn->events = event->next;
         io_free(io, event);
     }
@@ -92,22 +93,22 @@ void pyr_kv_txn_abort(struct pyr_kv_txn *txn)
 }
 
 /* Fill @writes with the buffered writes of @txn in key order, followed by its events. */
-static void writes_fill(const struct pyr_kv_txn *txn, struct pyr_kv_write *writes)
+static void collect_writes(const struct pyr_kv_txn *txn, struct pyr_kv_write *writes)
 {
     struct kv_view view;
     size_t count = 0;
-    bool is_there = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
-    for (; is_there; is_there = kv_map_next(&txn->writes, &view)) {
-        const struct kv_own *own = kv_txn_own(&view);
+    bool is_found = kv_map_seek(&txn->writes, (struct bytes){(const uint8_t *)"", 0}, &view);
+    for (; is_found; is_found = kv_map_next(&txn->writes, &view)) {
+        const struct kv_txn_write *buffered = kv_txn_write_of(&view);
         writes[count++] = (struct pyr_kv_write){
             .key = view.key.data,
             .key_bytes = view.key.count,
-            .value = own->is_deletion ? NULL : own->value,
-            .value_bytes = own->bytes,
+            .value = buffered->is_deletion ? NULL : buffered->value,
+            .value_bytes = buffered->bytes,
         };
     }
     ASSERT(count == txn->writes.count);
-    for (const struct kv_own *event = txn->events; event; event = event->next) {
+    for (const struct kv_txn_write *event = txn->events; event; event = event->next) {
         writes[count++] = (struct pyr_kv_write){.value = event->value,
                                                 .value_bytes = event->bytes,
                                                 .is_event = true};
@@ -127,8 +128,8 @@ enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
         size_t count = (size_t)(txn->writes.count + txn->event_count);
         writes = io_alloc(io, count * sizeof *writes, _Alignof(struct pyr_kv_write));
         if (writes) {
-            writes_fill(txn, writes);
-            err = kv_write_after(txn->kv, &txn->reads, writes, count, ret_receipt, reterr);
+            collect_writes(txn, writes);
+            err = kv_write_checked(txn->kv, &txn->reads, writes, count, ret_receipt, reterr);
         } else {
             err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         }
@@ -141,13 +142,13 @@ enum pyr_err pyr_kv_txn_commit(struct pyr_kv_txn *txn,
 }
 
 enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
-                             pyr_kv_body *body,
+                             pyr_kv_txn_fn *body,
                              void *arg,
                              struct pyr_error *reterr)
 {
     ASSERT(body);
     enum pyr_err err = PYR_ERR_CONDITION;
-    for (int turn = 0; turn < KV_TXN_TRIES_MAX && err == PYR_ERR_CONDITION; turn++) {
+    for (int attempt = 0; attempt < KV_TXN_TRIES_MAX && err == PYR_ERR_CONDITION; attempt++) {
         struct pyr_kv_txn *txn = NULL;
         err = pyr_kv_txn_begin(kv, &txn, reterr);
         if (!txn) {
@@ -172,20 +173,20 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
     struct bytes wanted = {key, key_bytes};
     struct kv_view view;
     if (kv_map_get(&txn->writes, wanted, &view)) {
-        const struct kv_own *own = kv_txn_own(&view);
+        const struct kv_txn_write *buffered = kv_txn_write_of(&view);
         if (ret_entry) {
             *ret_entry = (struct pyr_kv_entry){.key = view.key.data,
                                                .key_bytes = view.key.count,
-                                               .value = own->value,
-                                               .value_bytes = own->bytes,
+                                               .value = buffered->value,
+                                               .value_bytes = buffered->bytes,
                                                .version = -1};
         }
-        return !own->is_deletion;
+        return !buffered->is_deletion;
     }
     struct pyr_error error = {0};
     struct bytes nothing = {(const uint8_t *)"", 0};
     if (!kv_map_get(&txn->reads.keys, wanted, &view)) {
-        if (!kv_txn_take(txn, 0)) {
+        if (!kv_txn_charge(txn, 0)) {
             return false;
         }
         if (kv_map_put(&txn->reads.keys, wanted, nothing, 0, &error) != PYR_OK) {
@@ -197,43 +198,45 @@ bool pyr_kv_txn_get(struct pyr_kv_txn *txn,
 }
 
 /* Return a copy of @value. If over the memory limit or out of memory, fail @txn and return NULL. */
-static struct kv_own *copy_value(struct pyr_kv_txn *txn, struct bytes value)
+static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes value)
 {
-    size_t bytes = sizeof(struct kv_own) + value.count;
-    if (!kv_txn_take(txn, bytes)) {
+    size_t bytes = sizeof(struct kv_txn_write) + value.count;
+    if (!kv_txn_charge(txn, bytes)) {
         return NULL;
     }
-    struct kv_own *own = io_alloc(txn->kv->log->store->io, bytes, _Alignof(struct kv_own));
-    if (!own) {
+    struct kv_txn_write *buffered =
+        io_alloc(txn->kv->log->store->io, bytes, _Alignof(struct kv_txn_write));
+    if (!buffered) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         kv_txn_fail(txn, &error);
         return NULL;
     }
-    own->bytes = value.count;
+    buffered->bytes = value.count;
     if (value.count > 0) {
-        memcpy(own->value, value.data, value.count);
+        memcpy(buffered->value, value.data, value.count);
     }
-    return own;
+    return buffered;
 }
 
-static void write_note(struct pyr_kv_txn *txn,
-                       struct bytes key,
-                       struct bytes value,
-                       bool is_deletion)
+static void buffer_write(struct pyr_kv_txn *txn,
+                         struct bytes key,
+                         struct bytes value,
+                         bool is_deletion)
 {
     struct pyr_error error = {0};
-    struct kv_own *own = copy_value(txn, value);
-    if (!own) {
+    struct kv_txn_write *buffered = copy_value(txn, value);
+    if (!buffered) {
         return;
     }
-    own->is_deletion = is_deletion;
+    buffered->is_deletion = is_deletion;
     struct kv_view view;
-    struct kv_own *older = kv_map_get(&txn->writes, key, &view) ? kv_txn_own(&view) : NULL;
-    struct bytes pointer = {(const uint8_t *)&own, sizeof(void *)};
+    struct kv_txn_write *older =
+        kv_map_get(&txn->writes, key, &view) ? kv_txn_write_of(&view) : NULL;
+    struct bytes pointer = {(const uint8_t *)&buffered, sizeof(void *)};
     if (kv_map_put(&txn->writes, key, pointer, 0, &error) != PYR_OK) {
         kv_txn_fail(txn, &error);
-        older = own;
+        older = buffered;
     }
     txn->bytes -= older ? sizeof *older + older->bytes : 0;
     io_free(txn->kv->log->store->io, older);
@@ -241,7 +244,7 @@ static void write_note(struct pyr_kv_txn *txn,
 
 void pyr_kv_txn_event(struct pyr_kv_txn *txn, const void *value, size_t value_bytes)
 {
-    struct kv_own *event = copy_value(txn, (struct bytes){value, value_bytes});
+    struct kv_txn_write *event = copy_value(txn, (struct bytes){value, value_bytes});
     if (!event) {
         return;
     }
@@ -260,10 +263,10 @@ void pyr_kv_txn_put(struct pyr_kv_txn *txn,
                     const void *value,
                     size_t value_bytes)
 {
-    write_note(txn, (struct bytes){key, key_bytes}, (struct bytes){value, value_bytes}, false);
+    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){value, value_bytes}, false);
 }
 
 void pyr_kv_txn_delete(struct pyr_kv_txn *txn, const void *key, size_t key_bytes)
 {
-    write_note(txn, (struct bytes){key, key_bytes}, (struct bytes){NULL, 0}, true);
+    buffer_write(txn, (struct bytes){key, key_bytes}, (struct bytes){NULL, 0}, true);
 }

@@ -35,14 +35,14 @@ struct kv_span {
     struct bytes end;
     bool has_end; /* If false, the range has no upper bound. */
     bool is_backward;
-    bool is_over; /* The scan reached the end of the range. */
+    bool is_finished; /* The scan reached the end of the range. */
     /* The last key read; its data is NULL if none was. Valid until the transaction ends. */
-    struct bytes reached;
+    struct bytes last_key;
     uint8_t data[];
 };
 
 /* The read set of a transaction. */
-struct kv_reads {
+struct kv_read_set {
     int64_t version;    /* The transaction sees versions below this one. */
     struct kv_map keys; /* Keys looked up. The values are empty. */
     struct kv_span *spans;
@@ -51,8 +51,8 @@ struct kv_reads {
 };
 
 /* A buffered put, delete or event of a transaction. */
-struct kv_own {
-    struct kv_own *next; /* Next event; unused for puts and deletes. */
+struct kv_txn_write {
+    struct kv_txn_write *next; /* Next event; unused for puts and deletes. */
     bool is_deletion;
     size_t bytes;
     uint8_t value[];
@@ -61,32 +61,34 @@ struct kv_own {
 struct pyr_kv_txn {
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader; /* Pinned for the whole transaction. */
-    struct kv_reads reads;
+    struct kv_read_set reads;
     /* Maps each key to a pointer to its buffered write, so that rewriting a key does not move the
      * map node. */
     struct kv_map writes;
-    struct kv_own *events; /* In the order they were added. */
-    struct kv_own *events_last;
+    struct kv_txn_write *events; /* In the order they were added. */
+    struct kv_txn_write *events_last;
     uint64_t event_count;
-    uint64_t bytes;            /* Memory used by buffered writes, events and ranges. */
-    struct pyr_error failed;   /* The first error. If set, the commit fails with it. */
-    struct pyr_kv_entry ahead; /* Lookahead of the scan: the table's next entry, if has_ahead. */
-    bool has_ahead;
-    bool is_table_over; /* The scan has no more entries in the table. */
+    uint64_t bytes;          /* Memory used by buffered writes, events and ranges. */
+    struct pyr_error failed; /* The first error. If set, the commit fails with it. */
+    struct pyr_kv_entry
+        lookahead; /* Lookahead of the scan: the table's next entry, if has_lookahead. */
+    bool has_lookahead;
+    bool is_table_exhausted; /* The scan has no more entries in the table. */
 };
 
 /** Charge @bytes to the memory limit of @txn. If that exceeds the limit, fail @txn and return
  * false. */
-bool kv_txn_take(struct pyr_kv_txn *txn, uint64_t bytes);
+bool kv_txn_charge(struct pyr_kv_txn *txn, uint64_t bytes);
 
 /** Record @error in @txn, unless an earlier error is already recorded. */
 void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
 
 /** Return the buffered write for an entry of the transaction's write map. */
-struct kv_own *kv_txn_own(const struct kv_view *view);
+struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);
 
 /** Return the newest entry of a key in @reads that has changed since it was read, or NULL if there
  * is no conflict. The caller holds the table lock. */
-const struct kv_entry *kv_reads_changed(const struct pyr_kv *kv, const struct kv_reads *reads);
+const struct kv_entry *kv_read_set_conflict(const struct pyr_kv *kv,
+                                            const struct kv_read_set *reads);
 
 #endif /* EMBED_KV_TXN_H */

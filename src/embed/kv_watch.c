@@ -27,15 +27,15 @@ struct pyr_kv_watch {
 };
 
 /* Copy @key to *@at, advance *@at, and return the copy. */
-static struct bytes keep(const struct pyr_kv_key *key, uint8_t **at)
+static struct bytes copy_key(const struct pyr_kv_key *key, uint8_t **at)
 {
     ASSERT(key->data || key->bytes == 0);
-    struct bytes kept = {*at, key->bytes};
+    struct bytes copy = {*at, key->bytes};
     if (key->bytes > 0) {
         memcpy(*at, key->data, key->bytes);
     }
     *at += key->bytes;
-    return kept;
+    return copy;
 }
 
 enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
@@ -65,9 +65,9 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
     uint8_t *at = watch->data;
     watch->kv = kv;
     watch->log = log;
-    watch->prefix = keep(&wanted->prefix, &at);
-    watch->first = keep(&wanted->first, &at);
-    watch->end = keep(&wanted->end, &at);
+    watch->prefix = copy_key(&wanted->prefix, &at);
+    watch->first = copy_key(&wanted->first, &at);
+    watch->end = copy_key(&wanted->end, &at);
     watch->has_range = bytes > 0;
     *ret_watch = watch;
     return PYR_OK;
@@ -86,7 +86,7 @@ enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_e
 {
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_past) {
+    if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err != PYR_OK) {
@@ -115,18 +115,18 @@ static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record
 }
 
 /* Make all committed records visible to readers (EMB-7). */
-static void catch_up(struct pyr_kv *kv)
+static void publish_committed(struct pyr_kv *kv)
 {
     ASSERT(kv->table);
     kv_lock(kv); /* With the lock, every appended record has been confirmed in the table. */
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
     store_unlock(kv->log->store);
-    kv_show(kv, committed < kv->offset_end ? committed : kv->offset_end);
+    kv_publish(kv, committed < kv->offset_end ? committed : kv->offset_end);
     kv_unlock(kv);
 }
 
-static int64_t left_ms(struct io *io, uint64_t deadline_ns)
+static int64_t remaining_ms(struct io *io, uint64_t deadline_ns)
 {
     ASSERT(deadline_ns > 0);
     uint64_t now_ns = io_now_mono_ns(io);
@@ -144,14 +144,14 @@ enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
     struct pyr_record record;
     enum pyr_err err = pyr_reader_next(watch->log, timeout_ms, &record, reterr);
     while (err == PYR_OK && !is_watched(watch, &record)) {
-        int64_t wait_ms = timeout_ms > 0 ? left_ms(store->io, deadline_ns) : timeout_ms;
+        int64_t wait_ms = timeout_ms > 0 ? remaining_ms(store->io, deadline_ns) : timeout_ms;
         err = pyr_reader_next(watch->log, wait_ms, &record, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (record.offset >= kv_table_shown(watch->kv->table)) {
-        catch_up(watch->kv);
+    if (record.offset >= kv_table_visible_end(watch->kv->table)) {
+        publish_committed(watch->kv);
     }
     *ret_change = record;
     return PYR_OK;

@@ -14,9 +14,9 @@
 
 enum {
     TTL_TEXT_BYTES = 24,
-    KEY_SHOWN_BYTES = 40,
-    RECORD_BYTES = 16, /* Approximate encoding overhead of a record. */
-    HINTS_AHEAD = 4,   /* Number of upcoming keys to prefetch. */
+    KEY_PRINT_BYTES_MAX = 40,
+    RECORD_OVERHEAD_BYTES = 16, /* Approximate encoding overhead of a record. */
+    PREFETCH_DISTANCE = 4,      /* Number of upcoming keys to prefetch. */
 };
 
 #define TTL_MS_MAX INT64_C(999999999999999999)
@@ -31,26 +31,27 @@ struct change {
 
 /* The state of one write call. */
 struct changes {
-    const struct kv_reads *reads; /* Read set to validate, or NULL. */
+    const struct kv_read_set *reads; /* Read set to validate, or NULL. */
     struct change *rows;
-    struct kv_second_marks *marks; /* Staged index entries: one element per change and index. */
-    struct pyr_record *records;    /* The records to append. */
-    size_t count;                  /* Number of changes processed so far. */
+    struct kv_secondary_staged
+        *index_updates;         /* Staged index entries: one element per change and index. */
+    struct pyr_record *records; /* The records to append. */
+    size_t count;               /* Number of changes processed so far. */
     size_t record_count;
     uint64_t bytes; /* Approximate size of the records. */
     int64_t now_ms;
     /* The result depends on versions below this one, which may not be committed yet. */
-    int64_t rests_on;
+    int64_t depends_on_end;
 };
 
 /* -- Validation -- */
 
-static enum pyr_err write_check(const struct pyr_kv_write *write, struct pyr_error *reterr)
+static enum pyr_err check_write(const struct pyr_kv_write *write, struct pyr_error *reterr)
 {
-    bool is_odd = (!write->key && write->key_bytes > 0) ||
-                  (!write->value && write->value_bytes > 0) || write->ttl_ms < 0 ||
-                  write->condition > PYR_KV_IF_VERSION;
-    if (is_odd) {
+    bool is_invalid = (!write->key && write->key_bytes > 0) ||
+                      (!write->value && write->value_bytes > 0) || write->ttl_ms < 0 ||
+                      write->condition > PYR_KV_IF_VERSION;
+    if (is_invalid) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid write: a NULL key or value has a nonzero length, ttl_ms is "
                        "negative, or the condition is unknown");
@@ -70,7 +71,7 @@ static enum pyr_err write_check(const struct pyr_kv_write *write, struct pyr_err
 
 /* Evaluate the condition of @write. @entry is the key's newest entry, or NULL if the key does not
  * exist. */
-static bool holds(const struct pyr_kv_write *write, const struct kv_entry *entry)
+static bool condition_holds(const struct pyr_kv_write *write, const struct kv_entry *entry)
 {
     ASSERT(write->condition <= PYR_KV_IF_VERSION);
     switch (write->condition) {
@@ -87,45 +88,47 @@ static bool holds(const struct pyr_kv_write *write, const struct kv_entry *entry
 }
 
 /* Record that the result of the call depends on @entry, which may be NULL. */
-static void rest_on(struct changes *changes, const struct kv_entry *entry)
+static void add_dependency(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;
-    if (version != KV_VERSION_NONE && version >= changes->rests_on) {
-        changes->rests_on = version + 1;
+    if (version != KV_VERSION_NONE && version >= changes->depends_on_end) {
+        changes->depends_on_end = version + 1;
     }
-    ASSERT(changes->rests_on >= 0);
+    ASSERT(changes->depends_on_end >= 0);
 }
 
-static enum pyr_err refuse(const struct pyr_kv_write *write,
-                           const struct kv_entry *entry,
-                           struct pyr_error *reterr)
+static enum pyr_err fail_condition(const struct pyr_kv_write *write,
+                                   const struct kv_entry *entry,
+                                   struct pyr_error *reterr)
 {
-    int shown = write->key_bytes < KEY_SHOWN_BYTES ? (int)write->key_bytes : KEY_SHOWN_BYTES;
+    int print_bytes =
+        write->key_bytes < KEY_PRINT_BYTES_MAX ? (int)write->key_bytes : KEY_PRINT_BYTES_MAX;
     const char *key = write->key ? write->key : "";
     if (entry && kv_entry_version(entry) != KV_VERSION_NONE) {
         return err_set(reterr, PYR_ERR_CONDITION,
-                       "condition failed: key '%.*s' exists with version %" PRId64, shown, key,
-                       kv_entry_version(entry));
+                       "condition failed: key '%.*s' exists with version %" PRId64, print_bytes,
+                       key, kv_entry_version(entry));
     }
-    return err_set(reterr, PYR_ERR_CONDITION, "condition failed: key '%.*s' %s", shown, key,
+    return err_set(reterr, PYR_ERR_CONDITION, "condition failed: key '%.*s' %s", print_bytes, key,
                    entry ? "was set by an earlier change in the same write" : "does not exist");
 }
 
 /* Fail with PYR_ERR_CONDITION if anything in the transaction's read set has changed. */
-static enum pyr_err reads_check(struct pyr_kv *kv,
-                                struct changes *changes,
-                                struct pyr_error *reterr)
+static enum pyr_err check_read_set(struct pyr_kv *kv,
+                                   struct changes *changes,
+                                   struct pyr_error *reterr)
 {
-    const struct kv_entry *entry = changes->reads ? kv_reads_changed(kv, changes->reads) : NULL;
+    const struct kv_entry *entry = changes->reads ? kv_read_set_conflict(kv, changes->reads) : NULL;
     if (!entry) {
         return PYR_OK;
     }
-    rest_on(changes, entry); /* Wait for the conflicting write, so that a retry sees it. */
-    int shown = entry->key_bytes < KEY_SHOWN_BYTES ? (int)entry->key_bytes : KEY_SHOWN_BYTES;
+    add_dependency(changes, entry); /* Wait for the conflicting write, so that a retry sees it. */
+    int print_bytes =
+        entry->key_bytes < KEY_PRINT_BYTES_MAX ? (int)entry->key_bytes : KEY_PRINT_BYTES_MAX;
     return err_set(reterr, PYR_ERR_CONDITION,
                    "transaction conflict: key '%.*s' was changed after the transaction began, at "
                    "version %" PRId64,
-                   shown, (const char *)entry->data, kv_entry_version(entry));
+                   print_bytes, (const char *)entry->data, kv_entry_version(entry));
 }
 
 /* -- Staging -- */
@@ -138,18 +141,18 @@ static int64_t ttl_of(const struct pyr_kv_write *write)
 }
 
 /* Return the staged index entries of the change at @index. */
-static struct kv_second_marks *marks_at(const struct pyr_kv *kv,
-                                        const struct changes *changes,
-                                        size_t index)
+static struct kv_secondary_staged *index_updates_at(const struct pyr_kv *kv,
+                                                    const struct changes *changes,
+                                                    size_t index)
 {
-    ASSERT(changes->marks || kv->second_count == 0);
-    return kv->second_count > 0 ? changes->marks + (index * kv->second_count) : NULL;
+    ASSERT(changes->index_updates || kv->secondary_count == 0);
+    return kv->secondary_count > 0 ? changes->index_updates + (index * kv->secondary_count) : NULL;
 }
 
 /* Add the log record for @write to @changes. */
-static void describe(struct changes *changes,
-                     struct change *change,
-                     const struct pyr_kv_write *write)
+static void add_log_record(struct changes *changes,
+                           struct change *change,
+                           const struct pyr_kv_write *write)
 {
     ASSERT(change->entry || change->is_event);
     struct pyr_record *record = &changes->records[changes->record_count++];
@@ -160,7 +163,7 @@ static void describe(struct changes *changes,
         .value = write->value,
         .value_bytes = write->value_bytes,
     };
-    changes->bytes += RECORD_BYTES + write->key_bytes + write->value_bytes;
+    changes->bytes += RECORD_OVERHEAD_BYTES + write->key_bytes + write->value_bytes;
     if (ttl_of(write) > 0) {
         int bytes = snprintf(change->ttl_text, TTL_TEXT_BYTES, "%" PRId64, write->ttl_ms);
         change->ttl = (struct pyr_header){.key = RECORD_TTL_HEADER,
@@ -183,18 +186,18 @@ static enum pyr_err stage_one(struct pyr_kv *kv,
     change->is_event = write->is_event;
     if (write->is_event) {
         changes->count++;
-        describe(changes, change, write);
+        add_log_record(changes, change, write);
         return PYR_OK;
     }
     struct bytes key = {write->key, write->key_bytes};
     const struct kv_entry *newest = kv_table_newest(kv->table, key);
-    const struct kv_entry *entry = kv_table_is_there(kv->table, newest) ? newest : NULL;
-    if (!holds(write, entry)) {
-        rest_on(changes, newest);
-        return refuse(write, entry, reterr);
+    const struct kv_entry *entry = kv_table_is_live(kv->table, newest) ? newest : NULL;
+    if (!condition_holds(write, entry)) {
+        add_dependency(changes, newest);
+        return fail_condition(write, entry, reterr);
     }
     if (!write->value && (!newest || newest->is_deleted)) {
-        rest_on(changes, newest);
+        add_dependency(changes, newest);
         changes->count++;
         return PYR_OK;
     }
@@ -202,61 +205,61 @@ static enum pyr_err stage_one(struct pyr_kv *kv,
         .key = key,
         .value = {write->value, write->value_bytes},
         .is_deletion = !write->value,
-        .end_ms = ttl_of(write) > 0 ? changes->now_ms + ttl_of(write) : 0,
+        .expiry_ms = ttl_of(write) > 0 ? changes->now_ms + ttl_of(write) : 0,
     };
     enum pyr_err err = kv_table_stage(kv->table, &wanted, &change->entry, reterr);
     if (err == PYR_OK) {
-        struct kv_second_marks *marks = marks_at(kv, changes, changes->count++);
-        describe(changes, change, write);
-        err = kv_indexes_stage(kv, newest, &wanted, marks, reterr);
+        struct kv_secondary_staged *index_updates = index_updates_at(kv, changes, changes->count++);
+        add_log_record(changes, change, write);
+        err = kv_indexes_stage(kv, newest, &wanted, index_updates, reterr);
     }
     return err;
 }
 
-static void revoke(struct pyr_kv *kv, const struct changes *changes)
+static void rollback_changes(struct pyr_kv *kv, const struct changes *changes)
 {
     ASSERT(kv->table);
     for (size_t index = changes->count; index > 0; index--) {
         if (changes->rows[index - 1].entry) {
-            kv_indexes_revoke(kv, marks_at(kv, changes, index - 1));
-            kv_table_revoke(kv->table, changes->rows[index - 1].entry);
+            kv_indexes_rollback(kv, index_updates_at(kv, changes, index - 1));
+            kv_table_rollback(kv->table, changes->rows[index - 1].entry);
         }
     }
 }
 
-void kv_note_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes)
+void kv_on_append(struct pyr_kv *kv, const struct pyr_receipt *receipt, uint64_t bytes)
 {
     ASSERT(receipt->offset_end >= kv->offset_end);
-    kv->is_whole = kv->is_whole && receipt->offset == kv->offset_end;
+    kv->is_complete = kv->is_complete && receipt->offset == kv->offset_end;
     kv->offset_end = receipt->offset_end;
-    kv->bytes_new += bytes;
-    kv_save_if_due(kv);
+    kv->bytes_since_snapshot += bytes;
+    kv_snapshot_if_due(kv);
 }
 
 /* Prefetch the key's hash bucket. Without this, the cache miss is a fifth of the cost of a put. */
-static inline void hint(const struct pyr_kv *kv, const struct pyr_kv_write *write)
+static inline void prefetch_key(const struct pyr_kv *kv, const struct pyr_kv_write *write)
 {
     if (!write->is_event) {
-        kv_table_expect(kv->table, (struct bytes){write->key, write->key_bytes});
+        kv_table_prefetch(kv->table, (struct bytes){write->key, write->key_bytes});
     }
 }
 
 /* Stage all @writes and start appending them, or roll all of them back. The caller holds the table
  * lock. */
-static enum pyr_err start(struct pyr_kv *kv,
-                          struct changes *changes,
-                          const struct pyr_kv_write *writes,
-                          size_t count,
-                          struct pyr_receipt *ret_receipt,
-                          struct pyr_error *reterr)
+static enum pyr_err stage_and_append(struct pyr_kv *kv,
+                                     struct changes *changes,
+                                     const struct pyr_kv_write *writes,
+                                     size_t count,
+                                     struct pyr_receipt *ret_receipt,
+                                     struct pyr_error *reterr)
 {
     ASSERT(changes->count == 0);
-    kv_settle(kv);
-    (void)kv_sweep(kv);
-    enum pyr_err err = reads_check(kv, changes, reterr);
+    kv_prune(kv);
+    (void)kv_expire_or_evict(kv);
+    enum pyr_err err = check_read_set(kv, changes, reterr);
     while (err == PYR_OK && changes->count < count) {
-        if (count - changes->count > HINTS_AHEAD) {
-            hint(kv, &writes[changes->count + HINTS_AHEAD]);
+        if (count - changes->count > PREFETCH_DISTANCE) {
+            prefetch_key(kv, &writes[changes->count + PREFETCH_DISTANCE]);
         }
         err = stage_one(kv, changes, &writes[changes->count], reterr);
     }
@@ -265,49 +268,51 @@ static enum pyr_err start(struct pyr_kv *kv,
                                    reterr);
     }
     if (err != PYR_OK) {
-        revoke(kv, changes);
+        rollback_changes(kv, changes);
         return err;
     }
     int64_t version = ret_receipt->offset;
     for (size_t index = 0; index < count; index++) {
         if (changes->rows[index].entry) {
-            kv_indexes_confirm(kv, marks_at(kv, changes, index), version);
+            kv_indexes_confirm(kv, index_updates_at(kv, changes, index), version);
             kv_table_confirm(kv->table, changes->rows[index].entry, version);
         }
         version += changes->rows[index].entry || changes->rows[index].is_event;
     }
     ASSERT(version == ret_receipt->offset_end);
     if (changes->record_count > 0) {
-        kv->admitted += changes->record_count;
-        kv_note_append(kv, ret_receipt, changes->bytes);
+        kv->accepted += changes->record_count;
+        kv_on_append(kv, ret_receipt, changes->bytes);
     }
     return PYR_OK;
 }
 
 /* Wait until the log has committed up to @offset_end, and then publish up to there (EMB-7). */
-static enum pyr_err show(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
+static enum pyr_err wait_and_publish(struct pyr_kv *kv,
+                                     int64_t offset_end,
+                                     struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    if (kv->has_to_wait && kv_table_shown(kv->table) < offset_end) {
+    if (kv->waits_for_disk && kv_table_visible_end(kv->table) < offset_end) {
         err = pyr_log_wait(kv->log, offset_end, -1, reterr);
     }
     if (err == PYR_OK) {
-        kv_show(kv, offset_end);
+        kv_publish(kv, offset_end);
     }
     return err;
 }
 
 /* Run many rounds of expiry and eviction to free memory. Returns whether any key was deleted. */
-static bool make_room(struct pyr_kv *kv)
+static bool reclaim_memory(struct pyr_kv *kv)
 {
-    bool has_swept = false;
+    bool has_deleted = false;
     kv_lock(kv);
     for (int round = 0; round < KV_SWEEP_FULL; round++) {
-        has_swept = kv_sweep(kv) || has_swept;
+        has_deleted = kv_expire_or_evict(kv) || has_deleted;
     }
     int64_t offset_end = kv->offset_end;
     kv_unlock(kv);
-    return has_swept && show(kv, offset_end, NULL) == PYR_OK;
+    return has_deleted && wait_and_publish(kv, offset_end, NULL) == PYR_OK;
 }
 
 /* Make one attempt at the write, using the buffers in @changes. */
@@ -320,28 +325,28 @@ static enum pyr_err write_once(struct pyr_kv *kv,
 {
     struct pyr_receipt receipt = {0};
     kv_lock(kv);
-    for (size_t index = 0; index < count && index < HINTS_AHEAD; index++) {
-        hint(kv, &writes[index]);
+    for (size_t index = 0; index < count && index < PREFETCH_DISTANCE; index++) {
+        prefetch_key(kv, &writes[index]);
     }
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
-    enum pyr_err err = start(kv, changes, writes, count, &receipt, reterr);
-    if (changes->rests_on > kv_table_shown(kv->table)) {
+    enum pyr_err err = stage_and_append(kv, changes, writes, count, &receipt, reterr);
+    if (changes->depends_on_end > kv_table_visible_end(kv->table)) {
         /* Round up to a batch boundary, so that no write is partly published. */
-        changes->rests_on = kv->offset_end;
+        changes->depends_on_end = kv->offset_end;
     }
     kv_unlock(kv);
-    int64_t offset_end = changes->rests_on;
+    int64_t offset_end = changes->depends_on_end;
     if (err == PYR_OK && receipt.offset_end > offset_end) {
         offset_end = receipt.offset_end;
     }
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
         /* If the write that failed the condition cannot commit, report that error instead. */
-        enum pyr_err wait_err = show(kv, offset_end, reterr);
+        enum pyr_err wait_err = wait_and_publish(kv, offset_end, reterr);
         err = wait_err == PYR_OK ? err : wait_err;
     }
     if (err == PYR_OK && ret_receipt) {
         bool is_durable = kv->log->options.sync == PYR_SYNC_ALWAYS && changes->record_count > 0;
-        receipt.copies_durable = is_durable ? 1 : receipt.copies_durable;
+        receipt.replicas_durable = is_durable ? 1 : receipt.replicas_durable;
         *ret_receipt = receipt;
     }
     return err;
@@ -351,30 +356,30 @@ static enum pyr_err write_once(struct pyr_kv *kv,
  * evicted entries. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
-    static const struct timespec moment = {.tv_nsec = 1000000};
+    static const struct timespec delay = {.tv_nsec = 1000000};
 
     ASSERT(*waits >= 0);
     if (!kv->is_cache || *waits == KV_CACHE_WAITS_MAX) {
         return false;
     }
     (*waits)++;
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &moment, NULL);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &delay, NULL);
     return true;
 }
 
 /* Write, retrying while a full table can free memory by expiry or eviction. */
-static enum pyr_err write_with(struct pyr_kv *kv,
-                               struct changes *changes,
-                               const struct pyr_kv_write *writes,
-                               size_t count,
-                               struct pyr_receipt *ret_receipt,
-                               struct pyr_error *reterr)
+static enum pyr_err write_with_retry(struct pyr_kv *kv,
+                                     struct changes *changes,
+                                     const struct pyr_kv_write *writes,
+                                     size_t count,
+                                     struct pyr_receipt *ret_receipt,
+                                     struct pyr_error *reterr)
 {
     ASSERT(changes->count == 0);
     const struct changes fresh = *changes;
     int waits = 0;
     enum pyr_err err = write_once(kv, changes, writes, count, ret_receipt, reterr);
-    while (err == PYR_ERR_NO_MEMORY && (make_room(kv) || wait_for_readers(kv, &waits))) {
+    while (err == PYR_ERR_NO_MEMORY && (reclaim_memory(kv) || wait_for_readers(kv, &waits))) {
         *changes = fresh;
         err = write_once(kv, changes, writes, count, ret_receipt, reterr);
     }
@@ -391,31 +396,32 @@ static enum pyr_err write_many(struct pyr_kv *kv,
 {
     ASSERT(count > 1);
     struct io *io = kv->log->store->io;
-    size_t marks = count * kv->second_count;
+    size_t index_updates = count * kv->secondary_count;
     changes->rows = io_alloc(io, count * sizeof *changes->rows, _Alignof(struct change));
     changes->records = io_alloc(io, count * sizeof *changes->records, _Alignof(struct pyr_record));
-    changes->marks =
-        marks > 0 ? io_alloc(io, marks * sizeof *changes->marks, _Alignof(struct kv_second_marks))
-                  : NULL;
+    changes->index_updates = index_updates > 0
+                                 ? io_alloc(io, index_updates * sizeof *changes->index_updates,
+                                            _Alignof(struct kv_secondary_staged))
+                                 : NULL;
     enum pyr_err err = PYR_OK;
-    if (!changes->rows || !changes->records || (marks > 0 && !changes->marks)) {
+    if (!changes->rows || !changes->records || (index_updates > 0 && !changes->index_updates)) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing %zu changes", count);
     } else {
-        err = write_with(kv, changes, writes, count, ret_receipt, reterr);
+        err = write_with_retry(kv, changes, writes, count, ret_receipt, reterr);
     }
     io_free(io, changes->rows);
     io_free(io, changes->records);
-    io_free(io, changes->marks);
+    io_free(io, changes->index_updates);
     return err;
 }
 
 /* -- Public API -- */
 
 /* Reject a write so large that it would evict a substantial part of the cache. */
-static enum pyr_err cache_check(struct pyr_kv *kv,
-                                const struct pyr_kv_write *writes,
-                                size_t count,
-                                struct pyr_error *reterr)
+static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
+                                            const struct pyr_kv_write *writes,
+                                            size_t count,
+                                            struct pyr_error *reterr)
 {
     ASSERT(kv->is_cache);
     uint64_t bytes = 0;
@@ -431,39 +437,42 @@ static enum pyr_err cache_check(struct pyr_kv *kv,
                          bytes, kv->memory_max, bytes_max);
 }
 
-enum pyr_err kv_write_after(struct pyr_kv *kv,
-                            const struct kv_reads *reads,
-                            const struct pyr_kv_write *writes,
-                            size_t count,
-                            struct pyr_receipt *ret_receipt,
-                            struct pyr_error *reterr)
+enum pyr_err kv_write_checked(struct pyr_kv *kv,
+                              const struct kv_read_set *reads,
+                              const struct pyr_kv_write *writes,
+                              size_t count,
+                              struct pyr_receipt *ret_receipt,
+                              struct pyr_error *reterr)
 {
     ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
-    if (err == PYR_OK && kv->is_past) {
+    if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (err == PYR_OK && (!writes || count == 0)) {
         err = err_set(reterr, PYR_ERR_INVALID, "a write must contain at least one change");
     }
     for (size_t index = 0; err == PYR_OK && index < count; index++) {
-        err = write_check(&writes[index], reterr);
+        err = check_write(&writes[index], reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     struct change row;
     struct pyr_record record;
-    struct kv_second_marks marks[KV_FIELDS_MAX];
-    struct changes changes = {.reads = reads, .rows = &row, .records = &record, .marks = marks};
-    err = kv->is_cache ? cache_check(kv, writes, count, reterr) : PYR_OK;
+    struct kv_secondary_staged index_updates[KV_FIELDS_MAX];
+    struct changes changes = {.reads = reads,
+                              .rows = &row,
+                              .records = &record,
+                              .index_updates = index_updates};
+    err = kv->is_cache ? check_cache_write_limit(kv, writes, count, reterr) : PYR_OK;
     if (err == PYR_OK) {
-        err = count == 1 ? write_with(kv, &changes, writes, count, ret_receipt, reterr)
+        err = count == 1 ? write_with_retry(kv, &changes, writes, count, ret_receipt, reterr)
                          : write_many(kv, &changes, writes, count, ret_receipt, reterr);
     }
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
         kv_lock(kv);
-        kv->refused += count;
+        kv->rejected += count;
         kv_unlock(kv);
     }
     return err;
@@ -475,7 +484,7 @@ enum pyr_err pyr_kv_write(struct pyr_kv *kv,
                           struct pyr_receipt *ret_receipt,
                           struct pyr_error *reterr)
 {
-    return kv_write_after(kv, NULL, writes, count, ret_receipt, reterr);
+    return kv_write_checked(kv, NULL, writes, count, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_kv_put(struct pyr_kv *kv,
@@ -507,10 +516,10 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
 }
 
 /* Add @amount to the counter in @entry (0 if NULL), and store the result in @ret_sum. */
-static enum pyr_err sum_of(const struct kv_entry *entry,
-                           int64_t amount,
-                           int64_t *ret_sum,
-                           struct pyr_error *reterr)
+static enum pyr_err add_to_counter(const struct kv_entry *entry,
+                                   int64_t amount,
+                                   int64_t *ret_sum,
+                                   struct pyr_error *reterr)
 {
     if (entry && entry->value_bytes != sizeof(int64_t)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -548,10 +557,10 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
         }
         kv_lock(kv);
         const struct kv_entry *entry = kv_table_newest(kv->table, (struct bytes){key, key_bytes});
-        entry = kv_table_is_there(kv->table, entry) ? entry : NULL;
+        entry = kv_table_is_live(kv->table, entry) ? entry : NULL;
         write.condition = entry ? PYR_KV_IF_VERSION : PYR_KV_IF_ABSENT;
         write.version = entry ? kv_entry_version(entry) : 0;
-        err = sum_of(entry, amount, &sum, reterr);
+        err = add_to_counter(entry, amount, &sum, reterr);
         kv_unlock(kv);
         put_be64(value, (uint64_t)sum);
         err = err == PYR_OK ? pyr_kv_write(kv, &write, 1, NULL, reterr) : err;

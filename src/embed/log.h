@@ -39,24 +39,24 @@ struct pyr_log {
 
     /* The open batch. */
     struct builder builder;
-    struct packer packer;
-    bool has_room;  /* A batch is open: cache space is reserved and the builder is active. */
-    bool is_sealed; /* The batch is sealed, but the WAL has not accepted it yet. */
+    struct compressor compressor;
+    bool has_open_batch; /* A batch is open: cache space is reserved and the builder is active. */
+    bool is_sealed;      /* The batch is sealed, but the WAL has not accepted it yet. */
     size_t sealed_bytes;
     enum pyr_err seal_err; /* Result of the last attempt to submit it to the WAL. */
     /* A caller has been given one of its offsets, so it must not be dropped (EMB-4). */
-    bool has_promised;
+    bool has_returned_offset;
     bool is_listed;       /* The log is in the store's list of logs with an open batch. */
     struct pyr_log *next; /* Next log in that list. */
-    uint64_t gathered_since_ns;
+    uint64_t batch_opened_ns;
 };
 
 /** Format the name @topic-@partition into @ret_name, which holds LOG_NAME_BYTES_MAX bytes. Returns
  * PYR_ERR_INVALID if it is too long. */
-MUST_CHECK enum pyr_err log_name_put(const char *topic,
-                                     uint32_t partition,
-                                     char *ret_name,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err log_format_name(const char *topic,
+                                        uint32_t partition,
+                                        char *ret_name,
+                                        struct pyr_error *reterr);
 
 /** Return the next offset to be assigned. The caller holds the store lock. */
 int64_t log_offset_next(const struct pyr_log *log);
@@ -72,37 +72,37 @@ MUST_CHECK enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr);
 /** Wait until all records below @offset_end are as durable as the sync policy requires. The caller
  * holds the store lock, and this function releases it. Returns the errors of store_wait_unlock,
  * with a message. */
-enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
-                                     int64_t offset_end,
-                                     uint64_t deadline_ns,
-                                     struct pyr_error *reterr);
+enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
+                                 int64_t offset_end,
+                                 uint64_t deadline_ns,
+                                 struct pyr_error *reterr);
 
 /** Discard the open batch of @log after a failure. The caller holds the store lock. */
-void log_drop(struct pyr_log *log);
+void log_discard_batch(struct pyr_log *log);
 
 /** Discard the batches that the WAL rejects because the disk is full, provided that all their
  * appenders are still blocked and can be given the error. The caller holds the store lock, and must
  * check the waiters before releasing it. */
-void log_refuse_full(struct pyr_store *store);
+void log_discard_on_disk_full(struct pyr_store *store);
 
 /** Return whether the WAL rejects the sealed batch of @log because the disk is full. The caller
  * holds the store lock. */
-bool log_is_refused_full(const struct pyr_log *log);
+bool log_is_blocked_on_disk_full(const struct pyr_log *log);
 
 /** Make acknowledged records readable (EMB-6) by sealing the open batch, unless the sync policy
  * waits for the disk anyway. If the WAL is full, they stay unreadable until it has space. The
  * caller holds the store lock. */
-void log_show(struct pyr_log *log);
+void log_flush_for_readers(struct pyr_log *log);
 
 /* The reason for checking which open batches to seal. */
-enum seal_round {
-    SEAL_ROUND_DUE,    /* Event loop iteration: seal batches that are due; others may linger. */
-    SEAL_ROUND_WAITED, /* A caller is about to wait, so batches do not linger. */
-    SEAL_ROUND_ALL,    /* Explicit sync: seal every batch. */
+enum seal_trigger {
+    SEAL_TRIGGER_TICK,   /* Event loop iteration: seal batches that are due; others may linger. */
+    SEAL_TRIGGER_WAITER, /* A caller is about to wait, so batches do not linger. */
+    SEAL_TRIGGER_SYNC,   /* Explicit sync: seal every batch. */
 };
 
-/** Seal the open batches in @store that are due for the reason @round, and start a WAL flush. The
+/** Seal the open batches in @store that are due for the reason @trigger, and start a WAL flush. The
  * caller holds the store lock. */
-void log_seal_ready(struct pyr_store *store, enum seal_round round);
+void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger);
 
 #endif /* EMBED_LOG_H */

@@ -54,11 +54,11 @@ static enum pyr_err store_options_check(const struct pyr_store_options *options,
                        "cache_max_size: %" PRIu64 " is below the minimum of %" PRIu64,
                        options->cache_max_size, CACHE_BYTES_MIN);
     }
-    bool is_file =
+    bool is_wal_file_valid =
         options->wal_file_bytes == 0 || (options->wal_file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
                                          options->wal_file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
                                          options->wal_file_bytes % BLOCK_BYTES == 0);
-    if (!is_file) {
+    if (!is_wal_file_valid) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "wal_file_bytes: %" PRIu64 " must be a multiple of %d, from %" PRId64
                        " to %" PRId64,
@@ -107,8 +107,8 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
             reterr, PYR_ERR_INVALID,
             "sync_interval_ms: must not be 0 with PYR_SYNC_BATCH; use PYR_SYNC_ALWAYS instead");
     }
-    if (options->hand_over_at_once && options->sync != PYR_SYNC_OS) {
-        return err_set(reterr, PYR_ERR_INVALID, "hand_over_at_once: requires PYR_SYNC_OS");
+    if (options->write_through && options->sync != PYR_SYNC_OS) {
+        return err_set(reterr, PYR_ERR_INVALID, "write_through: requires PYR_SYNC_OS");
     }
     if (options->sync_on_write && store->is_cached) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -132,95 +132,96 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
 /* Return whether the housekeeper must drive the event loop: a timer is due, or I/O is in flight and
  * no thread has driven since the last check. A waiting appender is the better driver, because it
  * needs no wakeup, so the housekeeper defers to it. */
-static bool keeper_must_drive(struct pyr_store *store, uint64_t now_ns)
+static bool housekeeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 {
-    bool is_left_alone = store->turns == store->keeper_turns;
-    store->keeper_turns = store->turns;
+    bool is_undriven = store->iterations == store->housekeeper_iterations;
+    store->housekeeper_iterations = store->iterations;
     if (store->is_driven) {
         return false;
     }
     bool is_late = io_loop_timer_ns(store->loop) <= now_ns;
-    return is_late || (is_left_alone && io_loop_pending(store->loop) > 0);
+    return is_late || (is_undriven && io_loop_pending(store->loop) > 0);
 }
 
 /* Sleep until signaled or until @until_ns. The caller holds the store lock. */
-static void keeper_sleep(struct pyr_store *store, uint64_t until_ns)
+static void housekeeper_sleep(struct pyr_store *store, uint64_t until_ns)
 {
-    store->keeper_until_ns = until_ns;
+    store->housekeeper_until_ns = until_ns;
     int error = 0;
     if (until_ns == IO_TIME_NEVER) {
-        error = pthread_cond_wait(&store->keeper_wake, &store->lock);
+        error = pthread_cond_wait(&store->housekeeper_wake, &store->lock);
     } else {
         const struct timespec until = {.tv_sec = (time_t)(until_ns / 1000000000),
                                        .tv_nsec = (long)(until_ns % 1000000000)};
-        error = pthread_cond_timedwait(&store->keeper_wake, &store->lock, &until);
+        error = pthread_cond_timedwait(&store->housekeeper_wake, &store->lock, &until);
     }
     ASSERT(error == 0 || error == ETIMEDOUT);
-    store->keeper_until_ns = 0;
+    store->housekeeper_until_ns = 0;
 }
 
 /* Return when the housekeeper should next wake up on its own. */
-static uint64_t keeper_until_ns(struct pyr_store *store, uint64_t now_ns)
+static uint64_t housekeeper_deadline_ns(struct pyr_store *store, uint64_t now_ns)
 {
     ASSERT(!store->is_closing);
 
-    uint64_t nap_ns = store->has_started ? SEAL_LINGER_NS : KEEPER_NAP_NS;
-    bool is_busy = store->has_started || store->is_driven || io_loop_pending(store->loop) > 0;
+    uint64_t interval_ns = store->has_async_appends ? SEAL_LINGER_NS : HOUSEKEEPER_POLL_NS;
+    bool is_busy = store->has_async_appends || store->is_driven || io_loop_pending(store->loop) > 0;
     uint64_t until_ns = store->is_driven ? IO_TIME_NEVER : io_loop_timer_ns(store->loop);
-    store->has_started = false;
-    return is_busy && now_ns + nap_ns < until_ns ? now_ns + nap_ns : until_ns;
+    store->has_async_appends = false;
+    return is_busy && now_ns + interval_ns < until_ns ? now_ns + interval_ns : until_ns;
 }
 
-static void *keeper_run(void *ctx)
+static void *housekeeper_main(void *ctx)
 {
     struct pyr_store *store = ctx;
     store_lock(store);
     while (!store->is_closing) {
         uint64_t now_ns = io_now_mono_ns(store->io);
-        if (keeper_must_drive(store, now_ns)) {
-            bool has_served = store_drive(store, IO_TIME_NEVER);
+        if (housekeeper_must_drive(store, now_ns)) {
+            bool has_woken = store_drive(store, IO_TIME_NEVER);
             /* If a waiter was woken, it will probably append again and drive the loop itself. */
-            store->keeper_turns = has_served ? store->keeper_turns : store->turns;
-            store_tend(store);
+            store->housekeeper_iterations =
+                has_woken ? store->housekeeper_iterations : store->iterations;
+            store_ensure_driver(store);
             continue;
         }
-        keeper_sleep(store, keeper_until_ns(store, now_ns));
+        housekeeper_sleep(store, housekeeper_deadline_ns(store, now_ns));
     }
     store_unlock(store);
     return NULL;
 }
 
-static enum pyr_err keeper_start(struct pyr_store *store, struct pyr_error *reterr)
+static enum pyr_err housekeeper_start(struct pyr_store *store, struct pyr_error *reterr)
 {
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
     int error = pthread_sigmask(SIG_SETMASK, &all, &before);
     ASSERT(error == 0);
-    error = pthread_create(&store->keeper, NULL, keeper_run, store);
+    error = pthread_create(&store->housekeeper, NULL, housekeeper_main, store);
     int mask_error = pthread_sigmask(SIG_SETMASK, &before, NULL);
     ASSERT(mask_error == 0);
     if (error != 0) {
         return err_set_errno(reterr, error, "start the store's housekeeper thread");
     }
-    store->has_keeper = true;
+    store->has_housekeeper = true;
     return PYR_OK;
 }
 
-static void keeper_stop(struct pyr_store *store)
+static void housekeeper_stop(struct pyr_store *store)
 {
-    if (!store->has_keeper) {
+    if (!store->has_housekeeper) {
         return;
     }
     store_lock(store);
     store->is_closing = true;
-    int error = pthread_cond_signal(&store->keeper_wake);
+    int error = pthread_cond_signal(&store->housekeeper_wake);
     ASSERT(error == 0);
     store_unlock(store);
     io_loop_wake(store->loop);
-    error = pthread_join(store->keeper, NULL);
+    error = pthread_join(store->housekeeper, NULL);
     ASSERT(error == 0);
-    store->has_keeper = false;
+    store->has_housekeeper = false;
 }
 
 /* -- Stores -- */
@@ -240,7 +241,7 @@ static int store_lock_init(struct pyr_store *store)
     return error;
 }
 
-static enum pyr_err store_sync_init(struct pyr_store *store, struct pyr_error *reterr)
+static enum pyr_err store_locks_init(struct pyr_store *store, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
     int error = pthread_condattr_init(&attributes);
@@ -248,7 +249,7 @@ static enum pyr_err store_sync_init(struct pyr_store *store, struct pyr_error *r
         error = pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
     }
     if (error == 0) {
-        error = pthread_cond_init(&store->keeper_wake, &attributes);
+        error = pthread_cond_init(&store->housekeeper_wake, &attributes);
     }
     if (error == 0) {
         error = store_lock_init(store);
@@ -258,12 +259,12 @@ static enum pyr_err store_sync_init(struct pyr_store *store, struct pyr_error *r
     }
     (void)pthread_condattr_destroy(&attributes);
 
-    return fork_mark_make(&store->fork_mark, reterr);
+    return fork_guard_create(&store->fork_mark, reterr);
 }
 
-static enum pyr_err store_world_open(struct pyr_store *store,
-                                     const struct pyr_store_options *options,
-                                     struct pyr_error *reterr)
+static enum pyr_err store_io_open(struct pyr_store *store,
+                                  const struct pyr_store_options *options,
+                                  struct pyr_error *reterr)
 {
     const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_POSIX, IO_BACKEND_URING};
     const struct io_options io_options = {.backend = backends[options->backend], .job_threads = 2};
@@ -285,15 +286,15 @@ static void store_free(struct pyr_store *store)
 {
     store_shards_close(store);
     if (store->loop) {
-        io_timer_stop(store->loop, &store->gather_timer);
+        io_timer_stop(store->loop, &store->linger_timer);
     }
-    if (store->folder.lock) {
-        folder_close(&store->folder);
+    if (store->dir.lock) {
+        dir_close(&store->dir);
     }
     io_loop_destroy(store->loop);
     io_destroy(store->io);
-    fork_mark_free(store->fork_mark);
-    (void)pthread_cond_destroy(&store->keeper_wake);
+    fork_guard_free(store->fork_mark);
+    (void)pthread_cond_destroy(&store->housekeeper_wake);
     (void)pthread_mutex_destroy(&store->lock);
     free(store);
 }
@@ -305,11 +306,11 @@ enum pyr_err pyr_store_open(const char *path,
 {
     struct pyr_store_options defaults;
     pyr_store_options_init(&defaults);
-    const struct pyr_store_options *given = options ? options : &defaults;
+    const struct pyr_store_options *effective = options ? options : &defaults;
     if (!path || !ret_store) {
         return err_set(reterr, PYR_ERR_INVALID, "path and ret_store must not be NULL");
     }
-    enum pyr_err err = store_options_check(given, reterr);
+    enum pyr_err err = store_options_check(effective, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -317,17 +318,17 @@ enum pyr_err pyr_store_open(const char *path,
     if (!store) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open store '%s'", path);
     }
-    store->gather_timer.deadline_ns = IO_TIME_NEVER;
-    store->is_cached = given->cache_enabled;
-    err = store_sync_init(store, reterr);
+    store->linger_timer.deadline_ns = IO_TIME_NEVER;
+    store->is_cached = effective->cache_enabled;
+    err = store_locks_init(store, reterr);
     if (err == PYR_OK) {
-        err = store_world_open(store, given, reterr);
+        err = store_io_open(store, effective, reterr);
     }
     if (err == PYR_OK) {
-        err = store_shards_open(store, path, given, reterr);
+        err = store_shards_open(store, path, effective, reterr);
     }
     if (err == PYR_OK) {
-        err = keeper_start(store, reterr);
+        err = housekeeper_start(store, reterr);
     }
     if (err != PYR_OK) {
         store_free(store);
@@ -344,7 +345,7 @@ void pyr_store_close(struct pyr_store *store)
         return; /* A forked child must not touch its parent's store. */
     }
     ASSERT(store->log_count == 0);
-    keeper_stop(store);
+    housekeeper_stop(store);
     store_free(store);
 }
 
@@ -355,7 +356,7 @@ void pyr_store_recovery(struct pyr_store *store, struct pyr_recovery *ret_recove
 
 const char *pyr_store_describe(struct pyr_store *store)
 {
-    return store->describe;
+    return store->description;
 }
 
 /* -- Logs -- */
@@ -370,7 +371,7 @@ static struct partition_options partition_options_of(const struct pyr_store *sto
     return (struct partition_options){
         .policy = policies[options->sync],
         .interval_ns = interval_ms * 1000000,
-        .hand_over_at_once = options->hand_over_at_once,
+        .write_through = options->write_through,
         .sync_on_write = options->sync_on_write,
         .is_cached = store->is_cached,
         .use_mmap = options->use_mmap,
@@ -391,16 +392,16 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
 {
     struct pyr_log_options defaults;
     pyr_log_options_init(&defaults);
-    const struct pyr_log_options *given = options ? options : &defaults;
+    const struct pyr_log_options *effective = options ? options : &defaults;
     enum pyr_err err = store_check_fork(store, reterr);
     if (err == PYR_OK) {
-        err = log_options_check(store, given, reterr);
+        err = log_options_check(store, effective, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     char name[LOG_NAME_BYTES_MAX];
-    err = log_name_put(topic, partition, name, reterr);
+    err = log_format_name(topic, partition, name, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -410,28 +411,28 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     }
     log->store = store;
     log->number = partition;
-    log->options = *given;
+    log->options = *effective;
     log->options.store = NULL;
-    if (given->compression == PYR_COMPRESSION_LZ4) {
-        err = packer_init(&log->packer, store->io, reterr);
+    if (effective->compression == PYR_COMPRESSION_LZ4) {
+        err = compressor_init(&log->compressor, store->io, reterr);
         if (err != PYR_OK) {
             free(log);
             return err;
         }
     }
-    const struct partition_options partition_options = partition_options_of(store, given);
+    const struct partition_options partition_options = partition_options_of(store, effective);
     struct shard *shard = store_shard_of(store, name);
     store_lock(store);
     err = shard_partition_open(shard, name, &partition_options, &log->partition, reterr);
     while (err == PYR_ERR_BUSY) {
-        store_wait_room(store, shard);
+        store_wait_for_space(store, shard);
         err = shard_partition_open(shard, name, &partition_options, &log->partition, reterr);
     }
     store->log_count += err == PYR_OK;
-    store_tend(store);
+    store_ensure_driver(store);
     store_unlock(store);
     if (err != PYR_OK) {
-        packer_deinit(&log->packer);
+        compressor_deinit(&log->compressor);
         free(log);
         return err;
     }
@@ -463,13 +464,13 @@ enum pyr_err pyr_log_open(const char *path,
 }
 
 /* Sync @log. If the disk is full, retry for a short time in case space is freed. */
-static enum pyr_err log_settle(struct pyr_log *log)
+static enum pyr_err sync_before_close(struct pyr_log *log)
 {
     uint64_t deadline_ns = io_now_mono_ns(log->store->io) + CLOSE_FULL_NS;
     enum pyr_err err = pyr_log_sync(log, NULL);
     while (err == PYR_ERR_DISK_FULL && io_now_mono_ns(log->store->io) < deadline_ns) {
         store_lock(log->store);
-        store_wait_room(log->store, log->partition->shard);
+        store_wait_for_space(log->store, log->partition->shard);
         store_unlock(log->store);
         err = pyr_log_sync(log, NULL);
     }
@@ -482,16 +483,16 @@ void pyr_log_close(struct pyr_log *log)
         return;
     }
     struct pyr_store *store = log->store;
-    enum pyr_err err = log_settle(log);
+    enum pyr_err err = sync_before_close(log);
     store_lock(store);
-    if (err != PYR_OK && log->has_room) {
-        log_drop(log);
+    if (err != PYR_OK && log->has_open_batch) {
+        log_discard_batch(log);
     }
     shard_partition_release(log->partition);
     store->log_count--;
     store_unlock(store);
     bool owns_store = log->owns_store;
-    packer_deinit(&log->packer);
+    compressor_deinit(&log->compressor);
     free(log);
     if (owns_store) {
         pyr_store_close(store);

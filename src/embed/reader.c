@@ -32,8 +32,8 @@
 
 struct pyr_reader {
     struct pyr_log *log;
-    int64_t offset; /* Offset of the next record to return. */
-    uint64_t round; /* Value of partition_purge_round when the reader was positioned. */
+    int64_t offset;       /* Offset of the next record to return. */
+    uint64_t purge_round; /* Value of partition_purge_round when the reader was positioned. */
 
     /* The current run of batches. */
     struct partition_view view; /* References the chunk, for a run from the cache. */
@@ -43,26 +43,26 @@ struct pyr_reader {
     int64_t run_next; /* Offset at which the next run starts. */
 
     /* The current batch within the run. */
-    struct walk walk;
-    bool is_walking;
+    struct record_iter iter;
+    bool is_in_batch;
     struct pyr_header headers[RECORD_HEADERS_MAX];
 
-    struct cache_place place;
+    struct cache_cursor place;
     struct segment_cursor cursor;
-    size_t read_bytes; /* Size limit of the next run; READ_BYTES_FIRST after a seek. */
-    uint32_t missing;  /* Consecutive attempts that found the segment file missing. */
-    uint8_t *unpacked; /* Decompressed records of the current batch. */
-    size_t unpacked_bytes;
+    size_t read_bytes;        /* Size limit of the next run; READ_BYTES_FIRST after a seek. */
+    uint32_t missing_retries; /* Consecutive attempts that found the segment file missing. */
+    uint8_t *decompressed;    /* Decompressed records of the current batch. */
+    size_t decompressed_bytes;
     uint8_t *workspace; /* Decompression workspace. */
     size_t workspace_bytes;
 };
 
-void log_show(struct pyr_log *log)
+void log_flush_for_readers(struct pyr_log *log)
 {
     bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
-    if (log->has_room && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
+    if (log->has_open_batch && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
         shard_kick(log->partition->shard); /* From here on, the WAL enforces the sync deadline. */
-        store_tend(log->store);
+        store_ensure_driver(log->store);
     }
 }
 
@@ -78,7 +78,7 @@ static void run_release(struct pyr_reader *reader)
     log_reader_release(&reader->segments);
     reader->run = (struct bytes){NULL, 0};
     reader->run_position = 0;
-    reader->is_walking = false;
+    reader->is_in_batch = false;
 }
 
 static enum pyr_err buffer_grow(uint8_t **buffer,
@@ -139,7 +139,7 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
                             .is_passive = true,
                             .log = reader->log,
                             .offset_end = reader->offset + 1};
-    store_tend(store);
+    store_ensure_driver(store);
     enum pyr_err err = store_wait_unlock(store, &waiter, deadline_ns);
     if (err == PYR_ERR_TIMEOUT) {
         return err_set(reterr, err, "no new records at the end of log '%s'",
@@ -172,11 +172,11 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
     case PARTITION_VIEW_SEGMENT:
         store_unlock(reader->log->store);
         err = run_from_segment(reader, reterr);
-        if (err == PYR_ERR_NOT_FOUND && reader->missing < MISSING_MAX) {
-            reader->missing++;
+        if (err == PYR_ERR_NOT_FOUND && reader->missing_retries < MISSING_MAX) {
+            reader->missing_retries++;
             return PYR_OK; /* The segment was deleted or replaced concurrently; retry. */
         }
-        reader->missing = 0;
+        reader->missing_retries = 0;
         if (err == PYR_OK && reader->run.count == 0) {
             reader->offset = reader->run_next;
         }
@@ -198,12 +198,13 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
     while (err == PYR_OK && reader->run.count == 0) {
         store_lock(reader->log->store);
         if (reader->offset >= reader->log->partition->offset_committed) {
-            log_show(reader->log);
+            log_flush_for_readers(reader->log);
         }
-        err = partition_purge_check(reader->log->partition, reader->round, reader->offset, reterr);
+        err = partition_purge_check(reader->log->partition, reader->purge_round, reader->offset,
+                                    reterr);
         if (err == PYR_OK) {
-            err = partition_view_take(reader->log->partition, reader->offset, &reader->place,
-                                      &reader->view, reterr);
+            err = partition_view_acquire(reader->log->partition, reader->offset, &reader->place,
+                                         &reader->view, reterr);
         }
         if (err != PYR_OK) {
             store_unlock(reader->log->store);
@@ -215,18 +216,18 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
 }
 
 /* Return the records of a batch, decompressing them if necessary. */
-static enum pyr_err batch_unpack(struct pyr_reader *reader,
-                                 struct bytes batch,
-                                 const struct batch_header *header,
-                                 struct bytes *ret_records,
-                                 struct pyr_error *reterr)
+static enum pyr_err batch_decompress(struct pyr_reader *reader,
+                                     struct bytes batch,
+                                     const struct batch_header *header,
+                                     struct bytes *ret_records,
+                                     struct pyr_error *reterr)
 {
     if (batch_codec(header) == BATCH_CODEC_NONE) {
         *ret_records = batch_records(batch, header);
         return PYR_OK;
     }
     enum batch_codec codec = batch_codec(header);
-    struct bytes packed = batch_records(batch, header);
+    struct bytes compressed = batch_records(batch, header);
     size_t bytes_max = 0;
     size_t bytes = 0;
     enum pyr_err err = PYR_OK;
@@ -235,26 +236,26 @@ static enum pyr_err batch_unpack(struct pyr_reader *reader,
                       batch_codec_name(codec));
     }
     if (err == PYR_OK) {
-        err = compress_unpacked_bytes_max(codec, packed, &bytes_max, reterr);
+        err = compress_decoded_bytes_max(codec, compressed, &bytes_max, reterr);
     }
     if (err == PYR_OK) {
-        err = buffer_grow(&reader->unpacked, &reader->unpacked_bytes, bytes_max, reterr);
+        err = buffer_grow(&reader->decompressed, &reader->decompressed_bytes, bytes_max, reterr);
     }
     if (err == PYR_OK) {
-        size_t workspace_bytes = compress_unpack_workspace_bytes(codec);
+        size_t workspace_bytes = compress_decode_workspace_bytes(codec);
         err = buffer_grow(&reader->workspace, &reader->workspace_bytes, workspace_bytes, reterr);
     }
     if (err == PYR_OK) {
         struct bytes_mut workspace = {reader->workspace, reader->workspace_bytes};
-        struct bytes_mut out = {reader->unpacked, bytes_max};
-        err = compress_unpack(codec, packed, workspace, out, &bytes, reterr);
+        struct bytes_mut out = {reader->decompressed, bytes_max};
+        err = compress_decode(codec, compressed, workspace, out, &bytes, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "log '%s', batch at offset %" PRId64, reader->log->partition->name,
                  header->base_offset);
         return err;
     }
-    *ret_records = (struct bytes){reader->unpacked, bytes};
+    *ret_records = (struct bytes){reader->decompressed, bytes};
     return PYR_OK;
 }
 
@@ -271,16 +272,16 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
         return err;
     }
     reader->run_position += header.bytes;
-    reader->is_walking = !batch_is_control(&header);
-    if (!reader->is_walking) {
+    reader->is_in_batch = !batch_is_control(&header);
+    if (!reader->is_in_batch) {
         return PYR_OK;
     }
     struct bytes records = {NULL, 0};
-    err = batch_unpack(reader, rest, &header, &records, reterr);
+    err = batch_decompress(reader, rest, &header, &records, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    walk_init(&reader->walk, &header, records);
+    record_iter_init(&reader->iter, &header, records);
     return PYR_OK;
 }
 
@@ -288,7 +289,7 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
  * end of the batch, or if there is no current batch. */
 static bool batch_next_record(struct pyr_reader *reader, struct record_view *view)
 {
-    while (reader->is_walking && walk_next(&reader->walk, view)) {
+    while (reader->is_in_batch && record_iter_next(&reader->iter, view)) {
         if (view->offset >= reader->offset) {
             return true;
         }
@@ -309,12 +310,12 @@ static bool run_next_record(struct pyr_reader *reader,
         if (batch_next_record(reader, view)) {
             return true;
         }
-        if (reader->is_walking) {
-            reader->is_walking = false;
-            *ret_err = walk_end(&reader->walk, reterr);
+        if (reader->is_in_batch) {
+            reader->is_in_batch = false;
+            *ret_err = record_iter_end(&reader->iter, reterr);
         }
-        bool is_over = reader->run_position == reader->run.count;
-        if (*ret_err != PYR_OK || is_over) {
+        bool is_run_done = reader->run_position == reader->run.count;
+        if (*ret_err != PYR_OK || is_run_done) {
             return false;
         }
         *ret_err = batch_next(reader, reterr);
@@ -335,7 +336,7 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
         reader->offset = view.offset + 1;
-        *ret_record = given_view(&view, reader->headers);
+        *ret_record = public_record_from_view(&view, reader->headers);
         return PYR_OK;
     }
     uint64_t deadline_ns = timeout_ms == 0 ? 0 : store_deadline_ns(reader->log->store, timeout_ms);
@@ -346,7 +347,7 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
         err = run_fetch(reader, deadline_ns, reterr);
         if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
             reader->offset = view.offset + 1;
-            *ret_record = given_view(&view, reader->headers);
+            *ret_record = public_record_from_view(&view, reader->headers);
             return PYR_OK;
         }
     }
@@ -381,18 +382,18 @@ enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
 static enum pyr_err offset_resolve(struct pyr_log *log,
                                    int64_t offset,
                                    int64_t *ret_offset,
-                                   uint64_t *ret_round,
+                                   uint64_t *ret_purge_round,
                                    struct pyr_error *reterr)
 {
     store_lock(log->store);
     if (offset == PYR_READ_END || offset > log->partition->offset_committed) {
-        log_show(log);
+        log_flush_for_readers(log);
     }
     int64_t first = log->partition->offset_start;
     int64_t end = log->partition->offset_committed;
     int64_t resolved = offset == PYR_READ_FIRST ? first : offset == PYR_READ_END ? end : offset;
-    uint64_t round = partition_purge_round(log->partition, resolved);
-    enum pyr_err err = partition_purge_check(log->partition, round, resolved, reterr);
+    uint64_t purge_round = partition_purge_round(log->partition, resolved);
+    enum pyr_err err = partition_purge_check(log->partition, purge_round, resolved, reterr);
     store_unlock(log->store);
     if (resolved < first || resolved > end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -401,7 +402,7 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
                        offset, log->partition->name, first, end);
     }
     *ret_offset = resolved;
-    *ret_round = round;
+    *ret_purge_round = purge_round;
     return err;
 }
 
@@ -411,10 +412,10 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
                              struct pyr_error *reterr)
 {
     int64_t resolved = 0;
-    uint64_t round = 0;
+    uint64_t purge_round = 0;
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err == PYR_OK) {
-        err = offset_resolve(log, offset, &resolved, &round, reterr);
+        err = offset_resolve(log, offset, &resolved, &purge_round, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -425,7 +426,7 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
     }
     reader->log = log;
     reader->offset = resolved;
-    reader->round = round;
+    reader->purge_round = purge_round;
     reader->read_bytes = READ_BYTES_FIRST;
     *ret_reader = reader;
     return PYR_OK;
@@ -438,12 +439,12 @@ void pyr_reader_close(struct pyr_reader *reader)
     }
     run_release(reader);
     log_reader_deinit(&reader->segments);
-    free(reader->unpacked);
+    free(reader->decompressed);
     free(reader->workspace);
     free(reader);
 }
 
-static bool run_holds(const struct pyr_reader *reader, int64_t offset)
+static bool run_contains(const struct pyr_reader *reader, int64_t offset)
 {
     struct batch_header header;
     return reader->run.count > 0 && offset < reader->run_next &&
@@ -455,19 +456,19 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     ASSERT(reader->run_position <= reader->run.count);
 
     int64_t resolved = 0;
-    uint64_t round = 0;
+    uint64_t purge_round = 0;
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err == PYR_OK) {
-        err = offset_resolve(reader->log, offset, &resolved, &round, reterr);
+        err = offset_resolve(reader->log, offset, &resolved, &purge_round, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     reader->offset = resolved;
-    reader->round = round;
-    if (run_holds(reader, resolved)) {
+    reader->purge_round = purge_round;
+    if (run_contains(reader, resolved)) {
         reader->run_position = 0; /* The current run is already verified, so just rewind it. */
-        reader->is_walking = false;
+        reader->is_in_batch = false;
         return PYR_OK;
     }
     run_release(reader);

@@ -20,12 +20,12 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
     }
     stat->logs_deleted += shard_partitions_deleted(shard);
     stat->scrub_bytes += report.bytes;
-    stat->scrub_damages += report.damages;
+    stat->scrub_corruptions += report.damages;
     stat->scrub_errors += report.errors;
-    ASSERT_STATIC(sizeof stat->scrub_first == sizeof report.first,
+    ASSERT_STATIC(sizeof stat->scrub_first_error == sizeof report.first,
                   "both message buffers must have the same size");
-    if (stat->scrub_first[0] == '\0') {
-        memcpy(stat->scrub_first, report.first, sizeof report.first);
+    if (stat->scrub_first_error[0] == '\0') {
+        memcpy(stat->scrub_first_error, report.first, sizeof report.first);
     }
 }
 
@@ -69,13 +69,13 @@ void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
         .has_failed = shard_health(partition->shard, NULL) != PYR_OK,
         .scrub_passes = partition->scrub.passes,
         .scrub_bytes = partition->scrub.bytes,
-        .scrub_damages = partition->scrub.damages,
+        .scrub_corruptions = partition->scrub.damages,
         .scrub_errors = partition->scrub.errors,
-        .damage_segment = partition->scrub.damage_segment,
-        .damage_offset = partition->scrub.damage_offset,
-        .pack_bytes = log->packer.adaptive.counters.bytes_in,
-        .packed_bytes = log->packer.adaptive.counters.bytes_out,
-        .pack_ns = log->packer.adaptive.counters.duration_ns,
+        .corrupt_segment = partition->scrub.damage_segment,
+        .corrupt_offset = partition->scrub.damage_offset,
+        .compress_input_bytes = log->compressor.adaptive.counters.bytes_in,
+        .compress_output_bytes = log->compressor.adaptive.counters.bytes_out,
+        .compress_ns = log->compressor.adaptive.counters.duration_ns,
     };
     store_unlock(log->store);
 }

@@ -27,7 +27,7 @@ void store_unlock(struct pyr_store *store)
 
 enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *reterr)
 {
-    if (!fork_mark_holds(store->fork_mark)) {
+    if (!fork_guard_is_owner(store->fork_mark)) {
         return err_set(reterr, PYR_ERR_FORKED,
                        "this store was opened before fork() and cannot be used in the child; open "
                        "it after the fork, in only one process");
@@ -46,7 +46,7 @@ bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
     case WAITER_COMMITTED:
         return waiter->log->partition->offset_committed >= waiter->offset_end ||
                waiter->log->partition->is_deleted; /* The next call reports the deletion. */
-    case WAITER_HANDED:
+    case WAITER_WRITTEN:
         return waiter->log->partition->offset_end >= waiter->offset_end &&
                shard_written_position(waiter->log->partition->shard) >=
                    waiter->log->partition->position_end;
@@ -93,7 +93,7 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
 
 /* Return whether @waiter must fail because the disk is full and its batch was discarded. A sync
  * instead waits for the remaining records, and fails if they are blocked on the full disk. */
-static bool waiter_is_refused(struct waiter *waiter)
+static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
         return false;
@@ -102,19 +102,19 @@ static bool waiter_is_refused(struct waiter *waiter)
     if (waiter->kind == WAITER_DURABLE && waiter->offset_end > next) {
         waiter->offset_end = next;
     }
-    if (waiter->kind == WAITER_DURABLE && log_is_refused_full(waiter->log)) {
+    if (waiter->kind == WAITER_DURABLE && log_is_blocked_on_disk_full(waiter->log)) {
         return true;
     }
     return waiter->offset_end > next;
 }
 
-/* Complete @waiter with the result @err. If it is asleep, prepend it to the list @taken. Returns
+/* Complete @waiter with the result @err. If it is asleep, prepend it to the list @to_wake. Returns
  * the new list head. Setting is_done must be the last access, because the waiter can then
  * return. */
-static struct waiter *waiter_take(struct pyr_store *store,
-                                  struct waiter *waiter,
-                                  enum pyr_err err,
-                                  struct waiter *taken)
+static struct waiter *waiter_complete(struct pyr_store *store,
+                                      struct waiter *waiter,
+                                      enum pyr_err err,
+                                      struct waiter *to_wake)
 {
     ASSERT(waiter->is_listed);
 
@@ -123,67 +123,67 @@ static struct waiter *waiter_take(struct pyr_store *store,
     bool must_post = !waiter->is_posted; /* EMB-3 */
     if (must_post) {
         waiter->is_posted = true;
-        waiter->next = taken;
-        taken = waiter;
+        waiter->next = to_wake;
+        to_wake = waiter;
     }
     atomic_store_explicit(&waiter->is_done, true, memory_order_release);
-    return taken;
+    return to_wake;
 }
 
 /* Complete all waiters whose condition holds or never will. Returns the sleeping ones, linked by
  * `next`, for the caller to wake after releasing the lock. The others see is_done on their own. */
-static struct waiter *waiters_take_ready(struct pyr_store *store)
+static struct waiter *waiters_complete_ready(struct pyr_store *store)
 {
-    struct waiter *taken = NULL;
+    struct waiter *to_wake = NULL;
     struct waiter *waiter = store->waiters_first;
     while (waiter) {
         struct waiter *next = waiter->next;
         enum pyr_err health = shard_health(waiter->shard, NULL);
-        bool is_refused = waiter_is_refused(waiter);
+        bool is_disk_full = waiter_hit_disk_full(waiter);
         bool is_ready = waiter_is_ready(store, waiter);
-        if (is_ready || is_refused || health != PYR_OK) {
+        if (is_ready || is_disk_full || health != PYR_OK) {
             enum pyr_err reason = health != PYR_OK ? health : PYR_ERR_DISK_FULL;
-            taken = waiter_take(store, waiter, is_ready ? PYR_OK : reason, taken);
+            to_wake = waiter_complete(store, waiter, is_ready ? PYR_OK : reason, to_wake);
         }
         waiter = next;
     }
-    return taken;
+    return to_wake;
 }
 
 /* A sync covers only the records that are in the WAL when it starts. Start another for waiters
  * whose records the WAL accepted later; with the policy `os`, nothing else would sync them. */
-static void waiters_ask(struct pyr_store *store)
+static void waiters_request_sync(struct pyr_store *store)
 {
     ASSERT(store->is_driven);
 
     for (struct waiter *waiter = store->waiters_first; waiter; waiter = waiter->next) {
-        if (waiter->kind == WAITER_DURABLE && !waiter->is_asked &&
+        if (waiter->kind == WAITER_DURABLE && !waiter->is_sync_requested &&
             waiter->log->partition->offset_end >= waiter->offset_end) {
-            waiter->is_asked = true;
-            shard_sync_begin(waiter->shard);
+            waiter->is_sync_requested = true;
+            shard_sync_start(waiter->shard);
         }
     }
 }
 
-/* Wake the waiters returned by waiters_take_ready (EMB-3). Called without the lock, so that they do
+/* Wake the waiters returned by waiters_complete_ready (EMB-3). Called without the lock, so that they do
  * not block on it. */
-static void waiters_post(struct waiter *taken)
+static void waiters_post(struct waiter *to_wake)
 {
-    ASSERT(taken->kind <= WAITER_PROGRESS);
+    ASSERT(to_wake->kind <= WAITER_PROGRESS);
 
-    while (taken) {
-        struct waiter *next = taken->next;
-        ASSERT(taken->is_posted); /* EMB-3 */
-        atomic_store_explicit(&taken->is_let_go, true, memory_order_release);
-        int error = sem_post(&taken->wake);
+    while (to_wake) {
+        struct waiter *next = to_wake->next;
+        ASSERT(to_wake->is_posted); /* EMB-3 */
+        atomic_store_explicit(&to_wake->is_released, true, memory_order_release);
+        int error = sem_post(&to_wake->wake);
         ASSERT(error == 0);
-        taken = next;
+        to_wake = next;
     }
 }
 
 /* -- Driving the event loop -- */
 
-void store_tend(struct pyr_store *store)
+void store_ensure_driver(struct pyr_store *store)
 {
     if (store->is_driven) {
         return;
@@ -199,17 +199,17 @@ void store_tend(struct pyr_store *store)
         }
         return; /* This waiter will become the driver (EMB-2). */
     }
-    if (store->keeper_until_ns == 0) {
+    if (store->housekeeper_until_ns == 0) {
         return; /* The housekeeper is already awake. */
     }
     uint64_t needed_ns = io_loop_timer_ns(store->loop);
-    if (io_loop_pending(store->loop) > 0 || store->has_started) {
-        uint64_t nap_end_ns = io_now_mono_ns(store->io) + KEEPER_NAP_NS;
-        needed_ns = nap_end_ns < needed_ns ? nap_end_ns : needed_ns;
+    if (io_loop_pending(store->loop) > 0 || store->has_async_appends) {
+        uint64_t next_check_ns = io_now_mono_ns(store->io) + HOUSEKEEPER_POLL_NS;
+        needed_ns = next_check_ns < needed_ns ? next_check_ns : needed_ns;
     }
-    if (needed_ns < store->keeper_until_ns) {
-        store->keeper_until_ns = 0;
-        int error = pthread_cond_signal(&store->keeper_wake);
+    if (needed_ns < store->housekeeper_until_ns) {
+        store->housekeeper_until_ns = 0;
+        int error = pthread_cond_signal(&store->housekeeper_wake);
         ASSERT(error == 0);
     }
 }
@@ -221,24 +221,24 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
     ASSERT(!store->is_driven); /* EMB-1 */
 
     store->is_driven = true;
-    store->turns++;
+    store->iterations++;
     store_unlock(store);
     io_loop_wait(store->loop, deadline_ns);
     store_lock(store);
     (void)io_loop_dispatch(store->loop);
     store_step(store);
-    log_seal_ready(store, SEAL_ROUND_DUE);
-    log_refuse_full(store);
-    waiters_ask(store);
+    log_seal_ready(store, SEAL_TRIGGER_TICK);
+    log_discard_on_disk_full(store);
+    waiters_request_sync(store);
     io_loop_flush(store->loop);
-    struct waiter *taken = waiters_take_ready(store);
-    if (taken) {
+    struct waiter *to_wake = waiters_complete_ready(store);
+    if (to_wake) {
         store_unlock(store);
-        waiters_post(taken);
+        waiters_post(to_wake);
         store_lock(store);
     }
     store->is_driven = false;
-    return taken;
+    return to_wake;
 }
 
 /* Sleep on the waiter's semaphore. Returns false on timeout. */
@@ -252,7 +252,7 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
                          : sem_clockwait(&waiter->wake, CLOCK_MONOTONIC, &until);
         if (result == 0) {
             /* ThreadSanitizer does not model sem_clockwait, so make the ordering explicit. */
-            (void)atomic_load_explicit(&waiter->is_let_go, memory_order_acquire);
+            (void)atomic_load_explicit(&waiter->is_released, memory_order_acquire);
             return true;
         }
         if (errno == ETIMEDOUT) {
@@ -265,11 +265,11 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
 /* Yield the CPU a few times, and return whether the wait ended meanwhile. When many threads share a
  * flush, this usually avoids a sleep and wakeup, which cost more than the rest of an append. Called
  * without the lock, and with is_posted set so that no thread posts the semaphore. */
-static bool waiter_doze(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
+static bool waiter_spin(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
     uint64_t now_ns = io_now_mono_ns(store->io);
-    uint64_t end_ns = deadline_ns < now_ns + DOZE_NS ? deadline_ns : now_ns + DOZE_NS;
-    for (int turn = 0; turn < DOZE_TURNS && now_ns < end_ns; turn++) {
+    uint64_t end_ns = deadline_ns < now_ns + SPIN_NS ? deadline_ns : now_ns + SPIN_NS;
+    for (int attempt = 0; attempt < SPIN_YIELDS && now_ns < end_ns; attempt++) {
         (void)sched_yield();
         if (atomic_load_explicit(&waiter->is_done, memory_order_acquire)) {
             return true;
@@ -286,7 +286,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     waiter->shard = waiter->log ? waiter->log->partition->shard : waiter->shard;
     waiter->progress = shard_progress(waiter->shard);
     atomic_init(&waiter->is_done, false);
-    atomic_init(&waiter->is_let_go, false);
+    atomic_init(&waiter->is_released, false);
     waiter->is_posted = false;
     waiter->is_listed = false;
     waiter->err = PYR_OK;
@@ -295,25 +295,25 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     if (store->is_driven && !waiter->is_passive) {
         waiter->is_posted = true;
         store_unlock(store);
-        if (waiter_doze(store, waiter, deadline_ns)) {
+        if (waiter_spin(store, waiter, deadline_ns)) {
             (void)sem_destroy(&waiter->wake);
             return waiter->err;
         }
         store_lock(store);
     }
-    bool is_late = false;
-    while (!atomic_load_explicit(&waiter->is_done, memory_order_acquire) && !is_late) {
+    bool is_timed_out = false;
+    while (!atomic_load_explicit(&waiter->is_done, memory_order_acquire) && !is_timed_out) {
         if (!store->is_driven && !waiter->is_passive) {
             waiter->is_posted = true;
             (void)store_drive(store, deadline_ns);
             waiter->is_posted = false;
-            is_late = deadline_ns != IO_TIME_NEVER && io_now_mono_ns(store->io) >= deadline_ns;
+            is_timed_out = deadline_ns != IO_TIME_NEVER && io_now_mono_ns(store->io) >= deadline_ns;
             continue;
         }
         waiter->is_posted = false;
         store_unlock(store);
-        is_late = !waiter_sleep(waiter, deadline_ns);
-        if (atomic_load_explicit(&waiter->is_done, memory_order_acquire) && !is_late) {
+        is_timed_out = !waiter_sleep(waiter, deadline_ns);
+        if (atomic_load_explicit(&waiter->is_done, memory_order_acquire) && !is_timed_out) {
             (void)sem_destroy(&waiter->wake);
             return waiter->err;
         }
@@ -326,9 +326,9 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     } else {
         waiter_remove(store, waiter);
     }
-    store_tend(store);
+    store_ensure_driver(store);
     store_unlock(store);
-    if (is_late && err != PYR_ERR_TIMEOUT && waiter->is_posted) {
+    if (is_timed_out && err != PYR_ERR_TIMEOUT && waiter->is_posted) {
         /* The wait completed just as it timed out; consume the pending post. */
         while (!waiter_sleep(waiter, IO_TIME_NEVER)) {
         }
@@ -337,12 +337,12 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     return err;
 }
 
-void store_wait_room(struct pyr_store *store, struct shard *shard)
+void store_wait_for_space(struct pyr_store *store, struct shard *shard)
 {
     shard_step(shard); /* Start the flush or checkpoint that will free space. */
     shard_kick(shard);
     struct waiter waiter = {.kind = WAITER_PROGRESS, .shard = shard};
-    uint64_t deadline_ns = io_now_mono_ns(store->io) + ROOM_RETRY_NS;
+    uint64_t deadline_ns = io_now_mono_ns(store->io) + SPACE_RETRY_NS;
     (void)store_wait_unlock(store, &waiter, deadline_ns); /* The caller retries in any case. */
     store_lock(store);
 }

@@ -25,7 +25,7 @@
  * Invariants:
  *   EMB-1  At most one thread is in io_loop_wait.
  *   EMB-2  While I/O is in flight, a thread is driving, or has been asked to drive, or the
- *          housekeeper will check within KEEPER_NAP_NS.
+ *          housekeeper will check within HOUSEKEEPER_POLL_NS.
  *   EMB-3  A waiter is woken exactly once.
  */
 #ifndef EMBED_STORE_H
@@ -44,7 +44,7 @@ struct pyr_log;
 /* The condition that a thread waits for. */
 enum waiter_kind {
     WAITER_COMMITTED, /* The log is committed up to an offset. */
-    WAITER_HANDED,    /* The log is written to the kernel up to an offset. */
+    WAITER_WRITTEN,   /* The log is written to the kernel up to an offset. */
     WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
     WAITER_PROGRESS,  /* The shard made progress, which may have freed buffer space. */
 };
@@ -56,13 +56,13 @@ struct waiter {
     struct pyr_log *log;
     struct shard *shard; /* The log's shard. Set by the caller if there is no log. */
     int64_t offset_end;
-    uint64_t progress;     /* The shard's progress counter when the wait began. */
-    bool is_asked;         /* WAITER_DURABLE: a sync that covers all its records has started. */
-    bool is_listed;        /* The waiter is in the store's list. */
-    bool is_posted;        /* Already posted, or awake; must not be posted again (EMB-3). */
-    atomic_bool is_done;   /* The wait is over, successfully or not. */
-    enum pyr_err err;      /* Written before is_done. */
-    atomic_bool is_let_go; /* Set just before the final sem_post. */
+    uint64_t progress;       /* The shard's progress counter when the wait began. */
+    bool is_sync_requested;  /* WAITER_DURABLE: a sync that covers all its records has started. */
+    bool is_listed;          /* The waiter is in the store's list. */
+    bool is_posted;          /* Already posted, or awake; must not be posted again (EMB-3). */
+    atomic_bool is_done;     /* The wait is over, successfully or not. */
+    enum pyr_err err;        /* Written before is_done. */
+    atomic_bool is_released; /* Set just before the final sem_post. */
     sem_t wake;
     struct waiter *prev;
     struct waiter *next;
@@ -73,26 +73,26 @@ struct pyr_store {
     struct io_loop *loop;
     struct shard **shards; /* One per shard of the data directory; see store_shards.c. */
     uint32_t shard_count;
-    struct folder folder;
+    struct dir dir;
     struct pyr_recovery recovery;
-    char describe[256];
-    bool has_keeper;          /* The housekeeper is running. Used only by open and close. */
+    char description[256];
+    bool has_housekeeper;     /* The housekeeper is running. Used only by open and close. */
     const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
     pthread_mutex_t lock; /* Guards the shards and all fields below. */
-    pthread_cond_t keeper_wake;
-    pthread_t keeper;
+    pthread_cond_t housekeeper_wake;
+    pthread_t housekeeper;
     bool is_cached; /* The write cache is enabled. */
     bool is_closing;
     bool is_driven;
-    bool has_started;      /* An asynchronous append started since the housekeeper's last check. */
-    uint64_t turns;        /* Number of event loop iterations so far. */
-    uint64_t keeper_turns; /* The iteration count at the housekeeper's last check. */
-    uint64_t keeper_until_ns; /* When the housekeeper will wake up; 0 while it is awake. */
+    bool has_async_appends; /* An asynchronous append started since the housekeeper's last check. */
+    uint64_t iterations;    /* Number of event loop iterations so far. */
+    uint64_t housekeeper_iterations; /* The iteration count at the housekeeper's last check. */
+    uint64_t housekeeper_until_ns;   /* When the housekeeper will wake up; 0 while it is awake. */
     struct waiter *waiters_first;
     struct waiter *waiters_last;
-    struct pyr_log *gathering; /* List of logs with an open batch. */
-    struct io_timer gather_timer;
+    struct pyr_log *open_batches; /* List of logs with an open batch. */
+    struct io_timer linger_timer;
     uint32_t log_count;
 };
 
@@ -122,7 +122,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store,
 
 /** Wait briefly for @shard to free buffer space; the caller must then retry. The caller holds the
  * store lock, which is released while waiting. */
-void store_wait_room(struct pyr_store *store, struct shard *shard);
+void store_wait_for_space(struct pyr_store *store, struct shard *shard);
 
 /** Run one event loop iteration, waiting until @deadline_ns at most, and return whether it woke a
  * sleeping waiter. There must be no other driver. The caller holds the store lock, which is
@@ -134,7 +134,7 @@ uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms);
 
 /** Ensure that some thread will drive the I/O or timer that was just started (EMB-2). The caller
  * holds the store lock. */
-void store_tend(struct pyr_store *store);
+void store_ensure_driver(struct pyr_store *store);
 
 /* -- Shards -- */
 

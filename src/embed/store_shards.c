@@ -43,9 +43,9 @@ void store_kick(struct pyr_store *store)
 
 struct shard *store_shard_of(const struct pyr_store *store, const char *name)
 {
-    ASSERT(store->shard_count == store->folder.shards);
+    ASSERT(store->shard_count == store->dir.shards);
 
-    return store->shards[folder_shard_of(name, store->shard_count)];
+    return store->shards[dir_shard_of(name, store->shard_count)];
 }
 
 /* -- Opening -- */
@@ -60,13 +60,14 @@ static void recovery_fill(struct pyr_store *store,
         .batches = report->batches,
         .records = report->records,
         .bytes_scanned = report->bytes_scanned,
-        .bytes_cut = report->bytes_cut,
+        .bytes_truncated = report->bytes_cut,
         .indexes_rebuilt = report->indexes_rebuilt,
         .quarantined = report->quarantined,
         .duration_us = duration_ns / 1000,
         .was_clean = report->was_clean,
     };
-    memcpy(store->recovery.cut_reason, report->cut_reason, sizeof store->recovery.cut_reason);
+    memcpy(store->recovery.truncate_reason, report->cut_reason,
+           sizeof store->recovery.truncate_reason);
 }
 
 /* Return the options for one shard of a store that has @shards shards. */
@@ -80,7 +81,7 @@ static struct shard_options shard_options_of(struct pyr_store *store,
     uint32_t handles = SHARD_SEGMENT_HANDLES_MAX / shards;
     uint64_t scrub_bytes = options->scrub_bytes_per_s;
     return (struct shard_options){
-        .folder = &store->folder,
+        .dir = &store->dir,
         .cache_bytes_max = cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN,
         .buffer_time_ns = (uint64_t)options->max_buffer_time_ms * 1000000,
         .wal_file_bytes = options->wal_file_bytes,
@@ -100,40 +101,41 @@ static enum pyr_err shards_open(struct pyr_store *store,
                                 struct pyr_error *reterr)
 {
     ASSERT(store->shard_count == 0);
-    ASSERT(store->folder.shards <= STORE_SHARDS_MAX);
+    ASSERT(store->dir.shards <= STORE_SHARDS_MAX);
 
-    store->shards = calloc(store->folder.shards, sizeof(struct shard *));
+    store->shards = calloc(store->dir.shards, sizeof(struct shard *));
     if (!store->shards) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open the store's shards");
     }
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && store->shard_count < store->folder.shards) {
-        struct shard_report found;
+    while (err == PYR_OK && store->shard_count < store->dir.shards) {
+        struct shard_report shard_report;
         options->index = store->shard_count;
-        err = shard_open(store->loop, options, &store->shards[store->shard_count], &found, reterr);
+        err = shard_open(store->loop, options, &store->shards[store->shard_count], &shard_report,
+                         reterr);
         if (err == PYR_OK) {
             store->shard_count++;
-            shard_report_add(report, &found);
+            shard_report_add(report, &shard_report);
         }
     }
     return err;
 }
 
 /* Reshard the store if @wanted is neither 0 nor the current number of shards. */
-static enum pyr_err shards_change(struct pyr_store *store,
-                                  const struct shard_options *options,
-                                  uint32_t wanted,
-                                  struct shard_report *report,
-                                  struct pyr_error *reterr)
+static enum pyr_err reshard_if_needed(struct pyr_store *store,
+                                      const struct shard_options *options,
+                                      uint32_t wanted,
+                                      struct shard_report *report,
+                                      struct pyr_error *reterr)
 {
     ASSERT(store->shard_count == 0);
     ASSERT(wanted <= STORE_SHARDS_MAX);
 
-    if (wanted == 0 && store->folder.shards > STORE_SHARDS_MAX) {
+    if (wanted == 0 && store->dir.shards > STORE_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "data directory '%s' has %" PRIu32
                        " shards, but an embedded store supports at most %d",
-                       store->folder.path, store->folder.shards, STORE_SHARDS_MAX);
+                       store->dir.path, store->dir.shards, STORE_SHARDS_MAX);
     }
     return reshard_run(store->loop, options, wanted, report, reterr);
 }
@@ -143,35 +145,35 @@ enum pyr_err store_shards_open(struct pyr_store *store,
                                const struct pyr_store_options *options,
                                struct pyr_error *reterr)
 {
-    const struct folder_options folder_options = {.path = path,
-                                                  .must_exist = options->must_exist,
-                                                  .shards = options->shards};
-    enum pyr_err err = folder_open(store->loop, &folder_options, &store->folder, reterr);
+    const struct dir_options dir_options = {.path = path,
+                                            .must_exist = options->must_exist,
+                                            .shards = options->shards};
+    enum pyr_err err = dir_open(store->loop, &dir_options, &store->dir, reterr);
     if (err != PYR_OK) {
         return err;
     }
     uint64_t begin_ns = io_now_mono_ns(store->io);
     struct shard_report report = {.was_clean = true};
-    uint32_t shards = options->shards > 0 ? options->shards : store->folder.shards;
+    uint32_t shards = options->shards > 0 ? options->shards : store->dir.shards;
     struct shard_options shard_options = shard_options_of(store, options, shards);
-    err = shards_change(store, &shard_options, options->shards, &report, reterr);
+    err = reshard_if_needed(store, &shard_options, options->shards, &report, reterr);
     if (err == PYR_OK) {
         err = shards_open(store, &shard_options, &report, reterr);
     }
     if (err == PYR_OK) {
-        err = folder_set_ready(&store->folder, reterr);
+        err = dir_set_ready(&store->dir, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    reshard_sweep(&store->folder);
+    reshard_remove_old_wals(&store->dir);
     recovery_fill(store, &report, io_now_mono_ns(store->io) - begin_ns);
-    const char *how = shard_describe(store->shards[0]);
+    const char *description = shard_describe(store->shards[0]);
     if (store->shard_count == 1) {
-        (void)snprintf(store->describe, sizeof store->describe, "%s", how);
+        (void)snprintf(store->description, sizeof store->description, "%s", description);
     } else {
-        (void)snprintf(store->describe, sizeof store->describe, "%s, %" PRIu32 " shards", how,
-                       store->shard_count);
+        (void)snprintf(store->description, sizeof store->description, "%s, %" PRIu32 " shards",
+                       description, store->shard_count);
     }
     return PYR_OK;
 }

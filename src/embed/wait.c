@@ -10,7 +10,7 @@
 /* The state that an append must reach before it is acknowledged. */
 enum append_wait {
     APPEND_WAIT_NONE,
-    APPEND_WAIT_HANDED,
+    APPEND_WAIT_WRITTEN,
     APPEND_WAIT_COMMITTED,
 };
 
@@ -20,7 +20,7 @@ static enum append_wait append_wait_of(const struct pyr_log *log)
     if (options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached) {
         return APPEND_WAIT_COMMITTED;
     }
-    return options->hand_over_at_once ? APPEND_WAIT_HANDED : APPEND_WAIT_NONE;
+    return options->write_through ? APPEND_WAIT_WRITTEN : APPEND_WAIT_NONE;
 }
 
 /* Wait for the condition @kind. Releases the store lock, which the caller holds. */
@@ -32,7 +32,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
 {
     struct waiter waiter = {.kind = kind, .log = log, .offset_end = offset_end};
     if (waiter_is_ready(log->store, &waiter)) {
-        store_tend(log->store);
+        store_ensure_driver(log->store);
         store_unlock(log->store);
         return PYR_OK;
     }
@@ -41,7 +41,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
         store_unlock(log->store);
         return err;
     }
-    waiter.is_asked = log->partition->offset_end >= offset_end;
+    waiter.is_sync_requested = log->partition->offset_end >= offset_end;
     err = store_wait_unlock(log->store, &waiter, deadline_ns);
     if (err == PYR_ERR_TIMEOUT) {
         return err_set(reterr, err,
@@ -61,19 +61,19 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
     return err;
 }
 
-enum pyr_err log_wait_promise_unlock(struct pyr_log *log,
-                                     int64_t offset_end,
-                                     uint64_t deadline_ns,
-                                     struct pyr_error *reterr)
+enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
+                                 int64_t offset_end,
+                                 uint64_t deadline_ns,
+                                 struct pyr_error *reterr)
 {
     switch (append_wait_of(log)) {
     case APPEND_WAIT_NONE:
-        log->has_promised = true;
-        store_tend(log->store);
+        log->has_returned_offset = true;
+        store_ensure_driver(log->store);
         store_unlock(log->store);
         return PYR_OK;
-    case APPEND_WAIT_HANDED:
-        return log_wait_unlock(log, WAITER_HANDED, offset_end, deadline_ns, reterr);
+    case APPEND_WAIT_WRITTEN:
+        return log_wait_unlock(log, WAITER_WRITTEN, offset_end, deadline_ns, reterr);
     case APPEND_WAIT_COMMITTED:
         return log_wait_unlock(log, WAITER_COMMITTED, offset_end, deadline_ns, reterr);
     }
@@ -107,9 +107,9 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
                        offset_end, log->partition->name);
     }
     if (offset_end > log->partition->offset_committed) {
-        log_seal_ready(log->store, SEAL_ROUND_WAITED);
+        log_seal_ready(log->store, SEAL_TRIGGER_WAITER);
     }
-    return log_wait_promise_unlock(log, offset_end, deadline_ns, reterr);
+    return log_wait_ack_unlock(log, offset_end, deadline_ns, reterr);
 }
 
 enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr)
@@ -120,8 +120,8 @@ enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr)
     }
     store_lock(log->store);
     int64_t offset_end = log_offset_next(log);
-    log_seal_ready(log->store, SEAL_ROUND_ALL);
-    shard_sync_begin(log->partition->shard);
+    log_seal_ready(log->store, SEAL_TRIGGER_SYNC);
+    shard_sync_start(log->partition->shard);
     err = log_wait_unlock(log, WAITER_DURABLE, offset_end, IO_TIME_NEVER, reterr);
     if (err == PYR_ERR_DISK_FULL) {
         store_lock(log->store);

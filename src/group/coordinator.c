@@ -11,7 +11,7 @@
 #include "group/internal.h"
 
 /* The value stored in `names` for each group. */
-struct group_place {
+struct group_entry {
     struct group *group;
 };
 
@@ -39,11 +39,11 @@ enum pyr_err coordinator_create(struct io *io,
 static struct group *group_find(const struct coordinator *coordinator, struct bytes name)
 {
     struct kv_view view;
-    struct group_place place = {0};
+    struct group_entry slot = {0};
     if (kv_map_get(&coordinator->names, name, &view)) {
-        memcpy(&place, view.value.data, sizeof place);
+        memcpy(&slot, view.value.data, sizeof slot);
     }
-    return place.group;
+    return slot.group;
 }
 
 struct group *group_create(struct coordinator *coordinator, struct bytes name, uint64_t now_ns)
@@ -54,8 +54,8 @@ struct group *group_create(struct coordinator *coordinator, struct bytes name, u
     if (!group) {
         return NULL;
     }
-    const struct group_place place = {group};
-    struct bytes value = {(const uint8_t *)&place, sizeof place};
+    const struct group_entry slot = {group};
+    struct bytes value = {(const uint8_t *)&slot, sizeof slot};
     if (kv_map_put(&coordinator->names, name, value, 0, NULL) != PYR_OK) {
         io_free(coordinator->io, group);
         return NULL;
@@ -67,7 +67,7 @@ struct group *group_create(struct coordinator *coordinator, struct bytes name, u
     list_init(&group->members);
     list_push_back(&coordinator->groups, &group->node);
     coordinator->bytes += sizeof *group + name.count;
-    group_due(group, now_ns);
+    group_schedule(group, now_ns);
     return group;
 }
 
@@ -78,7 +78,7 @@ void group_destroy(struct group *group)
         struct group_member *member = container_of(node, struct group_member, node);
         member->joining = NULL; /* Pending requests belong to the caller. */
         member->syncing = NULL;
-        member_remove(member, WIRE_VERDICT_NO_MEMBER);
+        group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
     }
     ASSERT(group->bytes == 0);
     if (list_is_linked(&group->unsaved)) {
@@ -140,20 +140,21 @@ static struct group_member *instance_find(const struct group *group, struct byte
 /* Find the sender of a request in @group, which may be NULL. Returns DONE if it is a member of the
  * current generation. */
 static enum wire_verdict caller_find(const struct group *group,
-                                     const struct group_caller *who,
+                                     const struct group_caller *caller,
                                      struct group_member **ret_member)
 {
-    struct group_member *member = group ? member_find(group, who->member) : NULL;
-    const struct group_member *holder = group ? instance_find(group, who->instance) : NULL;
-    if (holder && holder != member) {
+    struct group_member *member = group ? member_find(group, caller->member) : NULL;
+    const struct group_member *static_member =
+        group ? instance_find(group, caller->instance) : NULL;
+    if (static_member && static_member != member) {
         return WIRE_VERDICT_FENCED;
     }
     if (!member) {
         return WIRE_VERDICT_NO_MEMBER;
     }
     ASSERT(group->generation >= 0);
-    bool is_newest = who->generation > 0 && who->generation == group->generation;
-    if (!is_newest && !MUTANT(old_generation_heard)) { /* GRP-4 */
+    bool is_newest = caller->generation > 0 && caller->generation == group->generation;
+    if (!is_newest && !MUTANT(old_generation_accepted)) { /* GRP-4 */
         return WIRE_VERDICT_OLD;
     }
     *ret_member = member;
@@ -163,150 +164,152 @@ static enum wire_verdict caller_find(const struct group *group,
 /* -- Joining -- */
 
 /* Validate the fields of a join request. Returns DONE if they are valid. */
-static enum wire_verdict joining_check(const struct group_joining *joining)
+static enum wire_verdict validate_join(const struct group_join_request *request)
 {
-    ASSERT(joining->protocols || joining->protocol_count == 0);
-    if (joining->session_ms < GROUP_SESSION_MS_MIN || joining->session_ms > GROUP_SESSION_MS_MAX ||
-        joining->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
+    ASSERT(request->protocols || request->protocol_count == 0);
+    if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
+        request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
         return WIRE_VERDICT_SESSION;
     }
-    if (joining->type.count == 0 || joining->protocol_count == 0 ||
-        joining->protocol_count > WIRE_PROTOCOLS_MAX) {
+    if (request->type.count == 0 || request->protocol_count == 0 ||
+        request->protocol_count > WIRE_PROTOCOLS_MAX) {
         return WIRE_VERDICT_PROTOCOL;
     }
-    return joining->who.member.count == 0 ? WIRE_VERDICT_NO_MEMBER : WIRE_VERDICT_DONE;
+    return request->caller.member.count == 0 ? WIRE_VERDICT_NO_MEMBER : WIRE_VERDICT_DONE;
 }
 
-/* Return DONE if @group can accept @joining, or else the reason why not. @member is the existing
+/* Return DONE if @group can accept @request, or else the reason why not. @member is the existing
  * member, or NULL for a new one. */
 static enum wire_verdict group_admits(const struct group *group,
-                                      const struct group_joining *joining,
+                                      const struct group_join_request *request,
                                       const struct group_member *member)
 {
     struct bytes type = {group->type, group->type_bytes};
     bool is_alone = group->member_count == (member != NULL);
     if (!is_alone &&
-        !(bytes_equal(type, joining->type) && protocol_is_common(group, joining, member))) {
+        !(bytes_equal(type, request->type) && protocol_is_common(group, request, member))) {
         return WIRE_VERDICT_PROTOCOL;
     }
-    size_t freed = member ? said_bytes(member) : 0;
+    size_t freed = member ? group_member_join_bytes(member) : 0;
     ASSERT(freed <= group->bytes);
     bool is_full = (!member && group->member_count == GROUP_MEMBERS_MAX) ||
-                   !group_has_room(group, joining_bytes(joining), freed);
+                   !group_has_space(group, group_join_request_bytes(request), freed);
     return is_full ? WIRE_VERDICT_FULL : WIRE_VERDICT_DONE;
 }
 
 /* Park @wait until the group's record has been saved. */
-static void join_wait(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
+static void park_join(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
 {
     ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
     /* The new request supersedes an earlier one. */
-    wait_end(&member->joining, WIRE_VERDICT_REJOIN);
+    group_wait_complete(&member->joining, WIRE_VERDICT_REJOIN);
     member->joining = wait;
     wait->member = member;
-    member_touch(member, now_ns);
+    group_member_touch(member, now_ns);
 }
 
 /* Add @member to the next generation, starting a rebalance if necessary. */
-static void round_join(struct group_member *member,
-                       const struct group_joining *joining,
-                       struct group_wait *wait)
+static void join_rebalance(struct group_member *member,
+                           const struct group_join_request *request,
+                           struct group_wait *wait)
 {
     struct group *group = member->group;
-    uint64_t now_ns = joining->who.now_ns;
-    if (group->state != GROUP_STATE_JOINING) {
-        round_begin(group, now_ns);
+    uint64_t now_ns = request->caller.now_ns;
+    if (group->state != GROUP_STATE_PREPARING_REBALANCE) {
+        group_rebalance_start(group, now_ns);
     }
-    ASSERT(joining->type.count <= sizeof group->type);
-    memcpy(group->type, joining->type.data, joining->type.count);
-    group->type_bytes = joining->type.count;
+    ASSERT(request->type.count <= sizeof group->type);
+    memcpy(group->type, request->type.data, request->type.count);
+    group->type_bytes = request->type.count;
     member->has_joined = true;
-    join_wait(member, wait, now_ns);
-    round_look(group, now_ns);
+    park_join(member, wait, now_ns);
+    group_rebalance_try_complete(group, now_ns);
 }
 
-static void member_enter(struct group *group,
-                         const struct group_joining *joining,
-                         struct group_wait *wait)
+static void join_new_member(struct group *group,
+                            const struct group_join_request *request,
+                            struct group_wait *wait)
 {
-    struct group_member *member = member_add(group, joining);
-    uint64_t now_ns = joining->who.now_ns;
+    struct group_member *member = group_member_add(group, request);
+    uint64_t now_ns = request->caller.now_ns;
     if (!member) {
         wait->verdict = WIRE_VERDICT_FULL;
         return;
     }
     ASSERT(group->member_count > 0);
-    if (group->state == GROUP_STATE_JOINING && group->wait_ns > now_ns) {
+    if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
         uint64_t wait_ns = now_ns + GROUP_DELAY_NS; /* More members may be about to start. */
-        group->wait_ns = wait_ns < group->round_ns ? wait_ns : group->round_ns;
+        group->join_delay_ns =
+            wait_ns < group->rebalance_deadline_ns ? wait_ns : group->rebalance_deadline_ns;
     }
-    round_join(member, joining, wait);
+    join_rebalance(member, request, wait);
 }
 
 /* Handle a join from a known @member: a retry, a rejoin, or a restarted static member. */
-static void member_return(struct group_member *member,
-                          const struct group_joining *joining,
-                          struct group_wait *wait)
+static void join_known_member(struct group_member *member,
+                              const struct group_join_request *request,
+                              struct group_wait *wait)
 {
     struct group *group = member->group;
-    bool is_same = protocols_are(member, joining);
-    bool is_other = !bytes_equal(member->id, joining->who.member);
-    bool is_chief = group->chief == member;
+    bool is_same = group_member_has_same_protocols(member, request);
+    bool is_restarted = !bytes_equal(member->id, request->caller.member);
+    bool is_leader = group->leader == member;
     ASSERT(!group->is_saving);
-    if (is_other) {
-        wait_end(&member->joining, WIRE_VERDICT_FENCED);
-        wait_end(&member->syncing, WIRE_VERDICT_FENCED);
+    if (is_restarted) {
+        group_wait_complete(&member->joining, WIRE_VERDICT_FENCED);
+        group_wait_complete(&member->syncing, WIRE_VERDICT_FENCED);
     }
-    if (!member_say(member, joining)) {
+    if (!group_member_update(member, request)) {
         wait->verdict = WIRE_VERDICT_FULL;
         return;
     }
-    bool is_settled = group->state == GROUP_STATE_STABLE && (is_other || !is_chief);
-    if (is_same && is_settled && is_other) {
-        join_wait(member, wait, joining->who.now_ns);
+    bool is_stable = group->state == GROUP_STATE_STABLE && (is_restarted || !is_leader);
+    if (is_same && is_stable && is_restarted) {
+        park_join(member, wait, request->caller.now_ns);
         group_save(group); /* GRP-5: persist the new member id. */
         return;
     }
-    if (is_same && (is_settled || (group->state == GROUP_STATE_SHARING && !is_other))) {
-        member_touch(member, joining->who.now_ns);
+    if (is_same &&
+        (is_stable || (group->state == GROUP_STATE_COMPLETING_REBALANCE && !is_restarted))) {
+        group_member_touch(member, request->caller.now_ns);
         wait->verdict = WIRE_VERDICT_DONE; /* A retry: the member missed the earlier response. */
         return;
     }
-    round_join(member, joining, wait);
+    join_rebalance(member, request, wait);
 }
 
 bool coordinator_join(struct coordinator *coordinator,
-                      const struct group_joining *joining,
+                      const struct group_join_request *request,
                       struct group_wait *wait)
 {
-    const struct group_caller *who = &joining->who;
-    struct group *group = group_find(coordinator, who->group);
-    *wait = (struct group_wait){.verdict = joining_check(joining)};
+    const struct group_caller *caller = &request->caller;
+    struct group *group = group_find(coordinator, caller->group);
+    *wait = (struct group_wait){.verdict = validate_join(request)};
     if (wait->verdict != WIRE_VERDICT_DONE) {
         return true;
     }
     if (group && group->is_saving) {
         return false;
     }
-    struct group_member *member = group ? member_find(group, who->member) : NULL;
-    struct group_member *holder = group ? instance_find(group, who->instance) : NULL;
-    if (holder && holder != member && !joining->is_new) {
+    struct group_member *member = group ? member_find(group, caller->member) : NULL;
+    struct group_member *static_member = group ? instance_find(group, caller->instance) : NULL;
+    if (static_member && static_member != member && !request->is_new) {
         wait->verdict = WIRE_VERDICT_FENCED;
         return true;
     }
-    member = holder ? holder : member;
-    if (!member && !joining->is_new) {
+    member = static_member ? static_member : member;
+    if (!member && !request->is_new) {
         wait->verdict = WIRE_VERDICT_NO_MEMBER;
         return true;
     }
-    group = group ? group : group_create(coordinator, who->group, who->now_ns);
-    wait->verdict = group ? group_admits(group, joining, member) : WIRE_VERDICT_FULL;
+    group = group ? group : group_create(coordinator, caller->group, caller->now_ns);
+    wait->verdict = group ? group_admits(group, request, member) : WIRE_VERDICT_FULL;
     if (wait->verdict == WIRE_VERDICT_DONE) {
         wait->verdict = WIRE_VERDICT_WAIT;
         if (member) {
-            member_return(member, joining, wait);
+            join_known_member(member, request, wait);
         } else {
-            member_enter(group, joining, wait);
+            join_new_member(group, request, wait);
         }
     }
     return true;
@@ -315,21 +318,21 @@ bool coordinator_join(struct coordinator *coordinator,
 /* -- Assignments -- */
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
-static enum wire_verdict shares_take(struct group *group,
-                                     const struct wire_group_share *shares,
-                                     uint32_t count)
+static enum wire_verdict store_assignments(struct group *group,
+                                           const struct wire_group_assignment *shares,
+                                           uint32_t count)
 {
     size_t bytes = 0;
-    ASSERT(group->state == GROUP_STATE_SHARING);
+    ASSERT(group->state == GROUP_STATE_COMPLETING_REBALANCE);
     for (uint32_t index = 0; index < count; index++) {
         bytes += shares[index].assignment.count;
     }
-    if (!group_has_room(group, bytes, 0)) {
+    if (!group_has_space(group, bytes, 0)) {
         return WIRE_VERDICT_FULL;
     }
     for (uint32_t index = 0; index < count; index++) {
         struct group_member *member = member_find(group, shares[index].member);
-        if (member && !member_give(member, shares[index].assignment)) {
+        if (member && !group_member_set_assignment(member, shares[index].assignment)) {
             return WIRE_VERDICT_FULL; /* The group leader will retry. */
         }
     }
@@ -337,35 +340,35 @@ static enum wire_verdict shares_take(struct group *group,
 }
 
 bool coordinator_sync(struct coordinator *coordinator,
-                      const struct group_caller *who,
-                      const struct wire_group_share *shares,
+                      const struct group_caller *caller,
+                      const struct wire_group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait)
 {
-    struct group *group = group_find(coordinator, who->group);
+    struct group *group = group_find(coordinator, caller->group);
     struct group_member *member = NULL;
     if (group && group->is_saving) {
         return false;
     }
-    *wait = (struct group_wait){.verdict = caller_find(group, who, &member)};
+    *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
     if (wait->verdict != WIRE_VERDICT_DONE) {
         return true;
     }
     ASSERT(member && group->state != GROUP_STATE_EMPTY);
-    member_touch(member, who->now_ns);
+    group_member_touch(member, caller->now_ns);
     member->has_synced = true;
-    if (group->state == GROUP_STATE_JOINING) {
+    if (group->state == GROUP_STATE_PREPARING_REBALANCE) {
         wait->verdict = WIRE_VERDICT_REJOIN;
-    } else if (group->state == GROUP_STATE_SHARING) {
-        wait->verdict =
-            group->chief == member ? shares_take(group, shares, count) : WIRE_VERDICT_DONE;
+    } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
+        wait->verdict = group->leader == member ? store_assignments(group, assignments, count)
+                                                : WIRE_VERDICT_DONE;
         if (wait->verdict == WIRE_VERDICT_DONE) {
             wait->verdict = WIRE_VERDICT_WAIT;
             wait->member = member;
-            wait_end(&member->syncing, WIRE_VERDICT_REJOIN);
+            group_wait_complete(&member->syncing, WIRE_VERDICT_REJOIN);
             member->syncing = wait;
         }
-        if (wait->verdict == WIRE_VERDICT_WAIT && group->chief == member) {
+        if (wait->verdict == WIRE_VERDICT_WAIT && group->leader == member) {
             group->state = GROUP_STATE_STABLE;
             group_save(group); /* GRP-5 */
         }
@@ -376,29 +379,29 @@ bool coordinator_sync(struct coordinator *coordinator,
 /* -- Other requests -- */
 
 bool coordinator_heartbeat(struct coordinator *coordinator,
-                           const struct group_caller *who,
+                           const struct group_caller *caller,
                            struct group_wait *wait)
 {
-    const struct group *group = group_find(coordinator, who->group);
+    const struct group *group = group_find(coordinator, caller->group);
     struct group_member *member = NULL;
     if (group && group->is_saving) {
         return false;
     }
-    *wait = (struct group_wait){.verdict = caller_find(group, who, &member)};
+    *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
     if (wait->verdict == WIRE_VERDICT_DONE) {
         ASSERT(member);
-        member_touch(member, who->now_ns);
-        bool is_called = group->state == GROUP_STATE_JOINING && !member->has_joined;
-        wait->verdict = is_called ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
+        group_member_touch(member, caller->now_ns);
+        bool must_rejoin = group->state == GROUP_STATE_PREPARING_REBALANCE && !member->has_joined;
+        wait->verdict = must_rejoin ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
     }
     return true;
 }
 
 bool coordinator_leave(struct coordinator *coordinator,
-                       const struct group_caller *who,
+                       const struct group_caller *caller,
                        struct group_wait *wait)
 {
-    struct group *group = group_find(coordinator, who->group);
+    struct group *group = group_find(coordinator, caller->group);
     *wait = (struct group_wait){.verdict = WIRE_VERDICT_NO_MEMBER};
     if (!group) {
         return true;
@@ -406,56 +409,59 @@ bool coordinator_leave(struct coordinator *coordinator,
     if (group->is_saving) {
         return false;
     }
-    struct group_member *holder = instance_find(group, who->instance);
-    struct group_member *member = who->member.count > 0 ? member_find(group, who->member) : holder;
-    if (holder && holder != member) {
+    struct group_member *static_member = instance_find(group, caller->instance);
+    struct group_member *member =
+        caller->member.count > 0 ? member_find(group, caller->member) : static_member;
+    if (static_member && static_member != member) {
         wait->verdict = WIRE_VERDICT_FENCED;
     } else if (member) {
         wait->verdict = WIRE_VERDICT_DONE;
-        member_remove(member, WIRE_VERDICT_NO_MEMBER);
-        if (group->state != GROUP_STATE_JOINING) {
-            round_begin(group, who->now_ns);
+        group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+        if (group->state != GROUP_STATE_PREPARING_REBALANCE) {
+            group_rebalance_start(group, caller->now_ns);
         }
-        round_look(group, who->now_ns);
+        group_rebalance_try_complete(group, caller->now_ns);
     }
     return true;
 }
 
-bool coordinator_commit(struct coordinator *coordinator,
-                        const struct group_caller *who,
-                        struct group_wait *wait)
+bool coordinator_validate_commit(struct coordinator *coordinator,
+                                 const struct group_caller *caller,
+                                 struct group_wait *wait)
 {
-    const struct group *group = group_find(coordinator, who->group);
+    const struct group *group = group_find(coordinator, caller->group);
     struct group_member *member = NULL;
     if (group && group->is_saving) {
         return false;
     }
     *wait = (struct group_wait){.verdict = WIRE_VERDICT_DONE};
-    if (who->member.count == 0) {
+    if (caller->member.count == 0) {
         bool has_members = group && group->member_count > 0;
         wait->verdict = has_members ? WIRE_VERDICT_HAS_MEMBERS : WIRE_VERDICT_DONE;
         return true;
     }
-    wait->verdict = caller_find(group, who, &member); /* GRP-4 */
+    wait->verdict = caller_find(group, caller, &member); /* GRP-4 */
     if (wait->verdict == WIRE_VERDICT_DONE) {
         ASSERT(member);
-        member_touch(member, who->now_ns);
-        bool is_between = group->state == GROUP_STATE_SHARING;
-        wait->verdict = is_between ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
+        group_member_touch(member, caller->now_ns);
+        bool is_rebalancing = group->state == GROUP_STATE_COMPLETING_REBALANCE;
+        wait->verdict = is_rebalancing ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
     }
     return true;
 }
 
-void coordinator_forget(struct coordinator *coordinator, struct group_wait *wait, uint64_t now_ns)
+void coordinator_cancel_wait(struct coordinator *coordinator,
+                             struct group_wait *wait,
+                             uint64_t now_ns)
 {
     struct group_member *member = wait->member;
     ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
     ASSERT(member->group->coordinator == coordinator);
-    struct group_wait **place = member->joining == wait ? &member->joining : &member->syncing;
-    ASSERT(*place == wait);
-    *place = NULL;
+    struct group_wait **slot = member->joining == wait ? &member->joining : &member->syncing;
+    ASSERT(*slot == wait);
+    *slot = NULL;
     wait->member = NULL;
-    member_touch(member, now_ns);
+    group_member_touch(member, now_ns);
 }
 
 uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
@@ -474,7 +480,7 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
             continue;
         }
         if (group->deadline_ns <= now_ns) {
-            round_expire(group, now_ns);
+            group_expire_members(group, now_ns);
         }
         next_ns = group->deadline_ns < next_ns ? group->deadline_ns : next_ns;
     }
@@ -482,14 +488,14 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         coordinator->due_ns = next_ns;
         return next_ns;
     }
-    uint64_t least_ns = now_ns + GROUP_LOOK_NS;
+    uint64_t least_ns = now_ns + GROUP_POLL_NS;
     coordinator->due_ns = next_ns > least_ns ? next_ns : least_ns;
     return coordinator->due_ns;
 }
 
 /* -- Records -- */
 
-struct group *coordinator_unsaved(struct coordinator *coordinator)
+struct group *coordinator_next_unsaved(struct coordinator *coordinator)
 {
     struct list_node *node = list_first(&coordinator->unsaved);
     if (!node) {
@@ -518,18 +524,18 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
     }
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        wait_end(&member->joining, WIRE_VERDICT_DONE);
+        group_wait_complete(&member->joining, WIRE_VERDICT_DONE);
         if (group->state == GROUP_STATE_STABLE) {
-            wait_end(&member->syncing, WIRE_VERDICT_DONE);
+            group_wait_complete(&member->syncing, WIRE_VERDICT_DONE);
         }
         if (member->has_joined || member->has_synced) {
-            member_touch(member, now_ns);
+            group_member_touch(member, now_ns);
         }
     }
-    if (group->state == GROUP_STATE_SHARING) {
-        group->round_ns = now_ns + group_patience_ns(group);
+    if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
+        group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
     }
-    group_due(group, now_ns + GROUP_LOOK_NS);
+    group_schedule(group, now_ns + GROUP_POLL_NS);
 }
 
 /* -- Queries -- */
@@ -539,18 +545,18 @@ const struct group *coordinator_find(const struct coordinator *coordinator, stru
     return group_find(coordinator, name);
 }
 
-struct group_view group_look(const struct group *group)
+struct group_view group_get_description(const struct group *group)
 {
     ASSERT(group->generation >= 0);
     return (struct group_view){.state = group->state,
                                .generation = group->generation,
                                .type = {group->type, group->type_bytes},
                                .protocol = {group->protocol, group->protocol_bytes},
-                               .chief = group->chief ? group->chief->id : (struct bytes){0},
+                               .leader = group->leader ? group->leader->id : (struct bytes){0},
                                .member_count = group->member_count};
 }
 
-static struct wire_group_member member_look(const struct group_member *member)
+static struct wire_group_member member_to_wire(const struct group_member *member)
 {
     const struct group *group = member->group;
     struct bytes metadata = {0};
@@ -567,7 +573,7 @@ void group_members(const struct group *group, struct wire_group_member *ret_memb
 {
     uint32_t count = 0;
     LIST_FOREACH (node, &group->members) {
-        ret_members[count++] = member_look(container_of(node, struct group_member, node));
+        ret_members[count++] = member_to_wire(container_of(node, struct group_member, node));
     }
     ASSERT(count == group->member_count);
 }
@@ -578,12 +584,12 @@ bool group_member_find(const struct group *group,
 {
     const struct group_member *member = member_find(group, id);
     if (member) {
-        *ret_member = member_look(member);
+        *ret_member = member_to_wire(member);
     }
     return member != NULL;
 }
 
-uint32_t coordinator_groups(const struct coordinator *coordinator)
+uint32_t coordinator_group_count(const struct coordinator *coordinator)
 {
     ASSERT(coordinator->names.count <= UINT32_MAX);
     return (uint32_t)coordinator->names.count;

@@ -21,7 +21,7 @@
  *        saved; call again after coordinator_saved.
  *     2. Read the result from wait->verdict. If it is WIRE_VERDICT_WAIT, check again after
  *        later calls.
- *     3. Append the record of each group returned by coordinator_unsaved. Once it is committed
+ *     3. Append the record of each group returned by coordinator_next_unsaved. Once it is committed
  *        and applied, call coordinator_saved.
  *
  * Invariants:
@@ -47,8 +47,8 @@ struct group_member;
 /* These values also appear on the wire. */
 enum group_state {
     GROUP_STATE_EMPTY,
-    GROUP_STATE_JOINING,
-    GROUP_STATE_SHARING,
+    GROUP_STATE_PREPARING_REBALANCE,
+    GROUP_STATE_COMPLETING_REBALANCE,
     GROUP_STATE_STABLE,
 };
 
@@ -63,8 +63,8 @@ struct group_caller {
 };
 
 /* A request to join a group. */
-struct group_joining {
-    struct group_caller who;
+struct group_join_request {
+    struct group_caller caller;
     /* The member id has just been generated. A Kafka listener must track the ids that it has
      * issued. */
     bool is_new;
@@ -77,7 +77,7 @@ struct group_joining {
 };
 
 /* The result of a request, which may arrive later. While the verdict is WIRE_VERDICT_WAIT, the
- * caller must keep this struct valid, until coordinator_forget or coordinator_clear. */
+ * caller must keep this struct valid, until coordinator_cancel_wait or coordinator_clear. */
 struct group_wait {
     enum wire_verdict verdict;
     struct group_member *member; /* Private to the coordinator. */
@@ -102,40 +102,42 @@ void coordinator_clear(struct coordinator *coordinator);
 
 /** Handle a join request. When it is DONE, get the generation through coordinator_find. */
 bool coordinator_join(struct coordinator *coordinator,
-                      const struct group_joining *joining,
+                      const struct group_join_request *request,
                       struct group_wait *wait);
 
-/** Handle a sync request, which from the group leader carries the @count assignments at @shares.
+/** Handle a sync request, which from the group leader carries the @count assignments at @assignments.
  * When it is DONE, get the member's assignment with group_member_find. */
 bool coordinator_sync(struct coordinator *coordinator,
-                      const struct group_caller *who,
-                      const struct wire_group_share *shares,
+                      const struct group_caller *caller,
+                      const struct wire_group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait);
 
 /** Handle a heartbeat, which extends the member's session. */
 bool coordinator_heartbeat(struct coordinator *coordinator,
-                           const struct group_caller *who,
+                           const struct group_caller *caller,
                            struct group_wait *wait);
 
 /** Remove a member, identified by its member id or by its instance id alone. */
 bool coordinator_leave(struct coordinator *coordinator,
-                       const struct group_caller *who,
+                       const struct group_caller *caller,
                        struct group_wait *wait);
 
-/** Check whether @who may commit offsets. It must be a member of the current generation or, if the
+/** Check whether @caller may commit offsets. It must be a member of the current generation or, if the
  * group has no members, have an empty member id. */
-bool coordinator_commit(struct coordinator *coordinator,
-                        const struct group_caller *who,
-                        struct group_wait *wait);
+bool coordinator_validate_commit(struct coordinator *coordinator,
+                                 const struct group_caller *caller,
+                                 struct group_wait *wait);
 
 /** Return whether any pending request has completed since the last call. If so, the caller should
  * check all of them. */
-bool coordinator_has_decided(struct coordinator *coordinator);
+bool coordinator_has_completions(struct coordinator *coordinator);
 
 /** Cancel the pending request @wait, whose client will be told to retry. The member's session
  * restarts at @now_ns. */
-void coordinator_forget(struct coordinator *coordinator, struct group_wait *wait, uint64_t now_ns);
+void coordinator_cancel_wait(struct coordinator *coordinator,
+                             struct group_wait *wait,
+                             uint64_t now_ns);
 
 /** Process the session and rebalance timeouts that have expired by @now_ns. Returns when to call
  * again, or UINT64_MAX if nothing is pending. */
@@ -145,7 +147,7 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns);
 
 /** Dequeue the next group whose record must be written, or return NULL. The group does not change
  * until coordinator_saved. */
-struct group *coordinator_unsaved(struct coordinator *coordinator);
+struct group *coordinator_next_unsaved(struct coordinator *coordinator);
 
 /** Return the name of @group. */
 struct bytes group_name(const struct group *group);
@@ -176,7 +178,7 @@ struct group_view {
     int32_t generation;
     struct bytes type;
     struct bytes protocol; /* The protocol chosen for this generation. */
-    struct bytes chief;    /* The member id of the group leader. */
+    struct bytes leader;   /* The member id of the group leader. */
     uint32_t member_count;
 };
 
@@ -184,7 +186,7 @@ struct group_view {
 const struct group *coordinator_find(const struct coordinator *coordinator, struct bytes name);
 
 /** Return a summary of @group. */
-struct group_view group_look(const struct group *group);
+struct group_view group_get_description(const struct group *group);
 
 /** Fill @ret_members, which must have one element per member, with the members of @group. */
 void group_members(const struct group *group, struct wire_group_member *ret_members);
@@ -195,6 +197,6 @@ bool group_member_find(const struct group *group,
                        struct wire_group_member *ret_member);
 
 /** Return the number of loaded groups. */
-uint32_t coordinator_groups(const struct coordinator *coordinator);
+uint32_t coordinator_group_count(const struct coordinator *coordinator);
 
 #endif /* GROUP_COORDINATOR_H */

@@ -22,9 +22,10 @@ enum {
     AT_STATE = 1,
     AT_GENERATION = 2,
     AT_MEMBERS = 6,
-    AT_CHIEF = 10,
+    AT_LEADER = 10,
     MEMBER_HEAD_BYTES = 8, /* Session timeout and rebalance timeout. */
-    TEXTS = 5, /* Strings per member: id, instance id, client id, protocols and assignment. */
+    STRINGS_PER_MEMBER =
+        5, /* Strings per member: id, instance id, client id, protocols and assignment. */
 };
 
 /* -- Writing -- */
@@ -32,54 +33,54 @@ enum {
 size_t group_record_bytes(const struct group *group)
 {
     size_t bytes = HEAD_BYTES + (2 * sizeof(uint32_t)) + group->type_bytes + group->protocol_bytes;
-    ASSERT(group->state != GROUP_STATE_JOINING);
-    bytes += group->member_count * (MEMBER_HEAD_BYTES + (TEXTS * sizeof(uint32_t)));
+    ASSERT(group->state != GROUP_STATE_PREPARING_REBALANCE);
+    bytes += group->member_count * (MEMBER_HEAD_BYTES + (STRINGS_PER_MEMBER * sizeof(uint32_t)));
     return bytes + group->bytes;
 }
 
-/* Write @text with a length prefix at *@place, and advance the pointer. */
-static void part_put(uint8_t **place, struct bytes text)
+/* Write @text with a length prefix at *@cursor, and advance the pointer. */
+static void put_string(uint8_t **cursor, struct bytes text)
 {
-    put_le32(*place, (uint32_t)text.count);
-    *place += sizeof(uint32_t);
+    put_le32(*cursor, (uint32_t)text.count);
+    *cursor += sizeof(uint32_t);
     if (text.count > 0) {
-        memcpy(*place, text.data, text.count);
+        memcpy(*cursor, text.data, text.count);
     }
-    *place += text.count;
+    *cursor += text.count;
 }
 
 void group_record_put(const struct group *group, uint8_t *data)
 {
-    uint8_t *place = data + HEAD_BYTES;
-    uint32_t chief = 0;
+    uint8_t *cursor = data + HEAD_BYTES;
+    uint32_t leader = 0;
     uint32_t index = 0;
-    part_put(&place, (struct bytes){group->type, group->type_bytes});
-    part_put(&place, (struct bytes){group->protocol, group->protocol_bytes});
+    put_string(&cursor, (struct bytes){group->type, group->type_bytes});
+    put_string(&cursor, (struct bytes){group->protocol, group->protocol_bytes});
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
-        chief = member == group->chief ? index : chief;
+        leader = member == group->leader ? index : leader;
         index++;
-        put_le32(place, member->session_ms);
-        put_le32(place + sizeof(uint32_t), member->rebalance_ms);
-        place += MEMBER_HEAD_BYTES;
-        part_put(&place, member->id);
-        part_put(&place, member->instance);
-        part_put(&place, member->client);
-        part_put(&place, member->protocols);
-        part_put(&place, member->assignment);
+        put_le32(cursor, member->session_ms);
+        put_le32(cursor + sizeof(uint32_t), member->rebalance_ms);
+        cursor += MEMBER_HEAD_BYTES;
+        put_string(&cursor, member->id);
+        put_string(&cursor, member->instance);
+        put_string(&cursor, member->client);
+        put_string(&cursor, member->protocols);
+        put_string(&cursor, member->assignment);
     }
     data[0] = VERSION;
     data[AT_STATE] = (uint8_t)group->state;
     put_le32(data + AT_GENERATION, (uint32_t)group->generation);
     put_le32(data + AT_MEMBERS, group->member_count);
-    put_le32(data + AT_CHIEF, chief);
-    ASSERT(place == data + group_record_bytes(group));
+    put_le32(data + AT_LEADER, leader);
+    ASSERT(cursor == data + group_record_bytes(group));
 }
 
 /* -- Reading -- */
 
 /* Consume a length-prefixed string from @rest. Returns false if it is truncated or too long. */
-static bool part_get(struct bytes *rest, size_t bytes_max, struct bytes *ret_text)
+static bool get_string(struct bytes *rest, size_t bytes_max, struct bytes *ret_text)
 {
     ASSERT(rest->data);
     if (rest->count < sizeof(uint32_t)) {
@@ -112,36 +113,36 @@ enum pyr_err group_record_head(struct bytes record,
     struct group_record_head head = {.state = record.data[AT_STATE],
                                      .generation = (int32_t)get_le32(record.data + AT_GENERATION),
                                      .members = get_le32(record.data + AT_MEMBERS),
-                                     .chief = get_le32(record.data + AT_CHIEF)};
+                                     .leader = get_le32(record.data + AT_LEADER)};
     bool is_empty = head.state == GROUP_STATE_EMPTY;
-    bool has_state =
-        is_empty || head.state == GROUP_STATE_SHARING || head.state == GROUP_STATE_STABLE;
+    bool has_state = is_empty || head.state == GROUP_STATE_COMPLETING_REBALANCE ||
+                     head.state == GROUP_STATE_STABLE;
     struct bytes rest = {record.data + HEAD_BYTES, record.count - HEAD_BYTES};
-    if (!part_get(&rest, WIRE_NAME_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
+    if (!get_string(&rest, WIRE_NAME_BYTES_MAX, &head.type) || !has_state || head.generation < 0 ||
         head.members > GROUP_MEMBERS_MAX || is_empty != (head.members == 0) ||
-        (!is_empty && head.chief >= head.members)) {
+        (!is_empty && head.leader >= head.members)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "group record has an invalid header");
     }
     *ret_head = head;
     return PYR_OK;
 }
 
-/* Decode a member's protocols from @text into @joining, using @rows as storage. Returns false if
+/* Decode a member's protocols from @text into @request, using @rows as storage. Returns false if
  * they are malformed or do not include @chosen. */
 static bool protocols_get(struct bytes text,
                           struct bytes chosen,
                           struct wire_group_protocol *rows,
-                          struct group_joining *joining)
+                          struct group_join_request *request)
 {
     bool has_chosen = false;
     struct protocol protocol;
-    joining->protocols = rows;
-    while (joining->protocol_count < WIRE_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
+    request->protocols = rows;
+    while (request->protocol_count < WIRE_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
         has_chosen = has_chosen || bytes_equal(protocol.name, chosen);
-        rows[joining->protocol_count++] =
+        rows[request->protocol_count++] =
             (struct wire_group_protocol){.name = protocol.name, .metadata = protocol.metadata};
     }
-    ASSERT(joining->protocol_count <= WIRE_PROTOCOLS_MAX);
+    ASSERT(request->protocol_count <= WIRE_PROTOCOLS_MAX);
     return has_chosen && text.count == 0;
 }
 
@@ -149,31 +150,31 @@ static bool protocols_get(struct bytes text,
 static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t now_ns)
 {
     struct wire_group_protocol rows[WIRE_PROTOCOLS_MAX];
-    struct group_joining joining = {0};
+    struct group_join_request request = {0};
     struct bytes protocols;
     struct bytes assignment;
     struct bytes chosen = {group->protocol, group->protocol_bytes};
     if (rest->count < MEMBER_HEAD_BYTES) {
         return PYR_ERR_CORRUPT;
     }
-    joining.session_ms = get_le32(rest->data);
-    joining.rebalance_ms = get_le32(rest->data + sizeof(uint32_t));
+    request.session_ms = get_le32(rest->data);
+    request.rebalance_ms = get_le32(rest->data + sizeof(uint32_t));
     *rest = (struct bytes){rest->data + MEMBER_HEAD_BYTES, rest->count - MEMBER_HEAD_BYTES};
-    bool is_read = part_get(rest, WIRE_NAME_BYTES_MAX, &joining.who.member) &&
-                   part_get(rest, WIRE_NAME_BYTES_MAX, &joining.who.instance) &&
-                   part_get(rest, WIRE_NAME_BYTES_MAX, &joining.client) &&
-                   part_get(rest, GROUP_BYTES_MAX, &protocols) &&
-                   part_get(rest, GROUP_BYTES_MAX, &assignment) &&
-                   protocols_get(protocols, chosen, rows, &joining);
-    if (!is_read || joining.who.member.count == 0 || joining.session_ms < GROUP_SESSION_MS_MIN ||
-        joining.session_ms > GROUP_SESSION_MS_MAX) {
+    bool is_read = get_string(rest, WIRE_NAME_BYTES_MAX, &request.caller.member) &&
+                   get_string(rest, WIRE_NAME_BYTES_MAX, &request.caller.instance) &&
+                   get_string(rest, WIRE_NAME_BYTES_MAX, &request.client) &&
+                   get_string(rest, GROUP_BYTES_MAX, &protocols) &&
+                   get_string(rest, GROUP_BYTES_MAX, &assignment) &&
+                   protocols_get(protocols, chosen, rows, &request);
+    if (!is_read || request.caller.member.count == 0 || request.session_ms < GROUP_SESSION_MS_MIN ||
+        request.session_ms > GROUP_SESSION_MS_MAX) {
         return PYR_ERR_CORRUPT;
     }
-    struct group_member *member = member_add(group, &joining);
-    if (!member || !member_give(member, assignment)) {
+    struct group_member *member = group_member_add(group, &request);
+    if (!member || !group_member_set_assignment(member, assignment)) {
         return PYR_ERR_NO_MEMORY;
     }
-    member_touch(member, now_ns);
+    group_member_touch(member, now_ns);
     return PYR_OK;
 }
 
@@ -186,7 +187,7 @@ static enum pyr_err body_get(struct group *group,
     struct bytes protocol;
     ASSERT(group->member_count == 0);
     ASSERT(head->type.data);
-    if (!part_get(&rest, sizeof group->protocol, &protocol)) {
+    if (!get_string(&rest, sizeof group->protocol, &protocol)) {
         return PYR_ERR_CORRUPT;
     }
     memcpy(group->type, head->type.data, head->type.count);
@@ -196,8 +197,8 @@ static enum pyr_err body_get(struct group *group,
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < head->members && err == PYR_OK; index++) {
         err = member_get(group, &rest, now_ns);
-        if (index == head->chief && err == PYR_OK) {
-            group->chief = container_of(list_last(&group->members), struct group_member, node);
+        if (index == head->leader && err == PYR_OK) {
+            group->leader = container_of(list_last(&group->members), struct group_member, node);
         }
     }
     return err == PYR_OK && rest.count > 0 ? PYR_ERR_CORRUPT : err;
@@ -232,6 +233,6 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
         return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,
                        (const char *)name.data);
     }
-    group->round_ns = now_ns + group_patience_ns(group);
+    group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
     return PYR_OK;
 }

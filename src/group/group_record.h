@@ -18,7 +18,7 @@ struct group_record_head {
     uint8_t state; /* An enum group_state. */
     int32_t generation;
     uint32_t members;
-    uint32_t chief;    /* The group leader's index among the members. */
+    uint32_t leader;   /* The group leader's index among the members. */
     struct bytes type; /* The protocol type. Points into the record. */
 };
 

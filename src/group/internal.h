@@ -14,14 +14,14 @@
 struct group_member {
     struct list_node node; /* In join order. */
     struct group *group;
-    uint8_t *said; /* One allocation that holds the next four fields. */
+    uint8_t *join_data; /* One allocation that holds the next four fields. */
     struct bytes id;
     struct bytes instance;
     struct bytes client;
     /* For each protocol: name length (2 bytes), name, metadata length (4 bytes), metadata. */
     struct bytes protocols;
-    uint8_t *given;          /* The allocation that holds `assignment`. */
-    struct bytes assignment; /* For the current generation. */
+    uint8_t *assignment_data; /* The allocation that holds `assignment`. */
+    struct bytes assignment;  /* For the current generation. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
     uint64_t deadline_ns; /* When the session expires. Ignored while a request is pending. */
@@ -34,17 +34,17 @@ struct group_member {
 struct group {
     struct coordinator *coordinator;
     struct list_node node;
-    struct list_node unsaved; /* Linked until coordinator_unsaved returns the group. */
+    struct list_node unsaved; /* Linked until coordinator_next_unsaved returns the group. */
     bool is_saving; /* The group's record is being committed, and the group must not change. */
     enum group_state state;
     int32_t generation;
     struct list members;
     uint32_t member_count;
-    struct group_member *chief; /* NULL if the group is empty or its leader has left. */
-    size_t bytes;               /* Total size of the members' metadata and assignments. */
-    uint64_t wait_ns;           /* The join phase waits for more members at least until then. */
-    uint64_t round_ns;          /* When the current rebalance phase times out. */
-    uint64_t deadline_ns;       /* No timeout expires before this time. */
+    struct group_member *leader;    /* NULL if the group is empty or its leader has left. */
+    size_t bytes;                   /* Total size of the members' metadata and assignments. */
+    uint64_t join_delay_ns;         /* The join phase waits for more members at least until then. */
+    uint64_t rebalance_deadline_ns; /* When the current rebalance phase times out. */
+    uint64_t deadline_ns;           /* No timeout expires before this time. */
     uint8_t type[WIRE_NAME_BYTES_MAX];
     uint8_t protocol[WIRE_NAME_BYTES_MAX];
     size_t type_bytes;
@@ -60,8 +60,8 @@ struct coordinator {
     struct list unsaved;
     uint64_t bytes;  /* Memory used by all groups, including their structs. */
     uint64_t due_ns; /* No timeout expires before this time. */
-    /* A pending request has completed since coordinator_has_decided was last called. */
-    bool has_decided;
+    /* A pending request has completed since coordinator_has_completions was last called. */
+    bool has_completions;
 };
 
 /* -- coordinator.c -- */
@@ -75,37 +75,39 @@ void group_destroy(struct group *group);
 
 /* -- members.c -- */
 
-/** Return the bytes needed to store the ids and protocols of @joining. */
-size_t joining_bytes(const struct group_joining *joining);
+/** Return the bytes needed to store the ids and protocols of @request. */
+size_t group_join_request_bytes(const struct group_join_request *request);
 
 /** Return the bytes used by the ids and protocols of @member. */
-size_t said_bytes(const struct group_member *member);
+size_t group_member_join_bytes(const struct group_member *member);
 
 /** Return whether the per-group and total memory limits allow adding @added bytes and freeing
  * @freed. */
-bool group_has_room(const struct group *group, size_t added, size_t freed);
+bool group_has_space(const struct group *group, size_t added, size_t freed);
 
-/** Return whether @member has exactly the protocols and metadata of @joining. */
-bool protocols_are(const struct group_member *member, const struct group_joining *joining);
+/** Return whether @member has exactly the protocols and metadata of @request. */
+bool group_member_has_same_protocols(const struct group_member *member,
+                                     const struct group_join_request *request);
 
-/** Add a member from the request @joining. Returns NULL if out of memory. */
-struct group_member *member_add(struct group *group, const struct group_joining *joining);
+/** Add a member from the request @request. Returns NULL if out of memory. */
+struct group_member *group_member_add(struct group *group,
+                                      const struct group_join_request *request);
 
-/** Update the ids, protocols and timeouts of @member from @joining. If out of memory, changes
+/** Update the ids, protocols and timeouts of @member from @request. If out of memory, changes
  * nothing and returns false. */
-bool member_say(struct group_member *member, const struct group_joining *joining);
+bool group_member_update(struct group_member *member, const struct group_join_request *request);
 
 /** Store a copy of @assignment in @member. Returns false if out of memory. */
-bool member_give(struct group_member *member, struct bytes assignment);
+bool group_member_set_assignment(struct group_member *member, struct bytes assignment);
 
 /** Free @member, and complete its pending requests with @verdict. */
-void member_remove(struct group_member *member, enum wire_verdict verdict);
+void group_member_remove(struct group_member *member, enum wire_verdict verdict);
 
 /** Complete the request *@wait, if there is one, with @verdict, and clear the pointer. */
-void wait_end(struct group_wait **wait, enum wire_verdict verdict);
+void group_wait_complete(struct group_wait **wait, enum wire_verdict verdict);
 
 /** Restart the session timeout of @member at @now_ns. */
-void member_touch(struct group_member *member, uint64_t now_ns);
+void group_member_touch(struct group_member *member, uint64_t now_ns);
 
 /* -- Protocols -- */
 
@@ -123,28 +125,28 @@ bool protocol_next(struct bytes *rest, struct protocol *ret_protocol);
  * support it. */
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data);
 
-/** Return whether some protocol of @joining is supported by all members of @group other than
+/** Return whether some protocol of @request is supported by all members of @group other than
  * @except. */
 bool protocol_is_common(const struct group *group,
-                        const struct group_joining *joining,
+                        const struct group_join_request *request,
                         const struct group_member *except);
 
 /* -- rebalance.c -- */
 
 /** Return the longest rebalance timeout of any member of @group. */
-uint64_t group_patience_ns(const struct group *group);
+uint64_t group_rebalance_timeout_ns(const struct group *group);
 
 /** Start a rebalance, which all members must join. */
-void round_begin(struct group *group, uint64_t now_ns);
+void group_rebalance_start(struct group *group, uint64_t now_ns);
 
 /** Start the next generation if all members have joined or the rebalance has timed out. */
-void round_look(struct group *group, uint64_t now_ns);
+void group_rebalance_try_complete(struct group *group, uint64_t now_ns);
 
 /** Remove the members that have timed out by @now_ns, and start or continue the rebalance. */
-void round_expire(struct group *group, uint64_t now_ns);
+void group_expire_members(struct group *group, uint64_t now_ns);
 
 /** Schedule a timeout check for @group no later than @due_ns. */
-void group_due(struct group *group, uint64_t due_ns);
+void group_schedule(struct group *group, uint64_t due_ns);
 
 /** Queue the record of @group for writing. */
 void group_save(struct group *group);

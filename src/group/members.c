@@ -11,32 +11,32 @@
 
 /* -- Pending requests -- */
 
-void wait_end(struct group_wait **wait, enum wire_verdict verdict)
+void group_wait_complete(struct group_wait **wait, enum wire_verdict verdict)
 {
     ASSERT(verdict != WIRE_VERDICT_WAIT);
     if (*wait) {
         ASSERT((*wait)->verdict == WIRE_VERDICT_WAIT);
-        (*wait)->member->group->coordinator->has_decided = true;
+        (*wait)->member->group->coordinator->has_completions = true;
         (*wait)->verdict = verdict;
         (*wait)->member = NULL;
         *wait = NULL;
     }
 }
 
-bool coordinator_has_decided(struct coordinator *coordinator)
+bool coordinator_has_completions(struct coordinator *coordinator)
 {
-    bool has_decided = coordinator->has_decided;
-    coordinator->has_decided = false;
-    return has_decided;
+    bool has_completions = coordinator->has_completions;
+    coordinator->has_completions = false;
+    return has_completions;
 }
 
-void member_touch(struct group_member *member, uint64_t now_ns)
+void group_member_touch(struct group_member *member, uint64_t now_ns)
 {
     struct group *group = member->group;
     struct coordinator *coordinator = group->coordinator;
     ASSERT(member->session_ms > 0);
     member->deadline_ns = now_ns + member->session_ms * NS_PER_MS;
-    group_due(group, member->deadline_ns);
+    group_schedule(group, member->deadline_ns);
     ASSERT(coordinator->due_ns <= member->deadline_ns);
 }
 
@@ -78,68 +78,69 @@ bool protocol_find(const struct group_member *member, struct bytes name, struct 
 }
 
 bool protocol_is_common(const struct group *group,
-                        const struct group_joining *joining,
+                        const struct group_join_request *request,
                         const struct group_member *except)
 {
-    ASSERT(joining->protocols || joining->protocol_count == 0);
-    for (uint32_t index = 0; index < joining->protocol_count; index++) {
-        uint32_t knowing = except != NULL;
+    ASSERT(request->protocols || request->protocol_count == 0);
+    for (uint32_t index = 0; index < request->protocol_count; index++) {
+        uint32_t supporters = except != NULL;
         LIST_FOREACH (node, &group->members) {
             const struct group_member *member = container_of(node, struct group_member, node);
             struct bytes metadata;
-            knowing += member != except &&
-                       protocol_find(member, joining->protocols[index].name, &metadata);
+            supporters += member != except &&
+                          protocol_find(member, request->protocols[index].name, &metadata);
         }
-        if (knowing == group->member_count) {
+        if (supporters == group->member_count) {
             return true;
         }
     }
     return false;
 }
 
-static size_t protocols_bytes(const struct group_joining *joining)
+static size_t protocols_bytes(const struct group_join_request *request)
 {
     size_t bytes = 0;
-    ASSERT(joining->protocol_count <= WIRE_PROTOCOLS_MAX);
-    for (uint32_t index = 0; index < joining->protocol_count; index++) {
-        bytes += sizeof(uint16_t) + joining->protocols[index].name.count + sizeof(uint32_t) +
-                 joining->protocols[index].metadata.count;
+    ASSERT(request->protocol_count <= WIRE_PROTOCOLS_MAX);
+    for (uint32_t index = 0; index < request->protocol_count; index++) {
+        bytes += sizeof(uint16_t) + request->protocols[index].name.count + sizeof(uint32_t) +
+                 request->protocols[index].metadata.count;
     }
     return bytes;
 }
 
-/* Copy @data to *@place, advance the pointer, and return the copy. */
-static struct bytes put_bytes(uint8_t **place, struct bytes data)
+/* Copy @data to *@cursor, advance the pointer, and return the copy. */
+static struct bytes put_bytes(uint8_t **cursor, struct bytes data)
 {
-    struct bytes copy = {*place, data.count};
+    struct bytes copy = {*cursor, data.count};
     if (data.count > 0) {
-        memcpy(*place, data.data, data.count);
+        memcpy(*cursor, data.data, data.count);
     }
-    *place += data.count;
+    *cursor += data.count;
     return copy;
 }
 
-static void protocols_put(const struct group_joining *joining, uint8_t *place)
+static void protocols_put(const struct group_join_request *request, uint8_t *cursor)
 {
-    for (uint32_t index = 0; index < joining->protocol_count; index++) {
-        const struct wire_group_protocol *protocol = &joining->protocols[index];
-        put_le16(place, (uint16_t)protocol->name.count);
-        place += sizeof(uint16_t);
-        (void)put_bytes(&place, protocol->name);
-        put_le32(place, (uint32_t)protocol->metadata.count);
-        place += sizeof(uint32_t);
-        (void)put_bytes(&place, protocol->metadata);
+    for (uint32_t index = 0; index < request->protocol_count; index++) {
+        const struct wire_group_protocol *protocol = &request->protocols[index];
+        put_le16(cursor, (uint16_t)protocol->name.count);
+        cursor += sizeof(uint16_t);
+        (void)put_bytes(&cursor, protocol->name);
+        put_le32(cursor, (uint32_t)protocol->metadata.count);
+        cursor += sizeof(uint32_t);
+        (void)put_bytes(&cursor, protocol->metadata);
     }
 }
 
-bool protocols_are(const struct group_member *member, const struct group_joining *joining)
+bool group_member_has_same_protocols(const struct group_member *member,
+                                     const struct group_join_request *request)
 {
     struct bytes rest = member->protocols;
     struct protocol protocol = {0};
-    for (uint32_t index = 0; index < joining->protocol_count; index++) {
+    for (uint32_t index = 0; index < request->protocol_count; index++) {
         if (!protocol_next(&rest, &protocol) ||
-            !bytes_equal(protocol.name, joining->protocols[index].name) ||
-            !bytes_equal(protocol.metadata, joining->protocols[index].metadata)) {
+            !bytes_equal(protocol.name, request->protocols[index].name) ||
+            !bytes_equal(protocol.metadata, request->protocols[index].metadata)) {
             return false;
         }
     }
@@ -148,7 +149,7 @@ bool protocols_are(const struct group_member *member, const struct group_joining
 
 /* -- Members -- */
 
-bool group_has_room(const struct group *group, size_t added, size_t freed)
+bool group_has_space(const struct group *group, size_t added, size_t freed)
 {
     ASSERT(group->bytes >= freed);
     ASSERT(group->coordinator->bytes >= group->bytes);
@@ -165,60 +166,60 @@ static void count_bytes(struct group_member *member, size_t added, size_t remove
     group->coordinator->bytes = group->coordinator->bytes + added - removed;
 }
 
-size_t said_bytes(const struct group_member *member)
+size_t group_member_join_bytes(const struct group_member *member)
 {
     return member->id.count + member->instance.count + member->client.count +
            member->protocols.count;
 }
 
-size_t joining_bytes(const struct group_joining *joining)
+size_t group_join_request_bytes(const struct group_join_request *request)
 {
-    return joining->who.member.count + joining->who.instance.count + joining->client.count +
-           protocols_bytes(joining);
+    return request->caller.member.count + request->caller.instance.count + request->client.count +
+           protocols_bytes(request);
 }
 
-bool member_say(struct group_member *member, const struct group_joining *joining)
+bool group_member_update(struct group_member *member, const struct group_join_request *request)
 {
-    size_t bytes = joining_bytes(joining);
-    uint8_t *said = io_alloc(member->group->coordinator->io, bytes, 1);
-    ASSERT(joining->session_ms > 0);
-    if (!said) {
+    size_t bytes = group_join_request_bytes(request);
+    uint8_t *data = io_alloc(member->group->coordinator->io, bytes, 1);
+    ASSERT(request->session_ms > 0);
+    if (!data) {
         return false;
     }
-    count_bytes(member, bytes, said_bytes(member));
-    uint8_t *place = said;
-    member->id = put_bytes(&place, joining->who.member);
-    member->instance = put_bytes(&place, joining->who.instance);
-    member->client = put_bytes(&place, joining->client);
-    protocols_put(joining, place);
-    member->protocols = (struct bytes){place, bytes - (size_t)(place - said)};
-    member->session_ms = joining->session_ms;
-    member->rebalance_ms = joining->rebalance_ms;
-    io_free(member->group->coordinator->io, member->said);
-    member->said = said;
+    count_bytes(member, bytes, group_member_join_bytes(member));
+    uint8_t *cursor = data;
+    member->id = put_bytes(&cursor, request->caller.member);
+    member->instance = put_bytes(&cursor, request->caller.instance);
+    member->client = put_bytes(&cursor, request->client);
+    protocols_put(request, cursor);
+    member->protocols = (struct bytes){cursor, bytes - (size_t)(cursor - data)};
+    member->session_ms = request->session_ms;
+    member->rebalance_ms = request->rebalance_ms;
+    io_free(member->group->coordinator->io, member->join_data);
+    member->join_data = data;
     return true;
 }
 
-bool member_give(struct group_member *member, struct bytes assignment)
+bool group_member_set_assignment(struct group_member *member, struct bytes assignment)
 {
     struct io *io = member->group->coordinator->io;
-    uint8_t *given = NULL;
+    uint8_t *assignment_copy = NULL;
     ASSERT(assignment.data || assignment.count == 0);
     if (assignment.count > 0) {
-        given = io_alloc(io, assignment.count, 1);
-        if (!given) {
+        assignment_copy = io_alloc(io, assignment.count, 1);
+        if (!assignment_copy) {
             return false;
         }
-        memcpy(given, assignment.data, assignment.count);
+        memcpy(assignment_copy, assignment.data, assignment.count);
     }
     count_bytes(member, assignment.count, member->assignment.count);
-    io_free(io, member->given);
-    member->given = given;
-    member->assignment = (struct bytes){given, assignment.count};
+    io_free(io, member->assignment_data);
+    member->assignment_data = assignment_copy;
+    member->assignment = (struct bytes){assignment_copy, assignment.count};
     return true;
 }
 
-struct group_member *member_add(struct group *group, const struct group_joining *joining)
+struct group_member *group_member_add(struct group *group, const struct group_join_request *request)
 {
     struct io *io = group->coordinator->io;
     struct group_member *member = io_alloc(io, sizeof *member, _Alignof(struct group_member));
@@ -227,7 +228,7 @@ struct group_member *member_add(struct group *group, const struct group_joining 
         return NULL;
     }
     member->group = group;
-    if (!member_say(member, joining)) {
+    if (!group_member_update(member, request)) {
         io_free(io, member);
         return NULL;
     }
@@ -237,21 +238,21 @@ struct group_member *member_add(struct group *group, const struct group_joining 
     return member;
 }
 
-void member_remove(struct group_member *member, enum wire_verdict verdict)
+void group_member_remove(struct group_member *member, enum wire_verdict verdict)
 {
     struct group *group = member->group;
     struct io *io = group->coordinator->io;
     ASSERT(group->member_count > 0);
-    wait_end(&member->joining, verdict);
-    wait_end(&member->syncing, verdict);
-    count_bytes(member, 0, said_bytes(member) + member->assignment.count);
+    group_wait_complete(&member->joining, verdict);
+    group_wait_complete(&member->syncing, verdict);
+    count_bytes(member, 0, group_member_join_bytes(member) + member->assignment.count);
     list_remove(&member->node);
     group->member_count--;
     group->coordinator->bytes -= sizeof *member;
-    if (group->chief == member) {
-        group->chief = NULL;
+    if (group->leader == member) {
+        group->leader = NULL;
     }
-    io_free(io, member->said);
-    io_free(io, member->given);
+    io_free(io, member->join_data);
+    io_free(io, member->assignment_data);
     io_free(io, member);
 }

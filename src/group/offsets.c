@@ -39,7 +39,7 @@ enum {
 
 struct offsets {
     struct io *io;
-    struct kv_rows rows;
+    struct kv_local_table rows;
     struct kv_map groups;
     struct kv_map idle;
     int64_t offset_end;
@@ -53,7 +53,7 @@ struct row_key {
 };
 
 /* A group's entry in `groups`. */
-struct group_state {
+struct group_summary {
     uint32_t rows;
     int64_t time_ms;
 };
@@ -169,7 +169,7 @@ enum pyr_err offsets_create(struct io *io,
                        "out of memory allocating the consumer offsets table");
     }
     offsets->io = io;
-    kv_rows_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
+    kv_local_table_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->groups, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->idle, io, seed, MAP_BYTES_MAX);
     *ret_offsets = offsets;
@@ -179,7 +179,7 @@ enum pyr_err offsets_create(struct io *io,
 void offsets_destroy(struct offsets *offsets)
 {
     if (offsets) {
-        kv_rows_clear(&offsets->rows);
+        kv_local_table_clear(&offsets->rows);
         kv_map_clear(&offsets->groups);
         kv_map_clear(&offsets->idle);
         io_free(offsets->io, offsets);
@@ -187,22 +187,22 @@ void offsets_destroy(struct offsets *offsets)
 }
 
 /* Return the entry of @group, which has zero rows if the group does not exist. */
-static struct group_state find_group(const struct offsets *offsets, struct bytes group)
+static struct group_summary find_group(const struct offsets *offsets, struct bytes group)
 {
     struct kv_view view;
     if (!kv_map_get(&offsets->groups, group, &view)) {
-        return (struct group_state){0};
+        return (struct group_summary){0};
     }
     ASSERT(view.value.count == GROUP_VALUE_BYTES);
-    return (struct group_state){.rows = get_le32(view.value.data),
-                                .time_ms = (int64_t)get_le64(view.value.data + 4)};
+    return (struct group_summary){.rows = get_le32(view.value.data),
+                                  .time_ms = (int64_t)get_le64(view.value.data + 4)};
 }
 
 /* Update both indexes for a change of @group from @before to @after. */
 static enum pyr_err set_group(struct offsets *offsets,
                               struct bytes group,
-                              struct group_state before,
-                              struct group_state after,
+                              struct group_summary before,
+                              struct group_summary after,
                               struct pyr_error *reterr)
 {
     ASSERT(before.rows > 0 || after.rows > 0);
@@ -237,26 +237,26 @@ static enum pyr_err apply(struct offsets *offsets,
 {
     ASSERT(!offsets->has_failed);
     struct bytes group = group_of(record->key);
-    struct group_state before = find_group(offsets, group);
-    struct group_state after = before;
+    struct group_summary before = find_group(offsets, group);
+    struct group_summary after = before;
     const struct kv_change change = {.key = record->key,
                                      .value = record->value,
                                      .is_deletion = record_is_null(record->value)};
-    bool is_there = kv_rows_get(&offsets->rows, record->key) != NULL;
-    enum pyr_err err = kv_rows_apply(&offsets->rows, &change, record->offset, reterr);
-    if (err != PYR_OK || (change.is_deletion && !is_there)) {
+    bool is_found = kv_local_table_get(&offsets->rows, record->key) != NULL;
+    enum pyr_err err = kv_local_table_apply(&offsets->rows, &change, record->offset, reterr);
+    if (err != PYR_OK || (change.is_deletion && !is_found)) {
         return err;
     }
     if (change.is_deletion) {
         after.rows--;
         return set_group(offsets, group, before, after, reterr);
     }
-    after.rows += !is_there;
+    after.rows += !is_found;
     after.time_ms = record->timestamp > before.time_ms ? record->timestamp : before.time_ms;
     return set_group(offsets, group, before, after, reterr);
 }
 
-enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct pyr_error *reterr)
+enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct pyr_error *reterr)
 {
     if (offsets->has_failed) {
         return err_set(reterr, PYR_ERR_FAILED,
@@ -282,11 +282,11 @@ enum pyr_err offsets_fold(struct offsets *offsets, struct bytes batches, struct 
     return err == PYR_OK ? end_err : err;
 }
 
-void offsets_restart(struct offsets *offsets, int64_t offset)
+void offsets_reset(struct offsets *offsets, int64_t offset)
 {
     ASSERT(offset >= offsets->offset_end);
 
-    kv_rows_clear(&offsets->rows);
+    kv_local_table_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);
     offsets->offset_end = offset;
@@ -298,7 +298,7 @@ int64_t offsets_end(const struct offsets *offsets)
     return offsets->offset_end;
 }
 
-uint32_t offsets_groups(const struct offsets *offsets)
+uint32_t offsets_group_count(const struct offsets *offsets)
 {
     ASSERT(offsets->groups.count == offsets->idle.count);
     return (uint32_t)offsets->groups.count;
@@ -323,7 +323,7 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct grou
         return false;
     }
     struct row_key key = make_key(group, row);
-    const struct kv_entry *entry = kv_rows_get(&offsets->rows, key_bytes(&key));
+    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
     if (!entry) {
         return false;
     }
@@ -339,7 +339,7 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct grou
     }
     struct row_key prefix = make_key(group, NULL);
     struct row_key key = row->partition < 0 ? prefix : make_key(group, row);
-    const struct kv_entry *entry = kv_rows_after(&offsets->rows, key_bytes(&key));
+    const struct kv_entry *entry = kv_local_table_after(&offsets->rows, key_bytes(&key));
     if (!entry || !kv_has_prefix(kv_entry_key(entry), key_bytes(&prefix))) {
         return false;
     }
@@ -357,7 +357,7 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         return err;
     }
     uint32_t new_rows = 0;
-    bool is_more = false;
+    bool grows = false;
     for (size_t index = 0; index < commit->row_count; index++) {
         struct group_offset row = commit->rows[index];
         if (row.partition < 0 || row.offset < 0 ||
@@ -367,16 +367,16 @@ static enum pyr_err check_commit(const struct offsets *offsets,
                            ", %zu bytes of metadata",
                            row.partition, row.offset, row.metadata.count);
         }
-        bool is_there = offsets_find(offsets, commit->group, &row);
-        new_rows += !is_there;
-        is_more = is_more || !is_there || commit->rows[index].metadata.count > row.metadata.count;
+        bool is_found = offsets_find(offsets, commit->group, &row);
+        new_rows += !is_found;
+        grows = grows || !is_found || commit->rows[index].metadata.count > row.metadata.count;
     }
     if (find_group(offsets, commit->group).rows + new_rows > OFFSETS_GROUP_ROWS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a group can commit offsets for at most %d partitions",
                        OFFSETS_GROUP_ROWS_MAX);
     }
-    if (offsets_is_full(offsets) && is_more) {
+    if (offsets_is_full(offsets) && grows) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the consumer offsets table is full; delete unused groups");
     }
@@ -409,7 +409,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
     if (err == PYR_OK) {
         *ret_batch = (struct offsets_batch){.expected_end = -1};
         if (commit->row_count > 0) {
-            ret_batch->batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+            ret_batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         }
     }
     return err;
@@ -421,7 +421,7 @@ bool offsets_members(const struct offsets *offsets, struct bytes group, struct b
         return false;
     }
     struct row_key key = make_members_key(group);
-    const struct kv_entry *entry = kv_rows_get(&offsets->rows, key_bytes(&key));
+    const struct kv_entry *entry = kv_local_table_get(&offsets->rows, key_bytes(&key));
     if (!entry) {
         return false;
     }
@@ -469,17 +469,17 @@ static enum pyr_err members_batch(struct bytes group,
     struct record record = {.timestamp = now_ms, .key = key_bytes(&key), .value = value};
     enum pyr_err err = builder_add(&builder, &record, reterr);
     if (err == PYR_OK) {
-        batch->batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+        batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     }
     return err;
 }
 
-enum pyr_err offsets_keep_members(struct bytes group,
-                                  struct bytes record,
-                                  int64_t now_ms,
-                                  struct bytes_mut memory,
-                                  struct offsets_batch *ret_batch,
-                                  struct pyr_error *reterr)
+enum pyr_err offsets_store_members(struct bytes group,
+                                   struct bytes record,
+                                   int64_t now_ms,
+                                   struct bytes_mut memory,
+                                   struct offsets_batch *ret_batch,
+                                   struct pyr_error *reterr)
 {
     struct offsets_batch batch = {.expected_end = -1};
     ASSERT(is_group_name(group));
@@ -490,12 +490,12 @@ enum pyr_err offsets_keep_members(struct bytes group,
     return err;
 }
 
-enum pyr_err offsets_forget(const struct offsets *offsets,
-                            struct bytes group,
-                            int64_t now_ms,
-                            struct bytes_mut memory,
-                            struct offsets_batch *ret_batch,
-                            struct pyr_error *reterr)
+enum pyr_err offsets_delete_group(const struct offsets *offsets,
+                                  struct bytes group,
+                                  int64_t now_ms,
+                                  struct bytes_mut memory,
+                                  struct offsets_batch *ret_batch,
+                                  struct pyr_error *reterr)
 {
     struct offsets_batch batch = {.expected_end = offsets->offset_end};
     struct builder builder;
@@ -514,7 +514,7 @@ enum pyr_err offsets_forget(const struct offsets *offsets,
         err = builder_add(&builder, &record, reterr);
     }
     if (builder.record_count > 0) { /* If not everything fit, the next call deletes the rest. */
-        batch.batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+        batch.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     } else if (err != PYR_OK) {
         return err;
     }
@@ -549,7 +549,7 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
                           .count = oldest.key.count - IDLE_TIME_BYTES};
     struct bytes members = {0};
     if (!offsets_members(offsets, group, &members) || !has_members(members)) {
-        enum pyr_err err = offsets_forget(offsets, group, now_ms, memory, ret_batch, reterr);
+        enum pyr_err err = offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
         ret_batch->group = err == PYR_OK ? group : ret_batch->group;
         return err;
     }

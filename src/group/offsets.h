@@ -49,7 +49,7 @@ struct group_offset {
 struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
-    /* Set by offsets_expire to the affected group. Valid until the next offsets_fold. */
+    /* Set by offsets_expire to the affected group. Valid until the next offsets_apply. */
     struct bytes group;
 };
 
@@ -71,27 +71,27 @@ void offsets_destroy(struct offsets *offsets);
  *
  * Fails like kv_replay_end, with PYR_ERR_VERSION or PYR_ERR_CORRUPT for an undecodable record, or
  * with PYR_ERR_NO_MEMORY. After one of the last three, every call fails with PYR_ERR_FAILED until
- * offsets_restart.
+ * offsets_reset.
  */
-MUST_CHECK enum pyr_err offsets_fold(struct offsets *offsets,
-                                     struct bytes batches,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offsets_apply(struct offsets *offsets,
+                                      struct bytes batches,
+                                      struct pyr_error *reterr);
 
 /** Clear the table and continue at @offset, the new log start. Compaction guarantees that the rest
  * of the log holds all live records. */
-void offsets_restart(struct offsets *offsets, int64_t offset);
+void offsets_reset(struct offsets *offsets, int64_t offset);
 
 /** Return the next offset to apply. */
 int64_t offsets_end(const struct offsets *offsets);
 
 /** Return the number of groups. */
-uint32_t offsets_groups(const struct offsets *offsets);
+uint32_t offsets_group_count(const struct offsets *offsets);
 
 /**
  * Look up the committed offset of @group for the topic and partition in @row, and fill in the rest
  * of @row. Returns false if there is none.
  *
- * The metadata is valid until the next offsets_fold.
+ * The metadata is valid until the next offsets_apply.
  */
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row);
 
@@ -134,12 +134,12 @@ MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
 /** Build the batch that deletes @group and its offsets; it is empty if there is no such group.
  * @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. If concurrent commits have pushed the group
  * past OFFSETS_GROUP_ROWS_MAX, the batch deletes only as much as fits. */
-MUST_CHECK enum pyr_err offsets_forget(const struct offsets *offsets,
-                                       struct bytes group,
-                                       int64_t now_ms,
-                                       struct bytes_mut memory,
-                                       struct offsets_batch *ret_batch,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offsets_delete_group(const struct offsets *offsets,
+                                             struct bytes group,
+                                             int64_t now_ms,
+                                             struct bytes_mut memory,
+                                             struct offsets_batch *ret_batch,
+                                             struct pyr_error *reterr);
 
 /* -- Groups and their membership records (see coordinator.h) -- */
 
@@ -150,20 +150,20 @@ MUST_CHECK enum pyr_err offsets_group_check(struct bytes group, struct pyr_error
 bool offsets_is_full(const struct offsets *offsets);
 
 /** Advance @group to the next group name in order. Start with an empty name. Returns false at the
- * end. The name is valid until the next offsets_fold. */
+ * end. The name is valid until the next offsets_apply. */
 bool offsets_group_next(const struct offsets *offsets, struct bytes *group);
 
 /** Find the membership record of @group. Returns false if there is none. The record is valid until
- * the next offsets_fold. */
+ * the next offsets_apply. */
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record);
 
 /** Build the batch that stores @record as the membership record of @group. PYR_ERR_TOO_LARGE:
  * @memory is too small. */
-MUST_CHECK enum pyr_err offsets_keep_members(struct bytes group,
-                                             struct bytes record,
-                                             int64_t now_ms,
-                                             struct bytes_mut memory,
-                                             struct offsets_batch *ret_batch,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offsets_store_members(struct bytes group,
+                                              struct bytes record,
+                                              int64_t now_ms,
+                                              struct bytes_mut memory,
+                                              struct offsets_batch *ret_batch,
+                                              struct pyr_error *reterr);
 
 #endif /* GROUP_OFFSETS_H */

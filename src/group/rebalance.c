@@ -2,8 +2,8 @@
 /*
  * The rebalance, which takes a group from one generation to the next.
  *
- *     1. round_begin: heartbeat responses tell the members to rejoin.
- *     2. round_look: once all have joined or the timeout expires, choose a leader and a protocol.
+ *     1. group_rebalance_start: heartbeat responses tell the members to rejoin.
+ *     2. group_rebalance_try_complete: once all have joined or the timeout expires, choose a leader and a protocol.
  *     3. group_save: commit the group's record, then respond to the pending joins.
  *
  * A dynamic member that does not rejoin in time is removed. A static member stays until its session
@@ -14,7 +14,7 @@
 #include "base/mutant.h"
 #include "group/internal.h"
 
-void group_due(struct group *group, uint64_t due_ns)
+void group_schedule(struct group *group, uint64_t due_ns)
 {
     struct coordinator *coordinator = group->coordinator;
     ASSERT(due_ns > 0);
@@ -29,7 +29,7 @@ void group_save(struct group *group)
     list_push_back(&group->coordinator->unsaved, &group->unsaved);
 }
 
-uint64_t group_patience_ns(const struct group *group)
+uint64_t group_rebalance_timeout_ns(const struct group *group)
 {
     uint32_t most_ms = 0;
     ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
@@ -40,31 +40,31 @@ uint64_t group_patience_ns(const struct group *group)
     return most_ms * NS_PER_MS;
 }
 
-void round_begin(struct group *group, uint64_t now_ns)
+void group_rebalance_start(struct group *group, uint64_t now_ns)
 {
     ASSERT(!group->is_saving);
-    ASSERT(group->state != GROUP_STATE_JOINING);
+    ASSERT(group->state != GROUP_STATE_PREPARING_REBALANCE);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        wait_end(&member->syncing, WIRE_VERDICT_REJOIN);
+        group_wait_complete(&member->syncing, WIRE_VERDICT_REJOIN);
         member->has_joined = false;
         member->has_synced = false;
     }
-    group->wait_ns = group->state == GROUP_STATE_EMPTY ? now_ns + GROUP_DELAY_NS : now_ns;
-    group->round_ns = now_ns + group_patience_ns(group);
-    group->state = GROUP_STATE_JOINING;
-    group_due(group, group->wait_ns);
+    group->join_delay_ns = group->state == GROUP_STATE_EMPTY ? now_ns + GROUP_DELAY_NS : now_ns;
+    group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
+    group->state = GROUP_STATE_PREPARING_REBALANCE;
+    group_schedule(group, group->join_delay_ns);
 }
 
 /* Remove the dynamic members that have not rejoined. Returns whether any member has rejoined. */
-static bool late_remove(struct group *group)
+static bool remove_late_members(struct group *group)
 {
     bool has_any = false;
-    ASSERT(group->state == GROUP_STATE_JOINING);
+    ASSERT(group->state == GROUP_STATE_PREPARING_REBALANCE);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         if (!member->has_joined && member->instance.count == 0) {
-            member_remove(member, WIRE_VERDICT_NO_MEMBER);
+            group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
             continue;
         }
         has_any = has_any || member->has_joined;
@@ -72,7 +72,7 @@ static bool late_remove(struct group *group)
     return has_any;
 }
 
-static bool is_known_to_all(const struct group *group, struct bytes name)
+static bool is_supported_by_all(const struct group *group, struct bytes name)
 {
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
@@ -96,9 +96,9 @@ static uint32_t name_find(const struct bytes *names, uint32_t count, struct byte
 }
 
 /* Return the index of the protocol that @member prefers among the @count @names. */
-static uint32_t liked_best(const struct group_member *member,
-                           const struct bytes *names,
-                           uint32_t count)
+static uint32_t preferred_protocol(const struct group_member *member,
+                                   const struct bytes *names,
+                                   uint32_t count)
 {
     struct bytes rest = member->protocols;
     struct protocol protocol;
@@ -122,7 +122,7 @@ static void protocol_choose(struct group *group)
     struct bytes rest = first->protocols;
     struct protocol protocol;
     while (name_count < WIRE_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
-        if (is_known_to_all(group, protocol.name)) {
+        if (is_supported_by_all(group, protocol.name)) {
             names[name_count++] = protocol.name;
         }
     }
@@ -130,7 +130,8 @@ static void protocol_choose(struct group *group)
     uint32_t votes[WIRE_PROTOCOLS_MAX] = {0};
     uint32_t most = 0;
     LIST_FOREACH (other, &group->members) {
-        votes[liked_best(container_of(other, struct group_member, node), names, name_count)]++;
+        votes[preferred_protocol(container_of(other, struct group_member, node), names,
+                                 name_count)]++;
     }
     for (uint32_t index = 1; index < name_count; index++) {
         most = votes[index] > votes[most] ? index : most;
@@ -141,83 +142,88 @@ static void protocol_choose(struct group *group)
     group->protocol_bytes = best.count;
 }
 
-static void generation_begin(struct group *group)
+static void start_generation(struct group *group)
 {
-    ASSERT(group->state == GROUP_STATE_JOINING);
+    ASSERT(group->state == GROUP_STATE_PREPARING_REBALANCE);
     group->generation++; /* GRP-3 */
     group->protocol_bytes = 0;
     group->state = GROUP_STATE_EMPTY;
     if (group->member_count > 0) {
-        group->state = GROUP_STATE_SHARING;
+        group->state = GROUP_STATE_COMPLETING_REBALANCE;
         protocol_choose(group);
     }
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        bool is_chief = !group->chief || !group->chief->has_joined;
-        group->chief = is_chief && member->has_joined ? member : group->chief;
-        bool is_given = MUTANT(shares_kept) || member_give(member, (struct bytes){0});
-        ASSERT(is_given); /* Clearing an assignment does not allocate. */
+        bool is_leader = !group->leader || !group->leader->has_joined;
+        group->leader = is_leader && member->has_joined ? member : group->leader;
+        bool is_cleared =
+            MUTANT(assignments_kept) || group_member_set_assignment(member, (struct bytes){0});
+        ASSERT(is_cleared); /* Clearing an assignment does not allocate. */
     }
     group_save(group); /* GRP-5 */
 }
 
-void round_look(struct group *group, uint64_t now_ns)
+void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
 {
     uint32_t joined = 0;
-    if (group->state != GROUP_STATE_JOINING || group->is_saving) {
+    if (group->state != GROUP_STATE_PREPARING_REBALANCE || group->is_saving) {
         return;
     }
     LIST_FOREACH (node, &group->members) {
         joined += container_of(node, struct group_member, node)->has_joined;
     }
     ASSERT(joined <= group->member_count);
-    bool is_whole = joined == group->member_count;
-    if (is_whole && (group->wait_ns <= now_ns || joined == 0)) {
-        generation_begin(group);
+    bool have_all_joined = joined == group->member_count;
+    if (have_all_joined && (group->join_delay_ns <= now_ns || joined == 0)) {
+        start_generation(group);
         return;
     }
-    if (group->round_ns > now_ns) {
-        group_due(group, is_whole ? group->wait_ns : group->round_ns);
+    if (group->rebalance_deadline_ns > now_ns) {
+        group_schedule(group,
+                       have_all_joined ? group->join_delay_ns : group->rebalance_deadline_ns);
         return;
     }
-    if (late_remove(group) || group->member_count == 0) {
-        generation_begin(group);
+    if (remove_late_members(group) || group->member_count == 0) {
+        start_generation(group);
         return;
     }
     /* Only absent static members remain; keep waiting for them. */
-    group->round_ns = now_ns + group_patience_ns(group);
-    group_due(group, group->round_ns);
+    group->rebalance_deadline_ns = now_ns + group_rebalance_timeout_ns(group);
+    group_schedule(group, group->rebalance_deadline_ns);
 }
 
 /* Return whether the session or sync timeout of @member has expired by @now_ns. */
-static bool is_over(const struct group_member *member, uint64_t now_ns)
+static bool has_timed_out(const struct group_member *member, uint64_t now_ns)
 {
     const struct group *group = member->group;
     ASSERT(!group->is_saving);
     if (member->joining || member->syncing) {
         return false;
     }
-    bool is_late = group->state == GROUP_STATE_SHARING && group->round_ns <= now_ns;
+    bool is_late =
+        group->state == GROUP_STATE_COMPLETING_REBALANCE && group->rebalance_deadline_ns <= now_ns;
     return member->deadline_ns <= now_ns || (is_late && !member->has_synced);
 }
 
-void round_expire(struct group *group, uint64_t now_ns)
+void group_expire_members(struct group *group, uint64_t now_ns)
 {
-    bool is_less = false;
-    uint64_t next_ns = group->state == GROUP_STATE_SHARING ? group->round_ns : UINT64_MAX;
+    bool has_removed = false;
+    uint64_t next_ns = group->state == GROUP_STATE_COMPLETING_REBALANCE
+                           ? group->rebalance_deadline_ns
+                           : UINT64_MAX;
     ASSERT(!group->is_saving);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        if (is_over(member, now_ns)) {
-            member_remove(member, WIRE_VERDICT_NO_MEMBER);
-            is_less = true;
+        if (has_timed_out(member, now_ns)) {
+            group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
+            has_removed = true;
         } else if (!member->joining && !member->syncing) {
             next_ns = member->deadline_ns < next_ns ? member->deadline_ns : next_ns;
         }
     }
-    group->deadline_ns = next_ns > now_ns ? next_ns : now_ns + GROUP_LOOK_NS;
-    if (is_less && group->state != GROUP_STATE_JOINING) {
-        round_begin(group, now_ns);
+    group->deadline_ns = next_ns > now_ns ? next_ns : now_ns + GROUP_POLL_NS;
+    if (has_removed && group->state != GROUP_STATE_PREPARING_REBALANCE) {
+        group_rebalance_start(group, now_ns);
     }
-    round_look(group, now_ns);
+    group_rebalance_try_complete(group, now_ns);
 }

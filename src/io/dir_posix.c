@@ -17,7 +17,7 @@
 #include "io/file_posix.h"
 
 enum {
-    FOLDER_MODE = 0700,
+    DIR_MODE = 0700,
     ROWS_FIRST = 32, /* Initial capacity of a listing. */
 };
 
@@ -48,15 +48,15 @@ int file_posix_remove(struct io *io, const char *path)
     return errno == ENOTDIR ? error : errno;
 }
 
-int file_posix_make_folder(struct io *io, const char *path)
+int file_posix_make_dir(struct io *io, const char *path)
 {
     (void)io;
 
-    if (mkdir(path, FOLDER_MODE) != 0) {
+    if (mkdir(path, DIR_MODE) != 0) {
         return errno;
     }
     /* The umask may have cleared permission bits. */
-    if (chmod(path, FOLDER_MODE) != 0) {
+    if (chmod(path, DIR_MODE) != 0) {
         int error = errno;
         (void)rmdir(path); /* Undo the mkdir; report the first error. */
         return error;
@@ -64,7 +64,7 @@ int file_posix_make_folder(struct io *io, const char *path)
     return 0;
 }
 
-int file_posix_sync_folder(struct io *io, const char *path)
+int file_posix_sync_dir(struct io *io, const char *path)
 {
     (void)io;
     int fd = -1;
@@ -92,7 +92,7 @@ static enum io_kind kind_of_mode(uint32_t mode)
     if (S_ISREG(mode)) {
         return IO_KIND_FILE;
     }
-    return S_ISDIR(mode) ? IO_KIND_FOLDER : IO_KIND_OTHER;
+    return S_ISDIR(mode) ? IO_KIND_DIR : IO_KIND_OTHER;
 }
 
 /* Some file systems do not fill in d_type. */
@@ -104,7 +104,7 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
         return IO_KIND_FILE;
     }
     if (found->d_type == DT_DIR) {
-        return IO_KIND_FOLDER;
+        return IO_KIND_DIR;
     }
     if (found->d_type != DT_UNKNOWN ||
         fstatat(fd, found->d_name, &info, AT_SYMLINK_NOFOLLOW) != 0) {
@@ -114,12 +114,12 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
 }
 
 /* Make space for one more row, doubling the capacity if needed. Return false if out of memory. */
-static bool rows_grow(struct io *io, struct io_entries *entries, size_t *room)
+static bool rows_grow(struct io *io, struct io_entries *entries, size_t *space)
 {
-    if (entries->count < *room) {
+    if (entries->count < *space) {
         return true;
     }
-    size_t more = *room == 0 ? ROWS_FIRST : *room * 2;
+    size_t more = *space == 0 ? ROWS_FIRST : *space * 2;
     struct io_entry *grown = io_alloc(io, more * sizeof *grown, _Alignof(struct io_entry));
     if (!grown) {
         return false;
@@ -129,7 +129,7 @@ static bool rows_grow(struct io *io, struct io_entries *entries, size_t *room)
         io_free(io, entries->rows);
     }
     entries->rows = grown;
-    *room = more;
+    *space = more;
     return true;
 }
 
@@ -139,21 +139,21 @@ static int compare_rows(const void *left, const void *right)
 }
 
 /* The caller must free the rows of `entries`, even after a failure. */
-static int list_rows(struct io *io, DIR *folder, struct io_entries *entries)
+static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
 {
-    size_t room = 0;
+    size_t space = 0;
 
     errno = 0;
-    for (const struct dirent *found = readdir(folder); found; found = readdir(folder)) {
+    for (const struct dirent *found = readdir(dir); found; found = readdir(dir)) {
         if (strcmp(found->d_name, ".") == 0 || strcmp(found->d_name, "..") == 0) {
             continue;
         }
-        if (!rows_grow(io, entries, &room)) {
+        if (!rows_grow(io, entries, &space)) {
             return ENOMEM;
         }
         struct io_entry *row = &entries->rows[entries->count++];
         (void)snprintf(row->name, sizeof row->name, "%s", found->d_name);
-        row->kind = kind_of_entry(dirfd(folder), found);
+        row->kind = kind_of_entry(dirfd(dir), found);
         errno = 0;
     }
     return errno;
@@ -165,16 +165,16 @@ int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entr
     if (fd < 0) {
         return errno;
     }
-    DIR *folder = fdopendir(fd);
-    if (!folder) {
+    DIR *dir = fdopendir(fd);
+    if (!dir) {
         int error = errno;
         (void)close(fd);
         return error;
     }
 
     struct io_entries entries = {0};
-    int error = list_rows(io, folder, &entries);
-    (void)closedir(folder); /* Read-only, so an error loses nothing. */
+    int error = list_rows(io, dir, &entries);
+    (void)closedir(dir); /* Read-only, so an error loses nothing. */
     if (error != 0) {
         io_free(io, entries.rows);
         return error;
@@ -204,7 +204,7 @@ static uint32_t number_in_file(const char *path)
 }
 
 /* Read the physical block size from sysfs. For a disk partition it is in the parent directory. */
-static uint32_t block_bytes_ask(uint64_t device)
+static uint32_t read_block_bytes(uint64_t device)
 {
     static const char *const places[] = {"queue", "../queue"};
 
@@ -229,7 +229,7 @@ static uint32_t block_bytes_of(struct kernel *kernel, uint64_t device)
     }
     (void)pthread_mutex_lock(&kernel->probe_lock);
     if (kernel->probe_block_bytes == 0 || kernel->probe_device != device) {
-        kernel->probe_block_bytes = block_bytes_ask(device);
+        kernel->probe_block_bytes = read_block_bytes(device);
         kernel->probe_device = device;
     }
     uint32_t bytes = kernel->probe_block_bytes;

@@ -20,7 +20,7 @@ enum {
     FILE_MODE = 0600,
     OPEN_TRIES_MAX = 8,            /* Attempts when racing with another creator of the file. */
     LOCK_TEXT_BYTES = 32,          /* Holds a process ID as text. */
-    RESIDENT_PAGES_MAX = 256,      /* Pages per mincore call. */
+    HOSTED_PAGES_MAX = 256,        /* Pages per mincore call. */
     SYNC_PIECE_BYTES = 512 * 1024, /* A sync writes back this much at a time. */
 };
 
@@ -62,7 +62,7 @@ static int open_once(const char *path, int flags, bool make, int *ret_fd)
 }
 
 /* Open `path` and report whether this call created it. */
-static int open_or_make(const char *path, int flags, uint32_t wanted, int *ret_fd, bool *ret_made)
+static int open_or_create(const char *path, int flags, uint32_t wanted, int *ret_fd, bool *ret_made)
 {
     bool may_make = (wanted & IO_OPEN_CREATE) != 0;
     bool must_make = (wanted & IO_OPEN_EXCLUSIVE) != 0;
@@ -75,9 +75,9 @@ static int open_or_make(const char *path, int flags, uint32_t wanted, int *ret_f
             *ret_made = make;
             return 0;
         }
-        bool is_worth_a_round =
+        bool should_retry =
             error == EINTR || (may_make && !must_make && (error == ENOENT || error == EEXIST));
-        if (!is_worth_a_round) {
+        if (!should_retry) {
             return error;
         }
     }
@@ -121,7 +121,8 @@ int file_posix_open(struct io *io, const char *path, uint32_t flags, struct io_f
     file_posix_limit_refresh(io);
     bool was_made = false;
     int fd = -1;
-    int error = open_or_make(path, mode | O_CLOEXEC | O_NOCTTY | O_NONBLOCK, flags, &fd, &was_made);
+    int error =
+        open_or_create(path, mode | O_CLOEXEC | O_NOCTTY | O_NONBLOCK, flags, &fd, &was_made);
     if (error != 0) {
         goto fail_free_file;
     }
@@ -174,11 +175,11 @@ int file_posix_read_at(struct io *io,
     return 0;
 }
 
-int file_posix_read_resident(struct io *io,
-                             struct io_file *file,
-                             struct bytes_mut span,
-                             int64_t position,
-                             size_t *ret_count)
+int file_posix_read_hosted(struct io *io,
+                           struct io_file *file,
+                           struct bytes_mut span,
+                           int64_t position,
+                           size_t *ret_count)
 {
     (void)io;
     size_t done = 0;
@@ -362,7 +363,7 @@ void file_posix_unmap(struct io *io, const uint8_t *data, size_t count)
 }
 
 /* Return whether mincore() found all of the `count` pages in memory. */
-static bool pages_are_resident(const unsigned char *pages, uint64_t count)
+static bool pages_are_hosted(const unsigned char *pages, uint64_t count)
 {
     for (uint64_t index = 0; index < count; index++) {
         if ((pages[index] & 1) == 0) {
@@ -372,20 +373,20 @@ static bool pages_are_resident(const unsigned char *pages, uint64_t count)
     return true;
 }
 
-bool file_posix_map_is_resident(struct io *io, struct bytes span)
+bool file_posix_map_is_hosted(struct io *io, struct bytes span)
 {
     (void)io;
-    unsigned char pages[RESIDENT_PAGES_MAX];
+    unsigned char pages[HOSTED_PAGES_MAX];
     uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t begin = align_down((uint64_t)(uintptr_t)span.data, page_bytes);
     uint64_t end = align_up((uint64_t)(uintptr_t)span.data + span.count, page_bytes);
 
     while (begin < end) {
         uint64_t count = (end - begin) / page_bytes;
-        count = count < RESIDENT_PAGES_MAX ? count : RESIDENT_PAGES_MAX;
+        count = count < HOSTED_PAGES_MAX ? count : HOSTED_PAGES_MAX;
         const uint8_t *first = span.data - ((uint64_t)(uintptr_t)span.data - begin);
         if (mincore(bytes_unconst(first), count * page_bytes, pages) != 0 ||
-            !pages_are_resident(pages, count)) {
+            !pages_are_hosted(pages, count)) {
             return false;
         }
         begin += count * page_bytes;
@@ -409,7 +410,7 @@ static int64_t lock_holder(int fd)
 }
 
 /* Write this process's ID into the lock file, for diagnostics only. */
-static void lock_sign(struct io *io, int fd)
+static void lock_write_pid(struct io *io, int fd)
 {
     char text[LOCK_TEXT_BYTES];
     int count = snprintf(text, sizeof text, "%lld\n", (long long)getpid());
@@ -442,7 +443,7 @@ int file_posix_lock(struct io *io, const char *path, int64_t *ret_holder, struct
         goto fail_close_file;
     }
 
-    lock_sign(io, fd);
+    lock_write_pid(io, fd);
     *ret_file = file;
     return 0;
 

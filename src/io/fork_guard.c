@@ -9,7 +9,7 @@
 
 enum { FORK_MARK_BYTES = 4096 };
 
-enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr)
+enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr)
 {
     void *page =
         mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -20,14 +20,14 @@ enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr)
     /* If unsupported, forks go undetected. */
     (void)madvise(page, FORK_MARK_BYTES, MADV_WIPEONFORK);
     *ret_mark = page;
-    ASSERT(fork_mark_holds(*ret_mark));
+    ASSERT(fork_guard_is_owner(*ret_mark));
     return PYR_OK;
 }
 
-void fork_mark_free(const uint8_t *mark)
+void fork_guard_free(const uint8_t *mark)
 {
     if (mark) {
-        ASSERT(fork_mark_holds(mark));
+        ASSERT(fork_guard_is_owner(mark));
         (void)munmap(bytes_unconst(mark), FORK_MARK_BYTES);
     }
 }

@@ -17,14 +17,14 @@
 #include "base/assert.h"
 #include "base/err.h"
 
-/** Create a guard for this process. The caller must free it with fork_mark_free(). */
-MUST_CHECK enum pyr_err fork_mark_make(const uint8_t **ret_mark, struct pyr_error *reterr);
+/** Create a guard for this process. The caller must free it with fork_guard_free(). */
+MUST_CHECK enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr);
 
 /** Free @mark, which may be NULL. */
-void fork_mark_free(const uint8_t *mark);
+void fork_guard_free(const uint8_t *mark);
 
 /** Return true in the process that created @mark, and false in a forked child. */
-static inline bool fork_mark_holds(const uint8_t *mark)
+static inline bool fork_guard_is_owner(const uint8_t *mark)
 {
     return *mark == 1;
 }

@@ -89,7 +89,7 @@ const char *io_describe(const struct io *io)
 
 /* -- Memory, time, randomness -- */
 
-static void *memory_take(struct io *io, size_t count, size_t alignment, bool is_zeroed)
+static void *allocate_memory(struct io *io, size_t count, size_t alignment, bool is_zeroed)
 {
     ASSERT((alignment & (alignment - 1)) == 0);
 
@@ -113,12 +113,12 @@ static void *memory_take(struct io *io, size_t count, size_t alignment, bool is_
 
 void *io_alloc(struct io *io, size_t count, size_t alignment)
 {
-    return memory_take(io, count, alignment, true);
+    return allocate_memory(io, count, alignment, true);
 }
 
 void *io_alloc_raw(struct io *io, size_t count, size_t alignment)
 {
-    void *memory = memory_take(io, count, alignment, false);
+    void *memory = allocate_memory(io, count, alignment, false);
     bool is_large = alignment >= IO_LARGE_PAGE_BYTES && count >= IO_LARGE_PAGE_BYTES;
     if (memory && is_large) {
         /* Best effort: normal pages work too. */
@@ -157,9 +157,9 @@ uint64_t io_now_mono_ns(struct io *io)
     return io->ops->now_mono_ns(io);
 }
 
-uint64_t io_slept_ns(struct io *io)
+uint64_t io_suspended_ns(struct io *io)
 {
-    return io->ops->slept_ns(io);
+    return io->ops->suspended_ns(io);
 }
 
 int64_t io_now_wall_ms(struct io *io)
@@ -213,17 +213,17 @@ int io_read_at(struct io *io,
     return error;
 }
 
-int io_read_resident(struct io *io,
-                     struct io_file *file,
-                     struct bytes_mut span,
-                     int64_t position,
-                     size_t *ret_count)
+int io_read_hosted(struct io *io,
+                   struct io_file *file,
+                   struct bytes_mut span,
+                   int64_t position,
+                   size_t *ret_count)
 {
     ASSERT(file->io == io);
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
-    int error = io->ops->read_resident(io, file, span, position, ret_count);
+    int error = io->ops->read_hosted(io, file, span, position, ret_count);
     if (error == 0) {
         ASSERT(*ret_count <= span.count);
     }
@@ -297,9 +297,9 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count)
     io->ops->unmap(io, data, count);
 }
 
-bool io_map_is_resident(struct io *io, struct bytes span)
+bool io_map_is_hosted(struct io *io, struct bytes span)
 {
-    return span.count == 0 || io->ops->map_is_resident(io, span);
+    return span.count == 0 || io->ops->map_is_hosted(io, span);
 }
 
 int io_rename(struct io *io, const char *from, const char *to)
@@ -312,14 +312,14 @@ int io_remove(struct io *io, const char *path)
     return io->ops->remove(io, path);
 }
 
-int io_make_folder(struct io *io, const char *path)
+int io_create_dir(struct io *io, const char *path)
 {
-    return io->ops->make_folder(io, path);
+    return io->ops->create_dir(io, path);
 }
 
-int io_sync_folder(struct io *io, const char *path)
+int io_sync_dir(struct io *io, const char *path)
 {
-    return io->ops->sync_folder(io, path);
+    return io->ops->sync_dir(io, path);
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)

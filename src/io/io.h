@@ -103,7 +103,7 @@ uint64_t io_now_mono_ns(struct io *io);
 
 /** Return the total time that the machine has been suspended, which the monotonic clock does not
  * count. The result may be slightly too high if the caller is preempted. Thread-safe. */
-uint64_t io_slept_ns(struct io *io);
+uint64_t io_suspended_ns(struct io *io);
 
 /** Return milliseconds of the wall clock since 1970; for record timestamps and the log's clock
  * only. */
@@ -129,7 +129,7 @@ enum io_open_flag {
 
 enum io_kind {
     IO_KIND_FILE,
-    IO_KIND_FOLDER,
+    IO_KIND_DIR,
     IO_KIND_OTHER,
 };
 
@@ -168,11 +168,11 @@ MUST_CHECK int io_read_at(struct io *io,
 
 /** Read @span at @position from the page cache, without waiting for the disk. The read is short
  * only at the end of the file. Return EAGAIN if the data is not known to be fully cached. */
-MUST_CHECK int io_read_resident(struct io *io,
-                                struct io_file *file,
-                                struct bytes_mut span,
-                                int64_t position,
-                                size_t *ret_count);
+MUST_CHECK int io_read_hosted(struct io *io,
+                              struct io_file *file,
+                              struct bytes_mut span,
+                              int64_t position,
+                              size_t *ret_count);
 
 /** Write @span at @position, durably if @is_durable (IO-2). *@ret_count may be short. */
 MUST_CHECK int io_write_at(struct io *io,
@@ -207,19 +207,19 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count);
 
 /** Return whether all of @span of a mapping is in memory, so that touching it does not wait for the
  * disk. */
-bool io_map_is_resident(struct io *io, struct bytes span);
+bool io_map_is_hosted(struct io *io, struct bytes span);
 
-/** Rename @from to @to, replacing it. The rename is durable only after io_sync_folder(). */
+/** Rename @from to @to, replacing it. The rename is durable only after io_sync_dir(). */
 MUST_CHECK int io_rename(struct io *io, const char *from, const char *to);
 
 /** Remove the file or empty directory at @path. */
 MUST_CHECK int io_remove(struct io *io, const char *path);
 
 /** Create the directory @path with mode 0700, regardless of the umask. */
-MUST_CHECK int io_make_folder(struct io *io, const char *path);
+MUST_CHECK int io_create_dir(struct io *io, const char *path);
 
 /** Sync the directory @path, making its entries durable. */
-MUST_CHECK int io_sync_folder(struct io *io, const char *path);
+MUST_CHECK int io_sync_dir(struct io *io, const char *path);
 
 /** List the directory @path. The caller must free the result with io_entries_free(). */
 MUST_CHECK int io_list(struct io *io, const char *path, struct io_entries *ret_entries);

@@ -28,7 +28,7 @@ static void *pool_run(void *ctx)
 {
     struct pool *pool = ctx;
 
-    kernel_turns_ask(false); /* Let request-handling threads preempt long jobs. */
+    kernel_set_time_slice(false); /* Let request-handling threads preempt long jobs. */
     for (struct io_job *job = pool_take(pool); job; job = pool_take(pool)) {
         job->run(job);
         loop_job_finished(job->loop, job);

@@ -19,7 +19,7 @@ void loop_init(struct io_loop *loop, struct io *io)
 void loop_deinit(struct io_loop *loop)
 {
     /* They have published their events and are a few instructions from done. */
-    while (atomic_load(&loop->bringers) > 0) {
+    while (atomic_load(&loop->notifiers) > 0) {
         (void)sched_yield();
     }
     ASSERT(loop->pending == 0); /* IO-1 */
@@ -59,22 +59,22 @@ void loop_job_finished(struct io_loop *loop, struct io_job *job)
 {
     ASSERT(job->loop == loop);
 
-    loop_bring_begin(loop);
+    loop_pin(loop);
     job->next = atomic_load_explicit(&loop->jobs_finished, memory_order_relaxed);
     while (!atomic_compare_exchange_weak(&loop->jobs_finished, &job->next, job)) {
     }
     loop_notify(loop);
-    loop_bring_end(loop);
+    loop_unpin(loop);
 }
 
-void loop_bring_begin(struct io_loop *loop)
+void loop_pin(struct io_loop *loop)
 {
-    (void)atomic_fetch_add(&loop->bringers, 1);
+    (void)atomic_fetch_add(&loop->notifiers, 1);
 }
 
-void loop_bring_end(struct io_loop *loop)
+void loop_unpin(struct io_loop *loop)
 {
-    uint32_t before = atomic_fetch_sub(&loop->bringers, 1);
+    uint32_t before = atomic_fetch_sub(&loop->notifiers, 1);
     ASSERT(before > 0);
 }
 
@@ -84,7 +84,7 @@ void loop_mail_arrived(struct io_loop *loop)
     loop_notify(loop);
 }
 
-bool loop_has_news(struct io_loop *loop)
+bool loop_has_events(struct io_loop *loop)
 {
     return atomic_load(&loop->completed) || atomic_load(&loop->jobs_finished) ||
            atomic_load(&loop->has_mail);
@@ -104,7 +104,7 @@ bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns)
     ASSERT(atomic_load(&loop->is_waiting));
 
     atomic_store(&loop->sleeper, 1);
-    bool must_sleep = !loop_has_news(loop) && !atomic_load(&loop->is_woken); /* IO-5 */
+    bool must_sleep = !loop_has_events(loop) && !atomic_load(&loop->is_woken); /* IO-5 */
     if (must_sleep) {
         uint64_t until_ns = loop_sleep_deadline_ns(loop, deadline_ns);
         must_sleep = until_ns == IO_TIME_NEVER || until_ns > io_now_mono_ns(loop->io);

@@ -17,7 +17,7 @@
  * the ABA problem, and reversed at delivery.
  *
  * The owner may consume an event and destroy the loop while the notifier is still checking
- * `sleeper`. Notifiers that the loop does not join are therefore counted in `bringers`, and
+ * `sleeper`. Notifiers that the loop does not join are therefore counted in `notifiers`, and
  * destruction waits for them.
  *
  * Invariants:
@@ -45,7 +45,7 @@ struct io_loop {
     atomic_bool has_mail;                   /* A mailbox of the loop may hold an item. */
     atomic_bool is_woken;                   /* io_loop_wake was called since the last wait. */
     _Atomic uint32_t sleeper;               /* 1 while the waiter sleeps, or is about to. */
-    _Atomic uint32_t bringers;              /* Threads that are notifying the loop right now. */
+    _Atomic uint32_t notifiers;             /* Threads that are notifying the loop right now. */
 
     /* Written by the owner, read by the waiter. */
     _Atomic uint64_t timer_next_ns; /* The earliest deadline; IO_TIME_NEVER without timers. */
@@ -73,11 +73,11 @@ void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t
 /** Add @job to the finished jobs, and wake the waiter. Thread-safe. */
 void loop_job_finished(struct io_loop *loop, struct io_job *job);
 
-/** Keep @loop from being destroyed until loop_bring_end(). Thread-safe. */
-void loop_bring_begin(struct io_loop *loop);
+/** Keep @loop from being destroyed until loop_unpin(). Thread-safe. */
+void loop_pin(struct io_loop *loop);
 
-/** Undo loop_bring_begin(). The calling thread must not touch @loop afterward. */
-void loop_bring_end(struct io_loop *loop);
+/** Undo loop_pin(). The calling thread must not touch @loop afterward. */
+void loop_unpin(struct io_loop *loop);
 
 /** Record that a mailbox of @loop holds an item, and wake the waiter. Thread-safe. */
 void loop_mail_arrived(struct io_loop *loop);
@@ -96,7 +96,7 @@ uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns);
 void loop_sleep_end(struct io_loop *loop);
 
 /** Return whether a dispatch would deliver something. Any thread. */
-bool loop_has_news(struct io_loop *loop);
+bool loop_has_events(struct io_loop *loop);
 
 /** Add @mailbox to those that @loop empties. The owner only. */
 void loop_mailbox_add(struct io_loop *loop, struct io_mailbox *mailbox);

@@ -9,25 +9,25 @@
 
 int io_mailbox_init(struct io_mailbox *mailbox,
                     struct io_loop *loop,
-                    uint32_t letters_max,
-                    void (*receive)(struct io_mailbox *mailbox, void *letter),
+                    uint32_t msgs_max,
+                    void (*receive)(struct io_mailbox *mailbox, void *msg),
                     void *ctx)
 {
-    ASSERT(letters_max > 0);
-    ASSERT(letters_max <= IO_MAILBOX_LETTERS_MAX);
+    ASSERT(msgs_max > 0);
+    ASSERT(msgs_max <= IO_MAILBOX_MSGS_MAX);
 
     size_t cell_count = 1;
-    while (cell_count < letters_max) {
+    while (cell_count < msgs_max) {
         cell_count *= 2;
     }
-    struct ring_cell *cells =
-        io_alloc(loop->io, cell_count * sizeof *cells, _Alignof(struct ring_cell));
+    struct mpsc_cell *cells =
+        io_alloc(loop->io, cell_count * sizeof *cells, _Alignof(struct mpsc_cell));
     if (!cells) {
         return ENOMEM;
     }
 
     memset(mailbox, 0, sizeof *mailbox);
-    ring_init(&mailbox->ring, cells, cell_count);
+    mpsc_init(&mailbox->ring, cells, cell_count);
     mailbox->cells = cells;
     mailbox->cell_count = cell_count;
     mailbox->loop = loop;
@@ -40,38 +40,38 @@ int io_mailbox_init(struct io_mailbox *mailbox,
 void io_mailbox_deinit(struct io_mailbox *mailbox)
 {
     if (mailbox->cells) {
-        ASSERT(!ring_pop(&mailbox->ring)); /* IO-7 */
+        ASSERT(!mpsc_pop(&mailbox->ring)); /* IO-7 */
         loop_mailbox_remove(mailbox->loop, mailbox);
         io_free(mailbox->loop->io, mailbox->cells);
         mailbox->cells = NULL;
     }
 }
 
-bool io_mailbox_post(struct io_mailbox *mailbox, void *letter)
+bool io_mailbox_post(struct io_mailbox *mailbox, void *msg)
 {
     struct io_loop *loop = mailbox->loop;
     bool must_wake = false;
 
-    loop_bring_begin(loop);
-    bool has_room = ring_push(&mailbox->ring, letter, &must_wake); /* IO-8 */
+    loop_pin(loop);
+    bool has_space = mpsc_push(&mailbox->ring, msg, &must_wake); /* IO-8 */
     /* The item may now be delivered and the mailbox freed, so do not touch it again. */
-    if (has_room) {
+    if (has_space) {
         loop_mail_arrived(loop);
     }
-    loop_bring_end(loop);
-    return has_room;
+    loop_unpin(loop);
+    return has_space;
 }
 
 size_t mailbox_deliver(struct io_mailbox *mailbox)
 {
     size_t count = 0;
     while (count < mailbox->cell_count) {
-        void *letter = ring_pop(&mailbox->ring);
-        if (!letter) {
+        void *msg = mpsc_pop(&mailbox->ring);
+        if (!msg) {
             return count; /* Empty, or a sender is mid-post and will notify the loop. */
         }
         count++;
-        mailbox->receive(mailbox, letter); /* IO-7 */
+        mailbox->receive(mailbox, msg); /* IO-7 */
     }
 
     /* Yield to other events, and continue at the next dispatch. */

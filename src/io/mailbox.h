@@ -19,33 +19,33 @@
 #include "io/io.h"
 
 struct io_mailbox {
-    struct ring ring;
-    struct ring_cell *cells;
+    struct mpsc_queue ring;
+    struct mpsc_cell *cells;
     size_t cell_count; /* A power of two. */
     struct io_loop *loop;
-    void (*receive)(struct io_mailbox *mailbox, void *letter);
+    void (*receive)(struct io_mailbox *mailbox, void *msg);
     void *ctx;
     struct io_mailbox *next; /* For the loop. */
 };
 
 /**
- * Initialize @mailbox for @letters_max items (rounded up to a power of two) and attach it to @loop.
+ * Initialize @mailbox for @msgs_max items (rounded up to a power of two) and attach it to @loop.
  * @receive runs inside io_loop_dispatch().
  *
  * Return 0 or ENOMEM. Release it with io_mailbox_deinit().
  */
 MUST_CHECK int io_mailbox_init(struct io_mailbox *mailbox,
                                struct io_loop *loop,
-                               uint32_t letters_max,
-                               void (*receive)(struct io_mailbox *mailbox, void *letter),
+                               uint32_t msgs_max,
+                               void (*receive)(struct io_mailbox *mailbox, void *msg),
                                void *ctx);
 
 /** Release @mailbox, which must be empty or zeroed. No new post or dispatch may be running. */
 void io_mailbox_deinit(struct io_mailbox *mailbox);
 
-/** Post the non-NULL @letter and wake the loop. Return false if the mailbox is full; the caller
+/** Post the non-NULL @msg and wake the loop. Return false if the mailbox is full; the caller
  * then still owns the item. Thread-safe; never blocks. */
-MUST_CHECK bool io_mailbox_post(struct io_mailbox *mailbox, void *letter);
+MUST_CHECK bool io_mailbox_post(struct io_mailbox *mailbox, void *msg);
 
 /** Pass queued items to receive(), at most the mailbox's capacity, and return how many. Called by
  * io/loop.c. */

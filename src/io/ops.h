@@ -28,7 +28,7 @@ struct io_ops {
     uint64_t (*now_mono_ns)(struct io *io);
 
     /* Any thread; never blocks or fails. Total time spent in system suspend. */
-    uint64_t (*slept_ns)(struct io *io);
+    uint64_t (*suspended_ns)(struct io *io);
 
     /* Any time, any thread, never blocks, no errors. May step. */
     int64_t (*now_wall_ms)(struct io *io);
@@ -52,11 +52,11 @@ struct io_ops {
 
     /* Any thread, never waits for the disk. Idempotent. EAGAIN (also on doubt), EIO. Short only at
      * the end. */
-    int (*read_resident)(struct io *io,
-                         struct io_file *file,
-                         struct bytes_mut span,
-                         int64_t position,
-                         size_t *ret_count);
+    int (*read_hosted)(struct io *io,
+                       struct io_file *file,
+                       struct bytes_mut span,
+                       int64_t position,
+                       size_t *ret_count);
 
     /* blocking. Idempotent until an error. EIO, ENOSPC, EDQUOT, EFBIG. After a failed durable write
      * nothing is known about the bytes (IO-4). May be short. */
@@ -89,7 +89,7 @@ struct io_ops {
     void (*unmap)(struct io *io, const uint8_t *data, size_t count);
 
     /* Any thread, never waits for the disk. Idempotent. On doubt: false. */
-    bool (*map_is_resident)(struct io *io, struct bytes span);
+    bool (*map_is_hosted)(struct io *io, struct bytes span);
 
     /* blocking. Not idempotent: a second call gives ENOENT. Also EIO, ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);
@@ -98,10 +98,10 @@ struct io_ops {
     int (*remove)(struct io *io, const char *path);
 
     /* blocking. Not idempotent: a second call gives EEXIST. Also ENOENT, ENOSPC, EIO. */
-    int (*make_folder)(struct io *io, const char *path);
+    int (*create_dir)(struct io *io, const char *path);
 
     /* blocking. Idempotent until an error. ENOENT, EIO. */
-    int (*sync_folder)(struct io *io, const char *path);
+    int (*sync_dir)(struct io *io, const char *path);
 
     /* blocking. Idempotent. ENOENT, ENOTDIR, ENOMEM, EIO. Rows come from io_alloc, sorted. */
     int (*list)(struct io *io, const char *path, struct io_entries *ret_entries);

@@ -101,7 +101,7 @@ static struct io_op *queue_pop(struct posix_loop *loop)
 }
 
 /* Wake a worker if the queue is not empty. The lock is held. */
-static void queue_hand_over(struct posix_loop *loop)
+static void wake_worker(struct posix_loop *loop)
 {
     if (loop->first && loop->workers_idle > 0) {
         (void)pthread_cond_signal(&loop->arrived);
@@ -121,7 +121,7 @@ static void *worker_run(void *ctx)
             loop->workers_idle--;
             continue;
         }
-        queue_hand_over(loop); /* Each woken worker wakes the next if work remains. */
+        wake_worker(loop); /* Each woken worker wakes the next if work remains. */
         (void)pthread_mutex_unlock(&loop->lock);
         execute(loop, op);
         (void)pthread_mutex_lock(&loop->lock);
@@ -196,7 +196,7 @@ static void posix_submit(struct io_loop *base, struct io_op *op)
     loop->last = op;
     bool wake_waiter = loop->helps && loop->waiter == WAITER_ASLEEP;
     if (!loop->helps || loop->waiter == WAITER_BUSY) {
-        queue_hand_over(loop);
+        wake_worker(loop);
     }
     (void)pthread_mutex_unlock(&loop->lock);
     if (wake_waiter) {
@@ -209,7 +209,7 @@ static void posix_flush(struct io_loop *base)
     struct posix_loop *loop = posix_of(base);
 
     (void)pthread_mutex_lock(&loop->lock);
-    queue_hand_over(loop);
+    wake_worker(loop);
     (void)pthread_mutex_unlock(&loop->lock);
 }
 
@@ -262,16 +262,16 @@ static void posix_kick(struct io_loop *loop)
 
 /* Execute the oldest operation on this thread, unless events are pending or the deadline has
  * passed. Return whether one was executed. */
-static bool help(struct posix_loop *loop, uint64_t deadline_ns)
+static bool execute_inline(struct posix_loop *loop, uint64_t deadline_ns)
 {
-    if (!loop->helps || loop_has_news(&loop->base) ||
+    if (!loop->helps || loop_has_events(&loop->base) ||
         (deadline_ns != IO_TIME_NEVER && deadline_ns <= io_now_mono_ns(loop->base.io))) {
         return false;
     }
     (void)pthread_mutex_lock(&loop->lock);
     struct io_op *op = queue_pop(loop);
     loop->waiter = WAITER_BUSY;
-    queue_hand_over(loop);
+    wake_worker(loop);
     (void)pthread_mutex_unlock(&loop->lock);
     if (op) {
         execute(loop, op);
@@ -283,9 +283,9 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
 {
     struct posix_loop *loop = posix_of(base);
 
-    if (!help(loop, deadline_ns)) {
+    if (!execute_inline(loop, deadline_ns)) {
         (void)pthread_mutex_lock(&loop->lock);
-        queue_hand_over(loop);
+        wake_worker(loop);
         loop->waiter = WAITER_ASLEEP;
         bool must_sleep = loop_sleep_begin(base, deadline_ns);
         bool has_work = loop->helps && loop->first;
@@ -294,12 +294,12 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
             sleep_until(base, loop_sleep_deadline_ns(base, deadline_ns));
         }
         loop_sleep_end(base);
-        (void)help(loop, deadline_ns);
+        (void)execute_inline(loop, deadline_ns);
     }
 
     (void)pthread_mutex_lock(&loop->lock);
     loop->waiter = WAITER_NONE;
-    queue_hand_over(loop); /* Submitted while we were on the way out. */
+    wake_worker(loop); /* Submitted while we were on the way out. */
     (void)pthread_mutex_unlock(&loop->lock);
 }
 
@@ -327,7 +327,7 @@ static void posix_reap(struct io_loop *loop)
 const struct io_ops posix_ops = {
     .destroy = kernel_destroy,
     .now_mono_ns = kernel_now_mono_ns,
-    .slept_ns = kernel_slept_ns,
+    .suspended_ns = kernel_suspended_ns,
     .now_wall_ms = kernel_now_wall_ms,
     FILE_POSIX_SLOTS,
     .loop_create = posix_loop_create,

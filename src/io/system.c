@@ -14,16 +14,16 @@
 #include "base/time_units.h"
 
 /* Only needs to be below the default slice on two or more cores; shorter is no better. */
-#define TURN_SHORT_NS UINT64_C(1000000)
+#define SHORT_SLICE_NS UINT64_C(1000000)
 
 /* The first version of the kernel's struct sched_attr, which only new C libraries declare. */
-struct turns {
+struct sched_attributes {
     uint32_t bytes;
     uint32_t policy;
     uint64_t flags;
     int32_t nice;
     uint32_t priority;
-    uint64_t turn_ns; /* 0: the default. */
+    uint64_t slice_ns; /* 0: the default. */
     uint64_t deadline_ns;
     uint64_t period_ns;
 };
@@ -40,7 +40,7 @@ uint64_t kernel_now_mono_ns(struct io *io)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-uint64_t kernel_slept_ns(struct io *io)
+uint64_t kernel_suspended_ns(struct io *io)
 {
     struct timespec now;
 
@@ -82,17 +82,18 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
     return error;
 }
 
-void kernel_turns_ask(bool is_short)
+void kernel_set_time_slice(bool is_short)
 {
-    struct turns turns = {0};
+    struct sched_attributes sched_attributes = {0};
 
-    if (syscall(SYS_sched_getattr, 0, &turns, sizeof turns, 0) != 0 ||
-        turns.policy != SCHED_OTHER) {
+    if (syscall(SYS_sched_getattr, 0, &sched_attributes, sizeof sched_attributes, 0) != 0 ||
+        sched_attributes.policy != SCHED_OTHER) {
         return;
     }
-    if (is_short ? turns.turn_ns > TURN_SHORT_NS : turns.turn_ns == TURN_SHORT_NS) {
-        turns.turn_ns = is_short ? TURN_SHORT_NS : 0;
-        (void)syscall(SYS_sched_setattr, 0, &turns, 0);
+    if (is_short ? sched_attributes.slice_ns > SHORT_SLICE_NS
+                 : sched_attributes.slice_ns == SHORT_SLICE_NS) {
+        sched_attributes.slice_ns = is_short ? SHORT_SLICE_NS : 0;
+        (void)syscall(SYS_sched_setattr, 0, &sched_attributes, 0);
     }
 }
 

@@ -37,7 +37,7 @@ void kernel_destroy(struct io *io);
 uint64_t kernel_now_mono_ns(struct io *io);
 
 /** Return how long the machine has been suspended in total. */
-uint64_t kernel_slept_ns(struct io *io);
+uint64_t kernel_suspended_ns(struct io *io);
 
 /** Return the wall clock. */
 int64_t kernel_now_wall_ms(struct io *io);
@@ -62,7 +62,7 @@ MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
  * threads that it starts. A waking thread with a shorter slice preempts one with a longer slice;
  * CPU shares do not change. This has no effect before Linux 6.12 or under a non-default scheduling
  * policy. */
-void kernel_turns_ask(bool is_short);
+void kernel_set_time_slice(bool is_short);
 
 /* The tables of the two backends. */
 extern const struct io_ops posix_ops;

@@ -173,7 +173,7 @@ static void watch_arm(struct uring_loop *loop)
 }
 
 /* The ring is dead: end everything with EIO. The lock is held. */
-static void die(struct uring_loop *loop)
+static void fail_ring(struct uring_loop *loop)
 {
     loop->is_dead = true;
     for (uint32_t index = 0; index < loop->slot_count; index++) {
@@ -205,8 +205,8 @@ static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
         struct kernel *kernel = kernel_of(loop->base.io);
         atomic_store_explicit(&kernel->without_dsync, true, memory_order_relaxed);
     }
-    bool was_put_off = result == -ECANCELED || result == -EAGAIN || result == -EINTR;
-    if (was_refused || (was_put_off && slot->reissues < REISSUES_MAX)) {
+    bool is_transient = result == -ECANCELED || result == -EAGAIN || result == -EINTR;
+    if (was_refused || (is_transient && slot->reissues < REISSUES_MAX)) {
         slot->reissues++;
         slot_issue(loop, index);
         return;
@@ -256,7 +256,7 @@ static void reap(struct uring_loop *loop)
 static void flush(struct uring_loop *loop)
 {
     if (loop->is_dead) {
-        die(loop); /* Fail operations submitted since the ring died. */
+        fail_ring(loop); /* Fail operations submitted since the ring died. */
         return;
     }
     while (loop->waiting_first && loop->slot_free != SLOT_NONE) {
@@ -277,7 +277,7 @@ static void flush(struct uring_loop *loop)
     }
     bool is_short = result == -EAGAIN || result == -EBUSY || result == -EINTR;
     if (result < 0 && !is_short) {
-        die(loop);
+        fail_ring(loop);
     }
 }
 
@@ -407,7 +407,7 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
 
     (void)pthread_mutex_lock(&loop->lock);
     if (error != 0) {
-        die(loop);
+        fail_ring(loop);
     }
     reap_and_refill(loop);
     (void)pthread_mutex_unlock(&loop->lock);
@@ -501,7 +501,7 @@ static void wake_disarm(struct uring_loop *loop)
         (void)io_uring_submit(&loop->ring); /* It may not have reached the kernel yet. */
         uring_kick(&loop->base);
         if (sleep_in_ring(loop, IO_TIME_NEVER) != 0) {
-            die(loop);
+            fail_ring(loop);
         }
         reap(loop);
     }
@@ -522,7 +522,7 @@ static void uring_loop_destroy(struct io_loop *base)
 const struct io_ops uring_ops = {
     .destroy = kernel_destroy,
     .now_mono_ns = kernel_now_mono_ns,
-    .slept_ns = kernel_slept_ns,
+    .suspended_ns = kernel_suspended_ns,
     .now_wall_ms = kernel_now_wall_ms,
     FILE_POSIX_SLOTS,
     .loop_create = uring_loop_create,

@@ -6,23 +6,23 @@
 #include "kv/replay.h"
 
 /* Records applied between two prunes, which free the versions that they replaced. */
-enum { FOLD_ROUND = 256 };
+enum { PRUNE_INTERVAL = 256 };
 
-static enum pyr_err fold_one(struct kv_table *table,
-                             const struct record_view *record,
-                             struct pyr_error *reterr)
+static enum pyr_err apply_record(struct kv_table *table,
+                                 const struct record_view *record,
+                                 struct pyr_error *reterr)
 {
     struct kv_change change = {.key = record->key,
                                .value = record->value,
                                .is_deletion = record_is_null(record->value)};
-    bool is_vain = change.is_deletion && !kv_table_newest(table, change.key);
-    if (record_is_null(record->key) || is_vain) {
+    bool is_noop = change.is_deletion && !kv_table_newest(table, change.key);
+    if (record_is_null(record->key) || is_noop) {
         return PYR_OK; /* An event, or a tombstone for a key that does not exist. */
     }
     int64_t ttl_ms = 0;
     if (record_ttl_ms(record, &ttl_ms)) {
-        bool is_beyond = __builtin_add_overflow(record->timestamp, ttl_ms, &change.end_ms);
-        change.end_ms = is_beyond ? 0 : change.end_ms; /* On overflow, never expire. */
+        bool has_overflowed = __builtin_add_overflow(record->timestamp, ttl_ms, &change.expiry_ms);
+        change.expiry_ms = has_overflowed ? 0 : change.expiry_ms; /* On overflow, never expire. */
     }
     struct kv_entry *entry = NULL;
     enum pyr_err err = kv_table_stage(table, &change, &entry, reterr);
@@ -32,10 +32,10 @@ static enum pyr_err fold_one(struct kv_table *table,
     return err;
 }
 
-static void settle_below(struct kv_table *table, int64_t offset_end)
+static void publish_and_prune(struct kv_table *table, int64_t offset_end)
 {
-    kv_table_show(table, offset_end);
-    kv_table_settle(table);
+    kv_table_publish(table, offset_end);
+    kv_table_prune(table);
 }
 
 enum pyr_err kv_table_replay(struct kv_table *table,
@@ -56,26 +56,26 @@ enum pyr_err kv_table_replay_below(struct kv_table *table,
     kv_replay_begin(&replay, table->io, batches, *offset_end);
     enum pyr_err err = PYR_OK;
     struct record_view record;
-    bool is_cut = false;
+    bool is_at_limit = false;
     for (uint64_t count = 1; err == PYR_OK && kv_replay_next(&replay, &record); count++) {
-        is_cut = record.offset >= limit;
-        if (is_cut) {
+        is_at_limit = record.offset >= limit;
+        if (is_at_limit) {
             break;
         }
-        err = fold_one(table, &record, NULL);
+        err = apply_record(table, &record, NULL);
         if (err != PYR_OK) { /* The table may be full of old versions. Free them and retry. */
-            settle_below(table, record.offset);
-            (void)kv_table_pack(table);
-            err = fold_one(table, &record, reterr);
+            publish_and_prune(table, record.offset);
+            (void)kv_table_defragment(table);
+            err = apply_record(table, &record, reterr);
         }
-        if (count % FOLD_ROUND == 0 && err == PYR_OK) {
-            settle_below(table, record.offset + 1);
+        if (count % PRUNE_INTERVAL == 0 && err == PYR_OK) {
+            publish_and_prune(table, record.offset + 1);
         }
     }
     enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
-    *offset_end = is_cut ? limit : *offset_end;
+    *offset_end = is_at_limit ? limit : *offset_end;
     if (err == PYR_OK && end_err == PYR_OK) {
-        settle_below(table, *offset_end);
+        publish_and_prune(table, *offset_end);
     }
     return err == PYR_OK ? end_err : err;
 }

@@ -25,26 +25,26 @@
 #include "kv/entry.h"
 #include "kv/slab.h"
 
-#define KV_PLACES       7
-#define KV_BUCKETS      1024
-#define KV_BUCKET_BITS  10
-#define KV_PASSED_SHIFT 56 /* The top byte of the tag word is the overflow count. */
-#define KV_HASH_SHIFT   48 /* User-space addresses fit in 48 bits. */
+#define KV_BUCKET_SLOTS   7
+#define KV_BUCKETS        1024
+#define KV_BUCKET_BITS    10
+#define KV_OVERFLOW_SHIFT 56 /* The top byte of the tag word is the overflow count. */
+#define KV_HASH_SHIFT     48 /* User-space addresses fit in 48 bits. */
 
 /* Maximum number of buckets between an entry and its home bucket. */
-#define KV_WAY_MAX 15
+#define KV_PROBE_MAX 15
 
 #define KV_EACH_BYTE    UINT64_C(0x0101010101010101)
 #define KV_TAGS_HIGH    UINT64_C(0x0080808080808080)
-#define KV_TAG_IS_THERE UINT64_C(0x80)
+#define KV_TAG_OCCUPIED UINT64_C(0x80)
 #define KV_TAG_BITS     UINT64_C(0x7f)
-#define KV_WAY_MASK     UINT64_C(15)
+#define KV_PROBE_MASK   UINT64_C(15)
 #define KV_HASH_MASK    (~UINT64_C(0) << KV_HASH_SHIFT)
-#define KV_ADDRESS_MASK (~KV_HASH_MASK & ~KV_WAY_MASK)
+#define KV_ADDRESS_MASK (~KV_HASH_MASK & ~KV_PROBE_MASK)
 
 struct kv_bucket {
     _Atomic uint64_t tags; /* One tag byte per slot (0 if empty), then the overflow count. */
-    _Atomic uint64_t places[KV_PLACES];
+    _Atomic uint64_t slots[KV_BUCKET_SLOTS];
 };
 
 /* Maps the top `depth` bits of a hash to a subtable. A subtable with a smaller local depth appears
@@ -52,7 +52,7 @@ struct kv_bucket {
 struct kv_directory {
     uint32_t shift; /* 64 - depth; at most 63. */
     uint32_t count; /* 1 << depth. */
-    _Atomic(struct kv_bucket *) parts[];
+    _Atomic(struct kv_bucket *) subtables[];
     /* The array is followed by one byte per element: that subtable's local depth. Writer only. */
 };
 
@@ -64,13 +64,13 @@ struct kv_index {
     uint64_t count; /* Number of keys. Writer only. */
 };
 
-/** Return the entry stored in the occupied slot @place. */
-static inline struct kv_entry *kv_place_entry(uint64_t place)
+/** Return the entry stored in the occupied slot @slot. */
+static inline struct kv_entry *kv_slot_entry(uint64_t slot)
 {
     union {
         uint64_t in;
         struct kv_entry *out;
-    } both = {.in = place & KV_ADDRESS_MASK};
+    } both = {.in = slot & KV_ADDRESS_MASK};
 
     return both.out;
 }
@@ -86,7 +86,7 @@ static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes 
 /** Return the tag of @hash, which is never 0. */
 static inline uint64_t kv_tag_of(uint64_t hash)
 {
-    return KV_TAG_IS_THERE | ((hash >> KV_BUCKET_BITS) & KV_TAG_BITS);
+    return KV_TAG_OCCUPIED | ((hash >> KV_BUCKET_BITS) & KV_TAG_BITS);
 }
 
 /** Return a mask with the high bit set in each byte of @tags that equals the tag of @hash. A byte
@@ -104,11 +104,12 @@ static inline uint32_t kv_first_match(uint64_t matches)
 }
 
 /** Return the subtable that @hash belongs to. */
-static inline struct kv_bucket *kv_part_of(const struct kv_index *index, uint64_t hash)
+static inline struct kv_bucket *kv_subtable_of(const struct kv_index *index, uint64_t hash)
 {
     const struct kv_directory *directory =
         atomic_load_explicit(&index->directory, memory_order_acquire);
-    return atomic_load_explicit(&directory->parts[hash >> directory->shift], memory_order_acquire);
+    return atomic_load_explicit(&directory->subtables[hash >> directory->shift],
+                                memory_order_acquire);
 }
 
 /** Return the newest entry for @key, whose hash is @hash, or NULL. Any thread may call this inside
@@ -117,21 +118,21 @@ struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, st
 
 /** Return the entry for the short key @key if it is in the first slot whose tag matches, which is
  * the common case. Otherwise return NULL; the caller must then fall back to kv_index_search. */
-static inline struct kv_entry *kv_index_glance(const struct kv_index *index,
-                                               uint64_t hash,
-                                               struct bytes key)
+static inline struct kv_entry *kv_index_find_fast(const struct kv_index *index,
+                                                  uint64_t hash,
+                                                  struct bytes key)
 {
-    const struct kv_bucket *bucket = &kv_part_of(index, hash)[hash % KV_BUCKETS];
+    const struct kv_bucket *bucket = &kv_subtable_of(index, hash)[hash % KV_BUCKETS];
     uint64_t matches =
         kv_tags_match(atomic_load_explicit(&bucket->tags, memory_order_acquire), hash);
     if (matches == 0) {
         return NULL;
     }
-    uint64_t place =
-        atomic_load_explicit(&bucket->places[kv_first_match(matches)], memory_order_acquire);
-    struct kv_entry *entry = kv_place_entry(place);
+    uint64_t slot =
+        atomic_load_explicit(&bucket->slots[kv_first_match(matches)], memory_order_acquire);
+    struct kv_entry *entry = kv_slot_entry(slot);
     kv_prefetch_value(entry, key);
-    return (place ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_is_short(entry, key) ? entry : NULL;
+    return (slot ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_has_short_key(entry, key) ? entry : NULL;
 }
 
 /** Return the same as kv_index_search, trying the fast path first. */
@@ -139,14 +140,14 @@ static inline struct kv_entry *kv_index_find(const struct kv_index *index,
                                              uint64_t hash,
                                              struct bytes key)
 {
-    struct kv_entry *entry = kv_is_short(key) ? kv_index_glance(index, hash, key) : NULL;
+    struct kv_entry *entry = kv_is_short(key) ? kv_index_find_fast(index, hash, key) : NULL;
     return entry ? entry : kv_index_search(index, hash, key);
 }
 
 /** Prefetch the home bucket of @hash. */
 static inline void kv_index_prefetch(const struct kv_index *index, uint64_t hash)
 {
-    __builtin_prefetch(&kv_part_of(index, hash)[hash % KV_BUCKETS]);
+    __builtin_prefetch(&kv_subtable_of(index, hash)[hash % KV_BUCKETS]);
 }
 
 /** Prefetch the first candidate entry for @key, whose hash is @hash. */
@@ -154,14 +155,14 @@ static inline void kv_index_prefetch_entry(const struct kv_index *index,
                                            uint64_t hash,
                                            struct bytes key)
 {
-    const struct kv_bucket *bucket = &kv_part_of(index, hash)[hash % KV_BUCKETS];
+    const struct kv_bucket *bucket = &kv_subtable_of(index, hash)[hash % KV_BUCKETS];
     uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_acquire);
     uint64_t matches = kv_tags_match(tags, hash);
     if (matches != 0) {
-        uint64_t place =
-            atomic_load_explicit(&bucket->places[kv_first_match(matches)], memory_order_relaxed);
-        __builtin_prefetch(kv_place_entry(place));
-        kv_prefetch_value(kv_place_entry(place), key);
+        uint64_t slot =
+            atomic_load_explicit(&bucket->slots[kv_first_match(matches)], memory_order_relaxed);
+        __builtin_prefetch(kv_slot_entry(slot));
+        kv_prefetch_value(kv_slot_entry(slot), key);
     }
 }
 

@@ -24,16 +24,16 @@
 #include "kv/internal.h"
 
 enum {
-    AIM_LEAST_SHARE = 4,
-    AIM_LOOKS = 64,  /* Eviction decisions between two reads of the readers' counters. */
-    AIM_ASKS = 4096, /* Enough lookups to estimate the hit rate to within 1%. */
+    TARGET_MIN_DIVISOR = 4,
+    RESIZE_CHECK_INTERVAL = 64, /* Eviction decisions between two reads of the readers' counters. */
+    RESIZE_LOOKUPS_MIN = 4096,  /* Enough lookups to estimate the hit rate to within 1%. */
     PERCENT = 100,
 };
 
-void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry)
+void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entry)
 {
     /* Only this reader writes the counter. */
-    _Atomic uint64_t *count = entry ? &seat->hits : &seat->misses;
+    _Atomic uint64_t *count = entry ? &slot->hits : &slot->misses;
     uint64_t before = atomic_load_explicit(count, memory_order_relaxed);
     atomic_store_explicit(count, before + 1, memory_order_relaxed);
     if (entry) {
@@ -47,21 +47,24 @@ void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry)
 
 /* Return whether @entry has no older version and is not referenced by the prune queue, so that it
  * can be moved. */
-static bool is_settled(const struct kv_table *table, const struct kv_entry *entry)
+static bool is_movable(const struct kv_table *table, const struct kv_entry *entry)
 {
     ASSERT(table->staged == 0);
-    const struct kv_queued *row = kv_queue_first(&table->unsettled);
-    return !kv_entry_before(entry) && (!row || kv_entry_version(entry) < row->number);
+    const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
+    return !kv_entry_previous(entry) && (!item || kv_entry_version(entry) < item->number);
 }
 
 /* Move @entry to the newest page and set its use count to @uses. Returns false if out of memory. */
-static bool move(struct kv_table *table, uint64_t hash, struct kv_entry *entry, uint8_t uses)
+static bool move_to_newest_page(struct kv_table *table,
+                                uint64_t hash,
+                                struct kv_entry *entry,
+                                uint8_t uses)
 {
-    ASSERT(is_settled(table, entry));
+    ASSERT(is_movable(table, entry));
     ASSERT(uses <= KV_USES_MAX);
     size_t bytes = kv_entry_bytes(entry);
-    struct kv_entry *copy = kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_A_CHANGE)
-                                ? kv_pages_take(&table->pages, bytes, true)
+    struct kv_entry *copy = kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)
+                                ? kv_pages_alloc(&table->pages, bytes, true)
                                 : NULL;
     if (!copy) {
         return false;
@@ -71,74 +74,77 @@ static bool move(struct kv_table *table, uint64_t hash, struct kv_entry *entry, 
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    table->ending += copy->has_end; /* Offsets the decrement in kv_table_retire. */
+    table->expiring_count += copy->has_expiry; /* Offsets the decrement in kv_table_retire. */
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);
     return true;
 }
 
 /* Examine the next entry of the oldest page, and return it if it should be evicted. With
- * @keeps_all, entries are only moved. Sets *@ret_is_over at the end of the page. */
-static const struct kv_entry *look(struct kv_table *table, bool keeps_all, bool *ret_is_over)
+ * @keeps_all, entries are only moved. Sets *@ret_is_page_done at the end of the page. */
+static const struct kv_entry *examine_next_entry(struct kv_table *table,
+                                                 bool keeps_all,
+                                                 bool *ret_is_page_done)
 {
-    struct kv_entry *entry = kv_pages_step(&table->pages);
-    *ret_is_over = !entry;
+    struct kv_entry *entry = kv_pages_scan_next(&table->pages);
+    *ret_is_page_done = !entry;
     uint64_t hash = entry ? kv_hash(table->seed, kv_entry_key(entry)) : 0;
     if (!entry || kv_index_find(&table->index, hash, kv_entry_key(entry)) != entry) {
         return NULL; /* The entry has already been overwritten or deleted. */
     }
     uint8_t uses = atomic_load_explicit(kv_entry_uses(entry), memory_order_relaxed);
-    if (!keeps_all && (uses == 0 || MUTANT(kv_forgets_what_is_used))) {
+    if (!keeps_all && (uses == 0 || MUTANT(kv_evicts_hot_entries))) {
         return entry;
     }
-    if (is_settled(table, entry) && move(table, hash, entry, uses - !keeps_all)) {
-        table->spared += !keeps_all;
+    if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
+        table->reinserted += !keeps_all;
     }
     return NULL; /* An entry that could not be moved is retried in the next pass. */
 }
 
 /* Set the memory target to @bytes, clamped to the allowed range. */
-static void want(struct kv_table *table, uint64_t bytes)
+static void set_memory_target(struct kv_table *table, uint64_t bytes)
 {
     uint64_t most = table->pool.bytes_max;
-    uint64_t least = most / AIM_LEAST_SHARE;
-    table->pages.bytes_wanted = bytes < least ? least : bytes < most ? bytes : most;
+    uint64_t least = most / TARGET_MIN_DIVISOR;
+    table->pages.bytes_target = bytes < least ? least : bytes < most ? bytes : most;
 }
 
-void kv_table_aim(struct kv_table *table, uint32_t percent)
+void kv_table_set_hit_target(struct kv_table *table, uint32_t percent)
 {
     ASSERT(table->pages.pool);
     ASSERT(percent <= PERCENT);
-    table->aim.percent = percent;
-    want(table, table->pool.bytes + table->pool.bytes_max / AIM_LEAST_SHARE);
+    table->tuner.percent = percent;
+    set_memory_target(table, table->pool.bytes + table->pool.bytes_max / TARGET_MIN_DIVISOR);
 }
 
 /* Once enough lookups have been counted, resize the cache one step toward its target hit rate. */
-static void adapt(struct kv_table *table)
+static void maybe_resize(struct kv_table *table)
 {
-    struct kv_aim *aim = &table->aim;
-    ASSERT(aim->looked <= table->evicted + table->spared);
-    if (aim->percent == 0 || table->evicted + table->spared < aim->looked + AIM_LOOKS) {
+    struct kv_cache_tuner *tuner = &table->tuner;
+    ASSERT(tuner->examined <= table->evicted + table->reinserted);
+    if (tuner->percent == 0 ||
+        table->evicted + table->reinserted < tuner->examined + RESIZE_CHECK_INTERVAL) {
         return;
     }
-    aim->looked = table->evicted + table->spared;
+    tuner->examined = table->evicted + table->reinserted;
     struct kv_table_stat stat;
     kv_table_stat(table, &stat);
-    uint64_t missed = stat.misses - aim->misses;
-    uint64_t asked = stat.hits - aim->hits + missed;
-    if (asked < AIM_ASKS) {
+    uint64_t missed = stat.misses - tuner->misses;
+    uint64_t lookups = stat.hits - tuner->hits + missed;
+    if (lookups < RESIZE_LOOKUPS_MIN) {
         return;
     }
-    aim->hits = stat.hits;
-    aim->misses = stat.misses;
-    uint64_t allowed = asked * (PERCENT - aim->percent) / PERCENT;
+    tuner->hits = stat.hits;
+    tuner->misses = stat.misses;
+    uint64_t allowed = lookups * (PERCENT - tuner->percent) / PERCENT;
     uint64_t step = stat.bytes_max / KV_PAGES_SHARE;
     if (missed > allowed) {
-        want(table, stat.bytes_wanted + step);
+        set_memory_target(table, stat.bytes_target + step);
     } else if (missed <= allowed / 2) {
-        want(table, stat.bytes_wanted - step);
+        set_memory_target(table, stat.bytes_target - step);
     }
-    if (stat.bytes > table->pages.bytes_wanted) {
+    if (stat.bytes > table->pages.bytes_target) {
         kv_pages_trim(&table->pages);
     }
 }
@@ -148,65 +154,66 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
     ASSERT(table->staged == 0);
     size_t found = 0;
     /* While a reader is pinned, entries cannot move and eviction would free nothing. */
-    bool is_due = table->pages.pool && table->pinned == 0 && kv_pages_are_short(&table->pages);
-    for (int looks = 0; is_due && looks < KV_CACHE_LOOKS_MAX && found < KV_SWEEP_MAX; looks++) {
-        bool is_over = false;
-        const struct kv_entry *entry = look(table, false, &is_over);
+    bool is_due = table->pages.pool && table->pinned == 0 && kv_pages_need_eviction(&table->pages);
+    for (int examined = 0; is_due && examined < KV_CACHE_SCAN_MAX && found < KV_SWEEP_MAX;
+         examined++) {
+        bool is_page_done = false;
+        const struct kv_entry *entry = examine_next_entry(table, false, &is_page_done);
         if (entry) {
             ret_entries[found++] = entry;
         }
     }
     table->evicted += found;
-    adapt(table);
+    maybe_resize(table);
     return found;
 }
 
-size_t kv_table_find_over(struct kv_table *table, const struct kv_entry **ret_entries)
+size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret_entries)
 {
     ASSERT(table->staged == 0);
-    struct kv_entry *entries[KV_WALK_MAX];
+    struct kv_entry *entries[KV_ITER_STEP_MAX];
     size_t found = 0;
-    if (table->ending == 0) {
+    if (table->expiring_count == 0) {
         return 0;
     }
-    if (table->sweep.is_over) {
-        table->sweep = (struct kv_walk){0};
+    if (table->expiry_iter.is_done) {
+        table->expiry_iter = (struct kv_index_iter){0};
     }
-    size_t count = kv_index_walk(&table->index, &table->sweep, entries);
+    size_t count = kv_index_iter_next(&table->index, &table->expiry_iter, entries);
     for (size_t index = 0; index < count; index++) {
         __builtin_prefetch(entries[index]);
     }
     for (size_t index = 0; index < count && found < KV_SWEEP_MAX; index++) {
         const struct kv_entry *entry = entries[index];
-        if (entry->has_end && !kv_table_is_there(table, entry)) {
+        if (entry->has_expiry && !kv_table_is_live(table, entry)) {
             ret_entries[found++] = entry;
         }
     }
     return found;
 }
 
-void kv_table_warm(struct kv_table *table, uint64_t bytes)
+void kv_table_prefault(struct kv_table *table, uint64_t bytes)
 {
     if (table->pages.pool) {
-        kv_pages_warm(&table->pages, bytes);
+        kv_pages_prefault(&table->pages, bytes);
     } else {
-        kv_pool_warm(&table->pool, bytes);
+        kv_pool_prefault(&table->pool, bytes);
     }
 }
 
-bool kv_table_pack(struct kv_table *table)
+bool kv_table_defragment(struct kv_table *table)
 {
     ASSERT(table->staged == 0);
     if (!table->pages.pool) {
         return false;
     }
     uint64_t pages = table->pages.count; /* Visit each page at most once. */
-    for (; pages > 0 && kv_pages_are_short(&table->pages); pages--) {
-        bool is_over = false;
-        while (!is_over) {
-            (void)look(table, true, &is_over);
+    for (; pages > 0 && kv_pages_need_eviction(&table->pages); pages--) {
+        bool is_page_done = false;
+        while (!is_page_done) {
+            (void)examine_next_entry(table, true, &is_page_done);
         }
-        kv_epochs_turn(&table->epochs, true);
+        kv_epochs_collect(&table->epochs, true);
     }
-    return !kv_pages_are_short(&table->pages);
+    return !kv_pages_need_eviction(&table->pages);
 }

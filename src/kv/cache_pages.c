@@ -3,24 +3,24 @@
 
 #include "base/assert.h"
 
-enum { PAGE_HEAD_BYTES = 64, PLACE_ALIGNMENT = 16 };
+enum { PAGE_HEADER_BYTES = 64, ENTRY_ALIGNMENT = 16 };
 
 struct kv_page {
     struct kv_page *next; /* Next newer page. */
-    struct kv_page *before;
+    struct kv_page *prev;
     size_t bytes;  /* Page size, including this header. */
     size_t end;    /* Position of the next allocation. */
     uint64_t live; /* Entries that have not been freed. */
 };
 
-ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEAD_BYTES,
+ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
               "the page header must fit before the first entry");
 
 void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 {
     *pages = (struct kv_pages){.pool = pool,
                                .page_bytes = KV_UNIT_BYTES,
-                               .bytes_wanted = pool->bytes_max};
+                               .bytes_target = pool->bytes_max};
     while (pages->page_bytes < IO_LARGE_PAGE_BYTES &&
            pages->page_bytes < pool->bytes_max / KV_PAGES_SHARE) {
         pages->page_bytes *= 2;
@@ -29,8 +29,8 @@ void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 
 static void free_page(struct kv_pages *pages, struct kv_page *page)
 {
-    ASSERT(page->bytes >= PAGE_HEAD_BYTES);
-    kv_pool_return(pages->pool, page->bytes);
+    ASSERT(page->bytes >= PAGE_HEADER_BYTES);
+    kv_pool_uncharge(pages->pool, page->bytes);
     io_free(pages->pool->io, page);
 }
 
@@ -68,30 +68,30 @@ static void append(struct kv_pages *pages, struct kv_page *page)
 {
     ASSERT(page != pages->newest);
     page->next = NULL;
-    page->before = pages->newest;
+    page->prev = pages->newest;
     if (pages->newest) {
         pages->newest->next = page;
     } else {
         pages->oldest = page;
-        pages->cleared = 0;
+        pages->scan_position = 0;
     }
     pages->newest = page;
     pages->count++;
 }
 
-static void take_out(struct kv_pages *pages, struct kv_page *page)
+static void unlink_page(struct kv_pages *pages, struct kv_page *page)
 {
     ASSERT(pages->count > 0);
     if (page == pages->oldest) {
         pages->oldest = page->next;
-        pages->cleared = 0;
+        pages->scan_position = 0;
     } else {
-        page->before->next = page->next;
+        page->prev->next = page->next;
     }
     if (page == pages->newest) {
-        pages->newest = page->before;
+        pages->newest = page->prev;
     } else {
-        page->next->before = page->before;
+        page->next->prev = page->prev;
     }
     pages->count--;
 }
@@ -112,54 +112,54 @@ static void release(struct kv_pages *pages, struct kv_page *page)
 
 /* -- Allocation -- */
 
-static struct kv_page *take_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
+static struct kv_page *alloc_page(struct kv_pages *pages, size_t bytes, bool use_reserve)
 {
     ASSERT(bytes >= pages->page_bytes);
-    if (!kv_pool_borrow(pages->pool, bytes, is_urgent)) { /* KV-5 */
+    if (!kv_pool_charge(pages->pool, bytes, use_reserve)) { /* KV-5 */
         return NULL;
     }
     struct kv_page *page = io_alloc_raw(pages->pool->io, bytes, pages->page_bytes);
     if (page) {
-        *page = (struct kv_page){.bytes = bytes, .end = PAGE_HEAD_BYTES};
+        *page = (struct kv_page){.bytes = bytes, .end = PAGE_HEADER_BYTES};
     } else {
-        kv_pool_return(pages->pool, bytes);
+        kv_pool_uncharge(pages->pool, bytes);
     }
     return page;
 }
 
-void kv_pages_warm(struct kv_pages *pages, uint64_t bytes)
+void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes)
 {
     struct kv_page *page = NULL;
-    while (pages->spare_bytes < bytes && (page = take_page(pages, pages->page_bytes, false))) {
-        kv_pool_touch((uint8_t *)page + PAGE_HEAD_BYTES, page->bytes - PAGE_HEAD_BYTES);
+    while (pages->spare_bytes < bytes && (page = alloc_page(pages, pages->page_bytes, false))) {
+        kv_pool_touch((uint8_t *)page + PAGE_HEADER_BYTES, page->bytes - PAGE_HEADER_BYTES);
         release(pages, page);
     }
 }
 
 /* Return an empty page with space for @bytes, reusing a spare if possible, or NULL. */
-static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool is_urgent)
+static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool use_reserve)
 {
-    size_t whole = bytes + PAGE_HEAD_BYTES;
-    whole = whole < pages->page_bytes ? pages->page_bytes : whole;
-    if (!pages->spare || whole != pages->page_bytes) {
-        return take_page(pages, whole, is_urgent);
+    size_t total_bytes = bytes + PAGE_HEADER_BYTES;
+    total_bytes = total_bytes < pages->page_bytes ? pages->page_bytes : total_bytes;
+    if (!pages->spare || total_bytes != pages->page_bytes) {
+        return alloc_page(pages, total_bytes, use_reserve);
     }
     struct kv_page *page = pages->spare;
     pages->spare = page->next;
     pages->spare_bytes -= page->bytes;
-    *page = (struct kv_page){.bytes = whole, .end = PAGE_HEAD_BYTES};
+    *page = (struct kv_page){.bytes = total_bytes, .end = PAGE_HEADER_BYTES};
     return page;
 }
 
 /* Return a page with at least @bytes of free space, or NULL. */
-static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool is_urgent)
+static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool use_reserve)
 {
-    ASSERT(bytes % PLACE_ALIGNMENT == 0);
+    ASSERT(bytes % ENTRY_ALIGNMENT == 0);
     struct kv_page *filling = pages->filling;
     if (filling && bytes <= filling->bytes - filling->end) {
         return filling;
     }
-    struct kv_page *page = make_page(pages, bytes, is_urgent);
+    struct kv_page *page = make_page(pages, bytes, use_reserve);
     if (page && page->bytes != pages->page_bytes) {
         append(pages, page); /* An oversized page holds only this entry. */
         return page;
@@ -173,58 +173,58 @@ static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool is_ur
     return page;
 }
 
-void *kv_pages_take(struct kv_pages *pages, size_t bytes, bool is_urgent)
+void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve)
 {
     ASSERT(bytes >= sizeof(struct kv_entry));
-    size_t whole = (size_t)align_up(bytes, PLACE_ALIGNMENT);
-    struct kv_page *page = page_for(pages, whole, is_urgent);
+    size_t total_bytes = (size_t)align_up(bytes, ENTRY_ALIGNMENT);
+    struct kv_page *page = page_for(pages, total_bytes, use_reserve);
     if (!page) {
         return NULL;
     }
-    void *place = (uint8_t *)page + page->end;
-    page->end += whole;
+    void *memory = (uint8_t *)page + page->end;
+    page->end += total_bytes;
     page->live++;
     ASSERT(page->end <= page->bytes);
-    return place;
+    return memory;
 }
 
-void kv_pages_give(struct kv_pages *pages, struct kv_entry *entry)
+void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry)
 {
     struct kv_page *page =
         (void *)((uint8_t *)entry - ((uintptr_t)entry & (pages->page_bytes - 1)));
     ASSERT(page->live > 0);
     page->live--;
     if (page->live == 0 && page != pages->filling) {
-        take_out(pages, page);
+        unlink_page(pages, page);
         release(pages, page);
     }
 }
 
 /* -- Eviction -- */
 
-bool kv_pages_are_short(const struct kv_pages *pages)
+bool kv_pages_need_eviction(const struct kv_pages *pages)
 {
     const struct kv_pool *pool = pages->pool;
     ASSERT(pool->bytes >= pages->spare_bytes);
     uint64_t held = pool->bytes - pages->spare_bytes;
     uint64_t margin = pool->bytes_max / KV_PAGES_SHARE + 2 * pages->page_bytes;
-    return held + margin > pages->bytes_wanted;
+    return held + margin > pages->bytes_target;
 }
 
-struct kv_entry *kv_pages_step(struct kv_pages *pages)
+struct kv_entry *kv_pages_scan_next(struct kv_pages *pages)
 {
     struct kv_page *page = pages->oldest;
     if (!page) {
         return NULL;
     }
-    if (pages->cleared == page->end) {
-        take_out(pages, page);
+    if (pages->scan_position == page->end) {
+        unlink_page(pages, page);
         append(pages, page);
         return NULL;
     }
-    size_t at = pages->cleared == 0 ? PAGE_HEAD_BYTES : pages->cleared;
+    size_t at = pages->scan_position == 0 ? PAGE_HEADER_BYTES : pages->scan_position;
     struct kv_entry *entry = (void *)((uint8_t *)page + at);
-    pages->cleared = at + (size_t)align_up(kv_entry_bytes(entry), PLACE_ALIGNMENT);
-    ASSERT(pages->cleared <= page->end);
+    pages->scan_position = at + (size_t)align_up(kv_entry_bytes(entry), ENTRY_ALIGNMENT);
+    ASSERT(pages->scan_position <= page->end);
     return entry;
 }

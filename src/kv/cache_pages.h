@@ -39,9 +39,9 @@ struct kv_pages {
     struct kv_page *newest;  /* Tail of the list of full pages. */
     struct kv_page *spare;
     uint64_t spare_bytes;
-    uint64_t bytes_wanted; /* Eviction keeps memory below this; at most the pool's limit. */
+    uint64_t bytes_target; /* Eviction keeps memory below this; at most the pool's limit. */
     uint64_t count;        /* Number of full pages. */
-    size_t cleared;        /* Scan position in the oldest page; 0 before the scan starts. */
+    size_t scan_position;  /* Scan position in the oldest page; 0 before the scan starts. */
 };
 
 /** Initialize @pages. Its memory is charged to @pool, which must outlive it. Allocates nothing. */
@@ -50,21 +50,21 @@ void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool);
 /** Free all pages. */
 void kv_pages_deinit(struct kv_pages *pages);
 
-/** Allocate an entry, like kv_pool_take. The caller must free it with kv_pages_give. */
-void *kv_pages_take(struct kv_pages *pages, size_t bytes, bool is_urgent);
+/** Allocate an entry, like kv_pool_alloc. The caller must free it with kv_pages_free. */
+void *kv_pages_alloc(struct kv_pages *pages, size_t bytes, bool use_reserve);
 
 /** Free @entry. It stays readable until its page is reclaimed. */
-void kv_pages_give(struct kv_pages *pages, struct kv_entry *entry);
+void kv_pages_free(struct kv_pages *pages, struct kv_entry *entry);
 
 /** Return whether memory is low enough that the cache should evict. */
-bool kv_pages_are_short(const struct kv_pages *pages);
+bool kv_pages_need_eviction(const struct kv_pages *pages);
 
 /** Return the next entry of the oldest full page; it may already have been freed. Returns NULL if
  * there is no full page, or at the end of the page, which then moves to the tail of the list. */
-struct kv_entry *kv_pages_step(struct kv_pages *pages);
+struct kv_entry *kv_pages_scan_next(struct kv_pages *pages);
 
-/** Allocate and prefault @bytes of spare pages, like kv_pool_warm. */
-void kv_pages_warm(struct kv_pages *pages, uint64_t bytes);
+/** Allocate and prefault @bytes of spare pages, like kv_pool_prefault. */
+void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes);
 
 /** Free the spare pages. */
 void kv_pages_trim(struct kv_pages *pages);

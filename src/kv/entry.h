@@ -34,7 +34,7 @@ struct kv_entry {
     uint32_t key_bytes  : 24;
     uint32_t is_deleted : 1; /* The entry is a tombstone. */
     uint32_t has_older  : 1; /* Has a link to the key's previous version. */
-    uint32_t has_end    : 1; /* Has an expiry time. */
+    uint32_t has_expiry : 1; /* Has an expiry time. */
     uint32_t has_uses   : 1; /* Has a use count (caches only). */
     uint8_t data[];
 };
@@ -65,7 +65,7 @@ static inline size_t kv_entry_tail(const struct kv_entry *entry)
 static inline size_t kv_entry_bytes(const struct kv_entry *entry)
 {
     return sizeof *entry + kv_entry_tail(entry) + (entry->has_older ? sizeof(void *) : 0) +
-           (entry->has_end ? sizeof(int64_t) : 0);
+           (entry->has_expiry ? sizeof(int64_t) : 0);
 }
 
 /** Return the address of the use count of @entry, which must be in a cache. */
@@ -77,26 +77,27 @@ static inline _Atomic(uint8_t) *kv_entry_uses(const struct kv_entry *entry)
 }
 
 /** Return the address of the link to the previous version, or NULL if @entry has no such link. */
-static inline _Atomic(struct kv_entry *) *kv_entry_older(struct kv_entry *entry)
+static inline _Atomic(struct kv_entry *) *kv_entry_older_link(struct kv_entry *entry)
 {
     size_t at = kv_entry_tail(entry);
     return entry->has_older ? (void *)(entry->data + at) : NULL;
 }
 
 /** Return the expiry time of @entry, in wall-clock milliseconds. The entry must have one. */
-static inline int64_t kv_entry_end_ms(const struct kv_entry *entry)
+static inline int64_t kv_entry_expiry_ms(const struct kv_entry *entry)
 {
-    ASSERT(entry->has_end);
+    ASSERT(entry->has_expiry);
     size_t at = kv_entry_tail(entry);
-    int64_t end_ms = 0;
-    memcpy(&end_ms, entry->data + at + (entry->has_older ? sizeof(void *) : 0), sizeof end_ms);
-    return end_ms;
+    int64_t expiry_ms = 0;
+    memcpy(&expiry_ms, entry->data + at + (entry->has_older ? sizeof(void *) : 0),
+           sizeof expiry_ms);
+    return expiry_ms;
 }
 
 /** Return the previous version of @entry, or NULL if there was none or it has been pruned. */
-static inline struct kv_entry *kv_entry_before(const struct kv_entry *entry)
+static inline struct kv_entry *kv_entry_previous(const struct kv_entry *entry)
 {
-    _Atomic(struct kv_entry *) *older = kv_entry_older(bytes_unconst(entry));
+    _Atomic(struct kv_entry *) *older = kv_entry_older_link(bytes_unconst(entry));
     return older ? atomic_load_explicit(older, memory_order_acquire) : NULL;
 }
 
@@ -122,7 +123,7 @@ static inline bool kv_is_short(struct bytes key)
 }
 
 /** Return whether @entry has the key @key, which must be short. */
-static inline bool kv_entry_is_short(const struct kv_entry *entry, struct bytes key)
+static inline bool kv_entry_has_short_key(const struct kv_entry *entry, struct bytes key)
 {
     size_t last = key.count - sizeof(uint64_t);
     return entry->key_bytes == key.count &&
@@ -131,7 +132,7 @@ static inline bool kv_entry_is_short(const struct kv_entry *entry, struct bytes 
 }
 
 /** Return whether @entry has the key @key. */
-static inline bool kv_entry_is(const struct kv_entry *entry, struct bytes key)
+static inline bool kv_entry_has_key(const struct kv_entry *entry, struct bytes key)
 {
     return entry->key_bytes == key.count &&
            (key.count == 0 || memcmp(entry->data, key.data, key.count) == 0);

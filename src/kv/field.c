@@ -7,9 +7,9 @@ enum {
     DIGITS_MAX = 64, /* Further significant digits are ignored. */
     NUMBER_BYTES = 3 + DIGITS_MAX + 1,
     EXPONENT_MAX = 30000,
-    SIGN_BELOW = 0x7e,
+    SIGN_NEGATIVE = 0x7e,
     SIGN_ZERO = 0x80,
-    SIGN_ABOVE = 0x82,
+    SIGN_POSITIVE = 0x82,
     ESCAPE_BYTES = 6, /* \uXXXX */
 };
 
@@ -18,89 +18,89 @@ ASSERT_STATIC(NUMBER_BYTES <= KV_FIELD_BYTES_MAX, "an encoded number must fit in
 /* -- JSON -- */
 
 /* The unparsed remainder of the input. */
-struct rest {
+struct cursor {
     const uint8_t *at;
     const uint8_t *end;
 };
 
-static void skip_space(struct rest *rest)
+static void skip_space(struct cursor *cursor)
 {
-    ASSERT(rest->at <= rest->end);
-    while (rest->at < rest->end &&
-           (*rest->at == ' ' || *rest->at == '\t' || *rest->at == '\n' || *rest->at == '\r')) {
-        rest->at++;
+    ASSERT(cursor->at <= cursor->end);
+    while (cursor->at < cursor->end && (*cursor->at == ' ' || *cursor->at == '\t' ||
+                                        *cursor->at == '\n' || *cursor->at == '\r')) {
+        cursor->at++;
     }
 }
 
-/* Consume the character @sign and the whitespace around it. Returns whether it was present. */
-static bool skip_sign(struct rest *rest, uint8_t sign)
+/* Consume the character @ch and the whitespace around it. Returns whether it was present. */
+static bool skip_char(struct cursor *cursor, uint8_t ch)
 {
-    skip_space(rest);
-    bool is_there = rest->at < rest->end && *rest->at == sign;
-    rest->at += is_there;
-    skip_space(rest);
-    return is_there;
+    skip_space(cursor);
+    bool is_found = cursor->at < cursor->end && *cursor->at == ch;
+    cursor->at += is_found;
+    skip_space(cursor);
+    return is_found;
 }
 
 /* Consume a string and return the text between its quotes. The result's data is NULL if there is no
  * string here, or if it is unterminated. */
-static struct bytes skip_string(struct rest *rest)
+static struct bytes skip_string(struct cursor *cursor)
 {
-    ASSERT(rest->at <= rest->end);
+    ASSERT(cursor->at <= cursor->end);
     const struct bytes nothing = {NULL, 0};
-    if (rest->at == rest->end || *rest->at != '"') {
+    if (cursor->at == cursor->end || *cursor->at != '"') {
         return nothing;
     }
-    const uint8_t *first = ++rest->at;
-    while (rest->at < rest->end && *rest->at != '"') {
-        rest->at += *rest->at == '\\' && rest->end - rest->at > 1 ? 2 : 1;
+    const uint8_t *first = ++cursor->at;
+    while (cursor->at < cursor->end && *cursor->at != '"') {
+        cursor->at += *cursor->at == '\\' && cursor->end - cursor->at > 1 ? 2 : 1;
     }
-    if (rest->at == rest->end) {
+    if (cursor->at == cursor->end) {
         return nothing;
     }
-    return (struct bytes){first, (size_t)(rest->at++ - first)};
+    return (struct bytes){first, (size_t)(cursor->at++ - first)};
 }
 
-static void skip_value(struct rest *rest)
+static void skip_value(struct cursor *cursor)
 {
-    ASSERT(rest->at <= rest->end);
+    ASSERT(cursor->at <= cursor->end);
     uint64_t depth = 0;
     do {
-        uint8_t sign = rest->at < rest->end ? *rest->at : 0;
-        if (sign == '"') {
-            rest->at = skip_string(rest).data ? rest->at : rest->end;
+        uint8_t ch = cursor->at < cursor->end ? *cursor->at : 0;
+        if (ch == '"') {
+            cursor->at = skip_string(cursor).data ? cursor->at : cursor->end;
             continue;
         }
-        if ((sign == ',' || sign == '}' || sign == ']') && depth == 0) {
+        if ((ch == ',' || ch == '}' || ch == ']') && depth == 0) {
             return;
         }
-        depth += sign == '{' || sign == '[';
-        depth -= sign == '}' || sign == ']';
-        rest->at += rest->at < rest->end;
-    } while (rest->at < rest->end &&
-             (depth > 0 || (*rest->at != ',' && *rest->at != '}' && *rest->at != ']')));
+        depth += ch == '{' || ch == '[';
+        depth -= ch == '}' || ch == ']';
+        cursor->at += cursor->at < cursor->end;
+    } while (cursor->at < cursor->end &&
+             (depth > 0 || (*cursor->at != ',' && *cursor->at != '}' && *cursor->at != ']')));
 }
 
-static uint32_t hex_of(uint8_t sign)
+static uint32_t hex_of(uint8_t ch)
 {
-    uint8_t small = sign | 0x20;
-    return sign >= '0' && sign <= '9'     ? (uint32_t)sign - '0'
+    uint8_t small = ch | 0x20;
+    return ch >= '0' && ch <= '9'         ? (uint32_t)ch - '0'
            : small >= 'a' && small <= 'f' ? (uint32_t)small - 'a' + 10
                                           : 0;
 }
 
 /* Consume a \uXXXX escape and return its UTF-16 code unit, or 0 if there is no such escape here. */
-static uint32_t take_unit(struct rest *rest)
+static uint32_t parse_code_unit(struct cursor *cursor)
 {
-    ASSERT(rest->at <= rest->end);
-    if (rest->end - rest->at < ESCAPE_BYTES || rest->at[0] != '\\' || rest->at[1] != 'u') {
+    ASSERT(cursor->at <= cursor->end);
+    if (cursor->end - cursor->at < ESCAPE_BYTES || cursor->at[0] != '\\' || cursor->at[1] != 'u') {
         return 0;
     }
     uint32_t unit = 0;
     for (int index = 2; index < ESCAPE_BYTES; index++) {
-        unit = unit * 16 + hex_of(rest->at[index]);
+        unit = unit * 16 + hex_of(cursor->at[index]);
     }
-    rest->at += ESCAPE_BYTES;
+    cursor->at += ESCAPE_BYTES;
     return unit;
 }
 
@@ -123,36 +123,36 @@ static size_t utf8_put(uint32_t code, uint8_t out[4])
 }
 
 /* Decode a \uXXXX escape, or a surrogate pair of them, to UTF-8 in @out. */
-static size_t take_character(struct rest *rest, uint8_t out[4])
+static size_t decode_unicode_escape(struct cursor *cursor, uint8_t out[4])
 {
-    ASSERT(rest->end - rest->at >= ESCAPE_BYTES);
-    uint32_t code = take_unit(rest);
+    ASSERT(cursor->end - cursor->at >= ESCAPE_BYTES);
+    uint32_t code = parse_code_unit(cursor);
     if (code >= 0xd800 && code < 0xdc00) {
-        struct rest next = *rest;
-        uint32_t low = take_unit(&next);
+        struct cursor next = *cursor;
+        uint32_t low = parse_code_unit(&next);
         bool is_pair = low >= 0xdc00 && low < 0xe000;
         code = is_pair ? 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00) : 0xfffd;
-        *rest = is_pair ? next : *rest;
+        *cursor = is_pair ? next : *cursor;
     }
     return utf8_put(code >= 0xd800 && code < 0xe000 ? 0xfffd : code, out);
 }
 
 /* Decode the next byte or escape sequence of a string into @out, and return the decoded length. */
-static size_t take_sign(struct rest *rest, uint8_t out[4])
+static size_t decode_char(struct cursor *cursor, uint8_t out[4])
 {
-    ASSERT(rest->at < rest->end);
-    if (*rest->at != '\\' || rest->end - rest->at == 1) {
-        out[0] = *rest->at++;
+    ASSERT(cursor->at < cursor->end);
+    if (*cursor->at != '\\' || cursor->end - cursor->at == 1) {
+        out[0] = *cursor->at++;
         return 1;
     }
     static const char escapes[] = "nrtbf";
-    static const char meant[] = "\n\r\t\b\f";
-    if (rest->at[1] == 'u' && rest->end - rest->at >= ESCAPE_BYTES) {
-        return take_character(rest, out);
+    static const char decoded[] = "\n\r\t\b\f";
+    if (cursor->at[1] == 'u' && cursor->end - cursor->at >= ESCAPE_BYTES) {
+        return decode_unicode_escape(cursor, out);
     }
-    const char *escape = memchr(escapes, rest->at[1], sizeof escapes - 1);
-    out[0] = escape ? (uint8_t)meant[escape - escapes] : rest->at[1];
-    rest->at += 2;
+    const char *escape = memchr(escapes, cursor->at[1], sizeof escapes - 1);
+    out[0] = escape ? (uint8_t)decoded[escape - escapes] : cursor->at[1];
+    cursor->at += 2;
     return 1;
 }
 
@@ -160,12 +160,12 @@ static size_t take_sign(struct rest *rest, uint8_t out[4])
 static bool is_name(struct bytes source, struct bytes name)
 {
     ASSERT(source.data);
-    struct rest rest = {source.data, source.data + source.count};
+    struct cursor cursor = {source.data, source.data + source.count};
     size_t at = 0;
-    while (rest.at < rest.end) {
-        uint8_t sign[4];
-        size_t count = take_sign(&rest, sign);
-        if (name.count - at < count || memcmp(name.data + at, sign, count) != 0) {
+    while (cursor.at < cursor.end) {
+        uint8_t ch[4];
+        size_t count = decode_char(&cursor, ch);
+        if (name.count - at < count || memcmp(name.data + at, ch, count) != 0) {
             return false;
         }
         at += count;
@@ -175,38 +175,38 @@ static bool is_name(struct bytes source, struct bytes name)
 
 /* Enter the object at the cursor and advance to the value of its member @name. Returns whether that
  * member exists. */
-static bool enter(struct rest *rest, struct bytes name)
+static bool enter_member(struct cursor *cursor, struct bytes name)
 {
     ASSERT(name.data);
-    bool has_more = skip_sign(rest, '{');
+    bool has_more = skip_char(cursor, '{');
     while (has_more) {
-        struct bytes key = skip_string(rest);
-        if (!key.data || !skip_sign(rest, ':')) {
+        struct bytes key = skip_string(cursor);
+        if (!key.data || !skip_char(cursor, ':')) {
             return false;
         }
         if (is_name(key, name)) {
             return true;
         }
-        skip_value(rest);
-        has_more = skip_sign(rest, ',');
+        skip_value(cursor);
+        has_more = skip_char(cursor, ',');
     }
     return false;
 }
 
-static bool find(struct bytes value, struct bytes path, struct rest *ret_rest)
+static bool find_path(struct bytes value, struct bytes path, struct cursor *ret_cursor)
 {
-    struct rest rest = {value.data, value.data + value.count};
+    struct cursor cursor = {value.data, value.data + value.count};
     const uint8_t *end = path.data + path.count;
     const uint8_t *at = path.data;
-    bool is_there = value.count > 0;
-    while (is_there && at < end) {
+    bool is_found = value.count > 0;
+    while (is_found && at < end) {
         const uint8_t *dot = memchr(at, '.', (size_t)(end - at));
         const uint8_t *name_end = dot ? dot : end;
-        is_there = enter(&rest, (struct bytes){at, (size_t)(name_end - at)});
+        is_found = enter_member(&cursor, (struct bytes){at, (size_t)(name_end - at)});
         at = name_end + (dot != NULL);
     }
-    *ret_rest = rest;
-    return is_there;
+    *ret_cursor = cursor;
+    return is_found;
 }
 
 /* -- Text -- */
@@ -233,17 +233,17 @@ static size_t text_end(uint8_t *out)
 }
 
 /* Unescape the JSON string @source and encode it as a text field. */
-static size_t text_of(struct bytes source, uint8_t *out)
+static size_t encode_text(struct bytes source, uint8_t *out)
 {
     ASSERT(source.data);
-    struct rest rest = {source.data, source.data + source.count};
+    struct cursor cursor = {source.data, source.data + source.count};
     size_t taken = 0;
     size_t bytes = 0;
-    while (rest.at < rest.end && taken < KV_TEXT_BYTES_MAX) {
-        uint8_t sign[4];
-        size_t count = take_sign(&rest, sign);
+    while (cursor.at < cursor.end && taken < KV_TEXT_BYTES_MAX) {
+        uint8_t ch[4];
+        size_t count = decode_char(&cursor, ch);
         count = count < KV_TEXT_BYTES_MAX - taken ? count : KV_TEXT_BYTES_MAX - taken;
-        bytes += text_put(sign, count, out + bytes);
+        bytes += text_put(ch, count, out + bytes);
         taken += count;
     }
     return bytes + text_end(out + bytes);
@@ -253,67 +253,67 @@ static size_t text_of(struct bytes source, uint8_t *out)
 
 /* A number as 0.DIGITS * 10^exponent. */
 struct number {
-    bool is_below;
+    bool is_negative;
     int64_t exponent;
     size_t count;
     uint8_t digits[DIGITS_MAX];
 };
 
-static bool is_digit(const struct rest *rest)
+static bool is_digit(const struct cursor *cursor)
 {
-    return rest->at < rest->end && *rest->at >= '0' && *rest->at <= '9';
+    return cursor->at < cursor->end && *cursor->at >= '0' && *cursor->at <= '9';
 }
 
-/* Append the digits at the cursor to @number, and return whether there were any. @is_behind is set
+/* Append the digits at the cursor to @number, and return whether there were any. @is_fraction is set
  * for digits after the decimal point. */
-static bool take_digits(struct rest *rest, struct number *number, bool is_behind)
+static bool parse_digits(struct cursor *cursor, struct number *number, bool is_fraction)
 {
     ASSERT(number->count <= DIGITS_MAX);
-    bool has_any = is_digit(rest);
-    for (; is_digit(rest); rest->at++) {
-        bool is_leading = number->count == 0 && *rest->at == '0';
+    bool has_any = is_digit(cursor);
+    for (; is_digit(cursor); cursor->at++) {
+        bool is_leading = number->count == 0 && *cursor->at == '0';
         if (!is_leading && number->count < DIGITS_MAX) {
-            number->digits[number->count++] = *rest->at;
+            number->digits[number->count++] = *cursor->at;
         }
-        number->exponent += is_behind ? -(int64_t)is_leading : !is_leading;
+        number->exponent += is_fraction ? -(int64_t)is_leading : !is_leading;
     }
     return has_any;
 }
 
 /* Parse the optional exponent. Returns false if it is malformed. */
-static bool take_exponent(struct rest *rest, int64_t *exponent)
+static bool parse_exponent(struct cursor *cursor, int64_t *exponent)
 {
-    if (rest->at == rest->end || (*rest->at != 'e' && *rest->at != 'E')) {
+    if (cursor->at == cursor->end || (*cursor->at != 'e' && *cursor->at != 'E')) {
         return true;
     }
-    rest->at++;
-    bool is_below = rest->at < rest->end && *rest->at == '-';
-    rest->at += rest->at < rest->end && (*rest->at == '-' || *rest->at == '+');
-    bool has_any = is_digit(rest);
+    cursor->at++;
+    bool is_negative = cursor->at < cursor->end && *cursor->at == '-';
+    cursor->at += cursor->at < cursor->end && (*cursor->at == '-' || *cursor->at == '+');
+    bool has_any = is_digit(cursor);
     int64_t number = 0;
-    for (; is_digit(rest); rest->at++) {
-        number = number > EXPONENT_MAX ? number : number * 10 + *rest->at - '0';
+    for (; is_digit(cursor); cursor->at++) {
+        number = number > EXPONENT_MAX ? number : number * 10 + *cursor->at - '0';
     }
-    *exponent += is_below ? -number : number;
+    *exponent += is_negative ? -number : number;
     return has_any;
 }
 
 /* Parse a number and encode it into @out (KV-16). Returns 0 if there is no valid number. */
-static size_t number_of(struct rest *rest, uint8_t *out)
+static size_t encode_number(struct cursor *cursor, uint8_t *out)
 {
     struct number number = {.count = 0};
-    number.is_below = rest->at < rest->end && *rest->at == '-';
-    rest->at += number.is_below;
-    bool is_sound = take_digits(rest, &number, false);
-    if (is_sound && rest->at < rest->end && *rest->at == '.') {
-        rest->at++;
-        is_sound = take_digits(rest, &number, true);
+    number.is_negative = cursor->at < cursor->end && *cursor->at == '-';
+    cursor->at += number.is_negative;
+    bool is_valid = parse_digits(cursor, &number, false);
+    if (is_valid && cursor->at < cursor->end && *cursor->at == '.') {
+        cursor->at++;
+        is_valid = parse_digits(cursor, &number, true);
     }
-    is_sound = is_sound && take_exponent(rest, &number.exponent);
+    is_valid = is_valid && parse_exponent(cursor, &number.exponent);
     while (number.count > 0 && number.digits[number.count - 1] == '0') {
         number.count--;
     }
-    if (!is_sound || number.exponent < -EXPONENT_MAX || number.exponent > EXPONENT_MAX) {
+    if (!is_valid || number.exponent < -EXPONENT_MAX || number.exponent > EXPONENT_MAX) {
         return 0;
     }
     if (number.count == 0) {
@@ -322,16 +322,16 @@ static size_t number_of(struct rest *rest, uint8_t *out)
     }
     ASSERT(number.digits[0] != '0');
     uint32_t exponent = (uint32_t)(number.exponent + 0x8000);
-    out[0] = SIGN_ABOVE;
+    out[0] = SIGN_POSITIVE;
     out[1] = (uint8_t)(exponent >> 8);
     out[2] = (uint8_t)exponent;
     memcpy(out + 3, number.digits, number.count);
     out[3 + number.count] = 0;
     size_t bytes = 3 + number.count + 1;
-    for (size_t index = 1; index < bytes && number.is_below; index++) {
+    for (size_t index = 1; index < bytes && number.is_negative; index++) {
         out[index] = (uint8_t)~out[index];
     }
-    out[0] = number.is_below ? SIGN_BELOW : SIGN_ABOVE;
+    out[0] = number.is_negative ? SIGN_NEGATIVE : SIGN_POSITIVE;
     return bytes;
 }
 
@@ -339,18 +339,18 @@ static size_t number_of(struct rest *rest, uint8_t *out)
 
 static size_t json_field(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
-    struct rest rest;
-    if (!find(value, field->path, &rest)) {
+    struct cursor cursor;
+    if (!find_path(value, field->path, &cursor)) {
         return 0;
     }
     if (field->kind == KV_FIELD_NUMBER) {
-        return number_of(&rest, out);
+        return encode_number(&cursor, out);
     }
-    struct bytes source = skip_string(&rest);
-    return source.data ? text_of(source, out) : 0;
+    struct bytes source = skip_string(&cursor);
+    return source.data ? encode_text(source, out) : 0;
 }
 
-size_t kv_field_of(const struct kv_field *field, struct bytes value, uint8_t *out)
+size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
     ASSERT(value.data || value.count == 0);
     if (field->kind != KV_FIELD_BYTES) {
@@ -364,30 +364,30 @@ size_t kv_field_of(const struct kv_field *field, struct bytes value, uint8_t *ou
     return field->bytes;
 }
 
-enum pyr_err kv_field_given(const struct kv_field *field,
-                            struct bytes given,
-                            bool is_prefix,
-                            uint8_t *out,
-                            size_t *ret_bytes,
-                            struct pyr_error *reterr)
+enum pyr_err kv_field_encode_bound(const struct kv_field *field,
+                                   struct bytes bound,
+                                   bool is_prefix,
+                                   uint8_t *out,
+                                   size_t *ret_bytes,
+                                   struct pyr_error *reterr)
 {
-    ASSERT(given.data || given.count == 0);
-    size_t count = given.count < KV_TEXT_BYTES_MAX ? given.count : KV_TEXT_BYTES_MAX;
+    ASSERT(bound.data || bound.count == 0);
+    size_t count = bound.count < KV_TEXT_BYTES_MAX ? bound.count : KV_TEXT_BYTES_MAX;
     if (field->kind == KV_FIELD_TEXT) {
-        *ret_bytes = text_put(given.data, count, out);
+        *ret_bytes = text_put(bound.data, count, out);
         *ret_bytes += is_prefix ? 0 : text_end(out + *ret_bytes);
         return PYR_OK;
     }
     if (field->kind == KV_FIELD_BYTES) {
         *ret_bytes = count;
         if (count > 0) {
-            memcpy(out, given.data, count);
+            memcpy(out, bound.data, count);
         }
         return PYR_OK;
     }
-    struct rest rest = {given.data, given.data + given.count};
-    *ret_bytes = is_prefix || count == 0 ? 0 : number_of(&rest, out);
-    if (*ret_bytes == 0 || rest.at != rest.end) {
+    struct cursor cursor = {bound.data, bound.data + bound.count};
+    *ret_bytes = is_prefix || count == 0 ? 0 : encode_number(&cursor, out);
+    if (*ret_bytes == 0 || cursor.at != cursor.end) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a bound for a numeric index must be a number such as -17.5%s",
                        is_prefix ? "; prefix scans are not supported" : "");

@@ -43,20 +43,20 @@ struct kv_field {
 
 /** Extract @field from @value and encode it into @out, which must hold KV_FIELD_BYTES_MAX bytes.
  * Returns the encoded length, or 0 if @value has no such field. */
-size_t kv_field_of(const struct kv_field *field, struct bytes value, uint8_t *out);
+size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out);
 
 /**
- * Encode the scan bound @given into @out, as kv_field_of would encode the same field. @given is
+ * Encode the scan bound @bound into @out, as kv_field_extract would encode the same field. @bound is
  * plain text, a JSON number or raw bytes, depending on the field's type.
  *
- * With @is_prefix, the result is the common prefix of all fields that start with @given. For a
- * numeric field, returns PYR_ERR_INVALID if @given is not a number or @is_prefix is set.
+ * With @is_prefix, the result is the common prefix of all fields that start with @bound. For a
+ * numeric field, returns PYR_ERR_INVALID if @bound is not a number or @is_prefix is set.
  */
-MUST_CHECK enum pyr_err kv_field_given(const struct kv_field *field,
-                                       struct bytes given,
-                                       bool is_prefix,
-                                       uint8_t *out,
-                                       size_t *ret_bytes,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
+                                              struct bytes bound,
+                                              bool is_prefix,
+                                              uint8_t *out,
+                                              size_t *ret_bytes,
+                                              struct pyr_error *reterr);
 
 #endif /* KV_FIELD_H */

@@ -10,17 +10,18 @@
 enum {
     /* Maximum probe distance for a new key. A higher limit gives a higher load factor but slower
      * lookups. During a split, which leaves both halves about half full, existing keys may probe up
-     * to KV_WAY_MAX. */
-    WAY_NEW_MAX = 8,
-    PASSED_BY_MAX = 255,
+     * to KV_PROBE_MAX. */
+    INSERT_PROBE_MAX = 8,
+    OVERFLOW_COUNT_MAX = 255,
 };
 
-#define PASSED_ONE (UINT64_C(1) << KV_PASSED_SHIFT)
+#define OVERFLOW_ONE (UINT64_C(1) << KV_OVERFLOW_SHIFT)
 
 ASSERT_STATIC(sizeof(struct kv_bucket) == KV_CACHE_LINE, "a bucket must be one cache line");
 ASSERT_STATIC(sizeof(struct kv_bucket) * KV_BUCKETS == KV_UNIT_BYTES,
               "a subtable must be one pool unit");
-ASSERT_STATIC(KV_WAY_MAX *KV_PLACES < PASSED_BY_MAX, "the overflow count must fit in a byte");
+ASSERT_STATIC(KV_PROBE_MAX *KV_BUCKET_SLOTS < OVERFLOW_COUNT_MAX,
+              "the overflow count must fit in a byte");
 ASSERT_STATIC(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT,
               "a slot must store all hash bits that select a subtable");
 
@@ -35,39 +36,41 @@ static uint8_t *depths_of(struct kv_directory *directory)
     return (uint8_t *)directory + sizeof *directory + directory->count * sizeof(struct kv_bucket *);
 }
 
-static uint64_t place_of(uint64_t hash, const struct kv_entry *entry, uint64_t way)
+static uint64_t encode_slot(uint64_t hash, const struct kv_entry *entry, uint64_t distance)
 {
     uint64_t address = (uint64_t)(uintptr_t)entry;
     ASSERT((address & ~KV_ADDRESS_MASK) == 0);
-    ASSERT(way <= KV_WAY_MAX);
-    return (hash & KV_HASH_MASK) | address | way;
+    ASSERT(distance <= KV_PROBE_MAX);
+    return (hash & KV_HASH_MASK) | address | distance;
 }
 
-/* Insert @entry into the first bucket with a free slot, at most @way_max buckets past its home. */
-static bool part_add(struct kv_bucket *part,
-                     uint64_t hash,
-                     const struct kv_entry *entry,
-                     uint64_t way_max)
+/* Insert @entry into the first bucket with a free slot, at most @distance_max buckets past its home. */
+static bool subtable_insert(struct kv_bucket *subtable,
+                            uint64_t hash,
+                            const struct kv_entry *entry,
+                            uint64_t distance_max)
 {
-    uint64_t way = 0;
+    uint64_t distance = 0;
     uint64_t empty = 0;
-    for (; way <= way_max && empty == 0; way++) {
-        uint64_t tags =
-            atomic_load_explicit(&part[(hash + way) % KV_BUCKETS].tags, memory_order_relaxed);
+    for (; distance <= distance_max && empty == 0; distance++) {
+        uint64_t tags = atomic_load_explicit(&subtable[(hash + distance) % KV_BUCKETS].tags,
+                                             memory_order_relaxed);
         empty = ~tags & KV_TAGS_HIGH;
     }
     if (empty == 0) {
         return false;
     }
-    way--;
-    struct kv_bucket *bucket = &part[(hash + way) % KV_BUCKETS];
+    distance--;
+    struct kv_bucket *bucket = &subtable[(hash + distance) % KV_BUCKETS];
     uint32_t at = kv_first_match(empty);
-    atomic_store_explicit(&bucket->places[at], place_of(hash, entry, way), memory_order_release);
-    for (uint64_t passed = MUTANT(kv_passes_uncounted) ? way : 0; passed < way; passed++) {
-        struct kv_bucket *full = &part[(hash + passed) % KV_BUCKETS];
+    atomic_store_explicit(&bucket->slots[at], encode_slot(hash, entry, distance),
+                          memory_order_release);
+    for (uint64_t skipped = MUTANT(kv_passes_uncounted) ? distance : 0; skipped < distance;
+         skipped++) {
+        struct kv_bucket *full = &subtable[(hash + skipped) % KV_BUCKETS];
         uint64_t tags = atomic_load_explicit(&full->tags, memory_order_relaxed);
-        ASSERT(tags >> KV_PASSED_SHIFT < PASSED_BY_MAX);
-        atomic_store_explicit(&full->tags, tags + PASSED_ONE, memory_order_release); /* KV-7 */
+        ASSERT(tags >> KV_OVERFLOW_SHIFT < OVERFLOW_COUNT_MAX);
+        atomic_store_explicit(&full->tags, tags + OVERFLOW_ONE, memory_order_release); /* KV-7 */
     }
     uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_relaxed);
     tags |= kv_tag_of(hash) << (8 * at);
@@ -79,10 +82,10 @@ static bool part_add(struct kv_bucket *part,
 struct found {
     struct kv_bucket *bucket;
     uint32_t at;
-    uint64_t way;
+    uint64_t distance;
 };
 
-/* Return the index of the slot in @bucket that equals @wanted, or KV_PLACES. The tags must be
+/* Return the index of the slot in @bucket that equals @wanted, or KV_BUCKET_SLOTS. The tags must be
  * checked because an empty slot can still hold a stale value. */
 static uint32_t bucket_find(const struct kv_bucket *bucket, uint64_t hash, uint64_t wanted)
 {
@@ -90,23 +93,26 @@ static uint32_t bucket_find(const struct kv_bucket *bucket, uint64_t hash, uint6
     uint64_t matches = kv_tags_match(tags, hash);
     for (; matches != 0; matches &= matches - 1) {
         uint32_t at = kv_first_match(matches);
-        if (atomic_load_explicit(&bucket->places[at], memory_order_relaxed) == wanted) {
+        if (atomic_load_explicit(&bucket->slots[at], memory_order_relaxed) == wanted) {
             return at;
         }
     }
-    return KV_PLACES;
+    return KV_BUCKET_SLOTS;
 }
 
 /* Return the location of @entry, which must be in the subtable. */
-static struct found part_find(struct kv_bucket *part, uint64_t hash, const struct kv_entry *entry)
+static struct found subtable_locate(struct kv_bucket *subtable,
+                                    uint64_t hash,
+                                    const struct kv_entry *entry)
 {
-    struct found found = {.at = KV_PLACES};
-    for (uint64_t way = 0; way <= KV_WAY_MAX && found.at == KV_PLACES; way++) {
-        found.way = way;
-        found.bucket = &part[(hash + way) % KV_BUCKETS];
-        found.at = bucket_find(found.bucket, hash, place_of(hash, entry, way));
+    struct found found = {.at = KV_BUCKET_SLOTS};
+    for (uint64_t distance = 0; distance <= KV_PROBE_MAX && found.at == KV_BUCKET_SLOTS;
+         distance++) {
+        found.distance = distance;
+        found.bucket = &subtable[(hash + distance) % KV_BUCKETS];
+        found.at = bucket_find(found.bucket, hash, encode_slot(hash, entry, distance));
     }
-    ASSERT(found.at < KV_PLACES); /* KV-8 */
+    ASSERT(found.at < KV_BUCKET_SLOTS); /* KV-8 */
     return found;
 }
 
@@ -117,10 +123,10 @@ static struct kv_entry *bucket_search(const struct kv_bucket *bucket,
 {
     uint64_t matches = kv_tags_match(tags, hash);
     for (; matches != 0; matches &= matches - 1) {
-        uint64_t place =
-            atomic_load_explicit(&bucket->places[kv_first_match(matches)], memory_order_acquire);
-        struct kv_entry *entry = kv_place_entry(place);
-        if ((place ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_is(entry, key)) {
+        uint64_t slot_word =
+            atomic_load_explicit(&bucket->slots[kv_first_match(matches)], memory_order_acquire);
+        struct kv_entry *entry = kv_slot_entry(slot_word);
+        if ((slot_word ^ hash) >> KV_HASH_SHIFT == 0 && kv_entry_has_key(entry, key)) {
             return entry;
         }
     }
@@ -130,25 +136,25 @@ static struct kv_entry *bucket_search(const struct kv_bucket *bucket,
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key)
 {
     ASSERT(key.data || key.count == 0);
-    const struct kv_bucket *part = kv_part_of(index, hash);
-    for (uint64_t way = 0; way <= KV_WAY_MAX; way++) {
-        const struct kv_bucket *bucket = &part[(hash + way) % KV_BUCKETS];
+    const struct kv_bucket *subtable = kv_subtable_of(index, hash);
+    for (uint64_t distance = 0; distance <= KV_PROBE_MAX; distance++) {
+        const struct kv_bucket *bucket = &subtable[(hash + distance) % KV_BUCKETS];
         uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_acquire);
         struct kv_entry *entry = bucket_search(bucket, tags, hash, key);
-        if (entry || tags >> KV_PASSED_SHIFT == 0) { /* KV-7 */
+        if (entry || tags >> KV_OVERFLOW_SHIFT == 0) { /* KV-7 */
             return entry;
         }
     }
     return NULL;
 }
 
-static struct kv_bucket *make_part(struct kv_pool *pool)
+static struct kv_bucket *make_subtable(struct kv_pool *pool)
 {
-    struct kv_bucket *part = kv_pool_take_unit(pool);
-    if (part) {
-        memset(part, 0, KV_UNIT_BYTES);
+    struct kv_bucket *subtable = kv_pool_alloc_unit(pool);
+    if (subtable) {
+        memset(subtable, 0, KV_UNIT_BYTES);
     }
-    return part;
+    return subtable;
 }
 
 static struct kv_directory *make_directory(struct kv_pool *pool, uint32_t depth)
@@ -156,7 +162,7 @@ static struct kv_directory *make_directory(struct kv_pool *pool, uint32_t depth)
     ASSERT(depth <= KV_INDEX_DEPTH_MAX);
     uint32_t count = UINT32_C(1) << depth;
     size_t bytes = sizeof(struct kv_directory) + count * (sizeof(struct kv_bucket *) + 1);
-    struct kv_directory *directory = kv_pool_take(pool, bytes, false);
+    struct kv_directory *directory = kv_pool_alloc(pool, bytes, false);
     if (directory) {
         directory->shift = 64 - depth;
         directory->count = count;
@@ -176,9 +182,9 @@ static bool grow_directory(struct kv_index *index)
         return false;
     }
     for (uint32_t number = 0; number < grown->count; number++) {
-        struct kv_bucket *part =
-            atomic_load_explicit(&old->parts[number / 2], memory_order_relaxed);
-        atomic_init(&grown->parts[number], part);
+        struct kv_bucket *subtable =
+            atomic_load_explicit(&old->subtables[number / 2], memory_order_relaxed);
+        atomic_init(&grown->subtables[number], subtable);
         depths_of(grown)[number] = depths_of(old)[number / 2];
     }
     atomic_store_explicit(&index->directory, grown, memory_order_release);
@@ -186,33 +192,37 @@ static bool grow_directory(struct kv_index *index)
     return true;
 }
 
-/* Copy one slot of @part into one of @halves, chosen by the hash bit after the first @depth.
+/* Copy one slot of @subtable into one of @halves, chosen by the hash bit after the first @depth.
  * Returns false if there is no free slot within the probe limit. */
-static bool copy_place(const struct kv_bucket *part,
-                       uint64_t at,
-                       uint32_t slot,
-                       uint32_t depth,
-                       struct kv_bucket *halves[2])
+static bool copy_slot(const struct kv_bucket *subtable,
+                      uint64_t at,
+                      uint32_t slot,
+                      uint32_t depth,
+                      struct kv_bucket *halves[2])
 {
     ASSERT(depth < KV_INDEX_DEPTH_MAX);
 
-    uint64_t tags = atomic_load_explicit(&part[at].tags, memory_order_relaxed);
-    uint64_t place = atomic_load_explicit(&part[at].places[slot], memory_order_relaxed);
+    uint64_t tags = atomic_load_explicit(&subtable[at].tags, memory_order_relaxed);
+    uint64_t slot_word = atomic_load_explicit(&subtable[at].slots[slot], memory_order_relaxed);
     uint64_t tag = (tags >> (8 * slot)) & KV_TAG_BITS;
-    uint64_t home = (at - (place & KV_WAY_MASK)) % KV_BUCKETS;
-    uint64_t hash = (place & KV_HASH_MASK) | tag << KV_BUCKET_BITS | home;
-    return part_add(halves[(hash >> (63 - depth)) & 1], hash, kv_place_entry(place), KV_WAY_MAX);
+    uint64_t home = (at - (slot_word & KV_PROBE_MASK)) % KV_BUCKETS;
+    uint64_t hash = (slot_word & KV_HASH_MASK) | tag << KV_BUCKET_BITS | home;
+    return subtable_insert(halves[(hash >> (63 - depth)) & 1], hash, kv_slot_entry(slot_word),
+                           KV_PROBE_MAX);
 }
 
-/* Distribute the entries of @part, whose local depth is @depth, over @halves. Returns false if an
+/* Distribute the entries of @subtable, whose local depth is @depth, over @halves. Returns false if an
  * entry exceeds the probe limit, which only happens with deliberately colliding keys. */
-static bool divide_into(const struct kv_bucket *part, uint32_t depth, struct kv_bucket *halves[2])
+static bool redistribute(const struct kv_bucket *subtable,
+                         uint32_t depth,
+                         struct kv_bucket *halves[2])
 {
     bool is_done = true;
     for (uint64_t at = 0; at < KV_BUCKETS && is_done; at++) {
-        uint64_t used = atomic_load_explicit(&part[at].tags, memory_order_relaxed) & KV_TAGS_HIGH;
+        uint64_t used =
+            atomic_load_explicit(&subtable[at].tags, memory_order_relaxed) & KV_TAGS_HIGH;
         for (; used != 0 && is_done; used &= used - 1) {
-            is_done = copy_place(part, at, kv_first_match(used), depth, halves);
+            is_done = copy_slot(subtable, at, kv_first_match(used), depth, halves);
         }
     }
     return is_done;
@@ -228,17 +238,18 @@ static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *hal
     uint32_t span = UINT32_C(1) << (depth_of(directory) - depth);
     ASSERT(span > 1);
     number -= number % span;
-    struct kv_bucket *part = atomic_load_explicit(&directory->parts[number], memory_order_relaxed);
+    struct kv_bucket *subtable =
+        atomic_load_explicit(&directory->subtables[number], memory_order_relaxed);
     for (uint32_t row = 0; row < span; row++) {
         struct kv_bucket *half = halves[row >= span / 2];
         depths_of(directory)[number + row] = (uint8_t)(depth + 1);
-        atomic_store_explicit(&directory->parts[number + row], half, memory_order_release);
+        atomic_store_explicit(&directory->subtables[number + row], half, memory_order_release);
     }
-    kv_epochs_retire(index->epochs, part, KV_UNIT_BYTES);
+    kv_epochs_retire(index->epochs, subtable, KV_UNIT_BYTES);
 }
 
 /* Split the subtable of @hash in two. Returns false if out of memory. */
-static bool divide(struct kv_index *index, uint64_t hash)
+static bool split_subtable(struct kv_index *index, uint64_t hash)
 {
     ASSERT(index->epochs);
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
@@ -247,10 +258,10 @@ static bool divide(struct kv_index *index, uint64_t hash)
         (depth == depth_of(directory) && !grow_directory(index))) {
         return false;
     }
-    struct kv_bucket *halves[2] = {make_part(index->pool), make_part(index->pool)};
-    if (!halves[0] || !halves[1] || !divide_into(kv_part_of(index, hash), depth, halves)) {
-        kv_pool_give(index->pool, halves[0]);
-        kv_pool_give(index->pool, halves[1]);
+    struct kv_bucket *halves[2] = {make_subtable(index->pool), make_subtable(index->pool)};
+    if (!halves[0] || !halves[1] || !redistribute(kv_subtable_of(index, hash), depth, halves)) {
+        kv_pool_free(index->pool, halves[0]);
+        kv_pool_free(index->pool, halves[1]);
         return false;
     }
     install(index, hash, halves);
@@ -261,14 +272,14 @@ bool kv_index_init(struct kv_index *index, struct kv_pool *pool, struct kv_epoch
 {
     *index = (struct kv_index){.pool = pool, .epochs = epochs};
     struct kv_directory *directory = make_directory(pool, 1);
-    struct kv_bucket *part = make_part(pool);
-    if (!directory || !part) {
-        kv_pool_give(pool, directory);
-        kv_pool_give(pool, part);
+    struct kv_bucket *subtable = make_subtable(pool);
+    if (!directory || !subtable) {
+        kv_pool_free(pool, directory);
+        kv_pool_free(pool, subtable);
         return false;
     }
     for (uint32_t number = 0; number < directory->count; number++) {
-        atomic_init(&directory->parts[number], part);
+        atomic_init(&directory->subtables[number], subtable);
         depths_of(directory)[number] = 0;
     }
     atomic_init(&index->directory, directory);
@@ -279,8 +290,8 @@ bool kv_index_add(struct kv_index *index, uint64_t hash, struct kv_entry *entry)
 {
     ASSERT_SLOW(!kv_index_find(index, hash, kv_entry_key(entry))); /* KV-8 */
 
-    while (!part_add(kv_part_of(index, hash), hash, entry, WAY_NEW_MAX)) {
-        if (!divide(index, hash)) {
+    while (!subtable_insert(kv_subtable_of(index, hash), hash, entry, INSERT_PROBE_MAX)) {
+        if (!split_subtable(index, hash)) {
             return false;
         }
     }
@@ -295,8 +306,8 @@ void kv_index_replace(struct kv_index *index,
 {
     ASSERT_SLOW(bytes_equal(kv_entry_key(from), kv_entry_key(to)));
 
-    struct found found = part_find(kv_part_of(index, hash), hash, from);
-    atomic_store_explicit(&found.bucket->places[found.at], place_of(hash, to, found.way),
+    struct found found = subtable_locate(kv_subtable_of(index, hash), hash, from);
+    atomic_store_explicit(&found.bucket->slots[found.at], encode_slot(hash, to, found.distance),
                           memory_order_release);
 }
 
@@ -304,16 +315,16 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
 {
     ASSERT(index->count > 0);
 
-    struct kv_bucket *part = kv_part_of(index, hash);
-    struct found found = part_find(part, hash, entry);
+    struct kv_bucket *subtable = kv_subtable_of(index, hash);
+    struct found found = subtable_locate(subtable, hash, entry);
     uint64_t tags = atomic_load_explicit(&found.bucket->tags, memory_order_relaxed);
     tags &= ~(UINT64_C(255) << (8 * found.at));
     atomic_store_explicit(&found.bucket->tags, tags, memory_order_release);
-    for (uint64_t passed = 0; passed < found.way; passed++) {
-        struct kv_bucket *full = &part[(hash + passed) % KV_BUCKETS];
+    for (uint64_t skipped = 0; skipped < found.distance; skipped++) {
+        struct kv_bucket *full = &subtable[(hash + skipped) % KV_BUCKETS];
         tags = atomic_load_explicit(&full->tags, memory_order_relaxed);
-        ASSERT(tags >> KV_PASSED_SHIFT > 0);
-        atomic_store_explicit(&full->tags, tags - PASSED_ONE, memory_order_release);
+        ASSERT(tags >> KV_OVERFLOW_SHIFT > 0);
+        atomic_store_explicit(&full->tags, tags - OVERFLOW_ONE, memory_order_release);
     }
     index->count--;
 }
@@ -322,82 +333,84 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
 
 /* Return the subtable for the hash prefix @first, and lower *@end to the end of that subtable's
  * prefix range. A concurrent split can make the range too short, but never too long. */
-static const struct kv_bucket *part_from(const struct kv_index *index,
-                                         uint32_t first,
-                                         uint32_t *end)
+static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
+                                                   uint32_t first,
+                                                   uint32_t *end)
 {
     ASSERT(first < *end);
     const struct kv_directory *directory =
         atomic_load_explicit(&index->directory, memory_order_acquire);
     uint32_t shift = directory->shift - KV_HASH_SHIFT;
     uint32_t number = first >> shift;
-    const struct kv_bucket *part =
-        atomic_load_explicit(&directory->parts[number], memory_order_acquire);
+    const struct kv_bucket *subtable =
+        atomic_load_explicit(&directory->subtables[number], memory_order_acquire);
     do {
         number++;
     } while (number < directory->count && number << shift < *end &&
-             atomic_load_explicit(&directory->parts[number], memory_order_acquire) == part);
+             atomic_load_explicit(&directory->subtables[number], memory_order_acquire) == subtable);
     *end = number << shift < *end ? number << shift : *end;
-    return part;
+    return subtable;
 }
 
-/* Collect the entries of @bucket that have probe distance @way and a hash prefix from @walk->at up
+/* Collect the entries of @bucket that have probe distance @distance and a hash prefix from @iter->at up
  * to @end. The prefix check is needed because a subtable that has just been split also contains
  * other prefixes. */
-static size_t entries_in(const struct kv_bucket *bucket,
-                         uint64_t way,
-                         const struct kv_walk *walk,
-                         uint32_t end,
-                         struct kv_entry **ret_entries)
+static size_t collect_from_bucket(const struct kv_bucket *bucket,
+                                  uint64_t distance,
+                                  const struct kv_index_iter *iter,
+                                  uint32_t end,
+                                  struct kv_entry **ret_entries)
 {
     size_t count = 0;
     uint64_t tags = atomic_load_explicit(&bucket->tags, memory_order_acquire);
     for (uint64_t used = tags & KV_TAGS_HIGH; used != 0; used &= used - 1) {
-        uint64_t place =
-            atomic_load_explicit(&bucket->places[kv_first_match(used)], memory_order_acquire);
-        uint64_t prefix = place >> KV_HASH_SHIFT;
-        if ((place & KV_WAY_MASK) == way && prefix >= walk->at && prefix < end) {
-            ret_entries[count++] = kv_place_entry(place);
+        uint64_t slot_word =
+            atomic_load_explicit(&bucket->slots[kv_first_match(used)], memory_order_acquire);
+        uint64_t prefix = slot_word >> KV_HASH_SHIFT;
+        if ((slot_word & KV_PROBE_MASK) == distance && prefix >= iter->at && prefix < end) {
+            ret_entries[count++] = kv_slot_entry(slot_word);
         }
     }
     return count;
 }
 
-/* Collect the entries of @part whose home bucket is the iterator's current one. */
-static size_t entries_of(const struct kv_bucket *part,
-                         const struct kv_walk *walk,
-                         uint32_t end,
-                         struct kv_entry **ret_entries)
+/* Collect the entries of @subtable whose home bucket is the iterator's current one. */
+static size_t collect_home_bucket(const struct kv_bucket *subtable,
+                                  const struct kv_index_iter *iter,
+                                  uint32_t end,
+                                  struct kv_entry **ret_entries)
 {
-    ASSERT(walk->home < KV_BUCKETS);
+    ASSERT(iter->home < KV_BUCKETS);
     size_t count = 0;
-    bool goes_on = true;
-    for (uint64_t way = 0; way <= KV_WAY_MAX && goes_on; way++) {
-        const struct kv_bucket *bucket = &part[(walk->home + way) % KV_BUCKETS];
-        goes_on = atomic_load_explicit(&bucket->tags, memory_order_acquire) >> KV_PASSED_SHIFT != 0;
-        count += entries_in(bucket, way, walk, end, ret_entries + count);
+    bool has_overflow = true;
+    for (uint64_t distance = 0; distance <= KV_PROBE_MAX && has_overflow; distance++) {
+        const struct kv_bucket *bucket = &subtable[(iter->home + distance) % KV_BUCKETS];
+        has_overflow =
+            atomic_load_explicit(&bucket->tags, memory_order_acquire) >> KV_OVERFLOW_SHIFT != 0;
+        count += collect_from_bucket(bucket, distance, iter, end, ret_entries + count);
     }
-    ASSERT(count <= KV_WALK_MAX);
+    ASSERT(count <= KV_ITER_STEP_MAX);
     return count;
 }
 
-size_t kv_index_walk(const struct kv_index *index,
-                     struct kv_walk *walk,
-                     struct kv_entry **ret_entries)
+size_t kv_index_iter_next(const struct kv_index *index,
+                          struct kv_index_iter *iter,
+                          struct kv_entry **ret_entries)
 {
-    ASSERT(!walk->is_over);
-    if (walk->end == 0 || walk->home == KV_BUCKETS) { /* Move on to the next subtable. */
-        *walk = (struct kv_walk){.first = walk->end, .end = KV_WALK_END, .at = walk->end};
-        (void)part_from(index, walk->first, &walk->end);
+    ASSERT(!iter->is_done);
+    if (iter->end == 0 || iter->home == KV_BUCKETS) { /* Move on to the next subtable. */
+        *iter =
+            (struct kv_index_iter){.first = iter->end, .end = KV_HASH_PREFIX_END, .at = iter->end};
+        (void)subtable_for_prefix(index, iter->first, &iter->end);
     }
-    uint32_t end = walk->end;
-    const struct kv_bucket *part = part_from(index, walk->at, &end);
-    size_t count = entries_of(part, walk, end, ret_entries);
-    walk->at = end;
-    if (end == walk->end || MUTANT(kv_walks_one_half)) {
-        walk->at = walk->first;
-        walk->home++;
+    uint32_t end = iter->end;
+    const struct kv_bucket *subtable = subtable_for_prefix(index, iter->at, &end);
+    size_t count = collect_home_bucket(subtable, iter, end, ret_entries);
+    iter->at = end;
+    if (end == iter->end || MUTANT(kv_walks_one_half)) {
+        iter->at = iter->first;
+        iter->home++;
     }
-    walk->is_over = walk->home == KV_BUCKETS && walk->end == KV_WALK_END;
+    iter->is_done = iter->home == KV_BUCKETS && iter->end == KV_HASH_PREFIX_END;
     return count;
 }

@@ -38,18 +38,18 @@
 #include "kv/reclaim.h"
 
 /* Maximum number of entries returned by one iterator step. */
-#define KV_WALK_MAX ((size_t)(KV_WAY_MAX + 1) * KV_PLACES)
+#define KV_ITER_STEP_MAX ((size_t)(KV_PROBE_MAX + 1) * KV_BUCKET_SLOTS)
 
 /* Exclusive upper bound of the hash prefixes that select a subtable. */
-#define KV_WALK_END (UINT32_C(1) << KV_INDEX_DEPTH_MAX)
+#define KV_HASH_PREFIX_END (UINT32_C(1) << KV_INDEX_DEPTH_MAX)
 
-/* An iterator over all keys. Zero it to start. All fields except `is_over` are private. */
-struct kv_walk {
+/* An iterator over all keys. Zero it to start. All fields except `is_done` are private. */
+struct kv_index_iter {
     uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
     uint32_t end;   /* End of that range, exclusive. */
     uint32_t at;    /* Prefixes below this one have been visited for bucket `home`. */
     uint32_t home;  /* The home bucket whose keys are returned next. */
-    bool is_over;
+    bool is_done;
 };
 
 /** Initialize an empty @index. Its memory comes from @pool and is freed with it. @pool and @epochs
@@ -70,15 +70,15 @@ void kv_index_replace(struct kv_index *index,
 void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entry *entry);
 
 /**
- * Store the newest entries of the next few keys in @ret_entries (capacity KV_WALK_MAX), and return
- * how many there are, which may be 0. Sets `is_over` in @walk after the last step.
+ * Store the newest entries of the next few keys in @ret_entries (capacity KV_ITER_STEP_MAX), and return
+ * how many there are, which may be 0. Sets `is_done` in @iter after the last step.
  *
  * Call this from the writer or inside a read section. Concurrent writes are allowed (KV-13). Keys
  * are returned in order of their hash prefix, so inserting them into another index with the same
  * seed has good locality.
  */
-size_t kv_index_walk(const struct kv_index *index,
-                     struct kv_walk *walk,
-                     struct kv_entry **ret_entries);
+size_t kv_index_iter_next(const struct kv_index *index,
+                          struct kv_index_iter *iter,
+                          struct kv_entry **ret_entries);
 
 #endif /* KV_HASH_INDEX_H */

@@ -12,37 +12,38 @@
 #define KV_NOT_PINNED INT64_MAX
 
 /* State for resizing a cache toward a target hit rate; see cache.c. */
-struct kv_aim {
-    uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    uint64_t looked;  /* Value of evicted + spared when the counters were last read. */
-    uint64_t hits;    /* Hit and miss counters at the last resize decision. */
+struct kv_cache_tuner {
+    uint32_t percent;  /* Target hit rate; 0 disables resizing. */
+    uint64_t examined; /* Value of evicted + spared when the counters were last read. */
+    uint64_t hits;     /* Hit and miss counters at the last resize decision. */
     uint64_t misses;
 };
 
 struct kv_table {
     /* On its own cache line: every reader loads it, and every write updates it. */
-    _Alignas(KV_CACHE_LINE) _Atomic int64_t shown; /* Versions below this are visible to readers. */
+    _Alignas(KV_CACHE_LINE) _Atomic int64_t
+        visible_end; /* Versions below this are visible to readers. */
 
     _Alignas(KV_CACHE_LINE) struct io *io;
     uint64_t seed;
     struct kv_index index;
     struct kv_order order;
     bool is_ordered;
-    struct kv_table *leader;
+    struct kv_table *primary;
 
     /* This and the following fields are writer only. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
-    struct kv_pages pages;     /* Entry storage of a cache; unused in other tables. */
-    struct kv_queue unsettled; /* Entries waiting to be pruned, in version order. */
+    struct kv_pages pages;       /* Entry storage of a cache; unused in other tables. */
+    struct kv_queue prune_queue; /* Entries waiting to be pruned, in version order. */
     /* While a reader is pinned, the prune queue holds every change from this version on. */
-    int64_t noted_from;
-    uint32_t staged;      /* Entries that are neither confirmed nor revoked. */
-    uint32_t pinned;      /* Number of pinned readers. */
-    uint64_t ending;      /* Number of entries with an expiry time. */
-    struct kv_walk sweep; /* Position of the scan for expired entries. */
-    uint64_t evicted;     /* Keys chosen for eviction. */
-    uint64_t spared;      /* Times that a key escaped eviction because it had been read. */
-    struct kv_aim aim;
+    int64_t tracked_from;
+    uint32_t staged;                  /* Entries that are neither confirmed nor revoked. */
+    uint32_t pinned;                  /* Number of pinned readers. */
+    uint64_t expiring_count;          /* Number of entries with an expiry time. */
+    struct kv_index_iter expiry_iter; /* Position of the scan for expired entries. */
+    uint64_t evicted;                 /* Keys chosen for eviction. */
+    uint64_t reinserted; /* Times that a key escaped eviction because it had been read. */
+    struct kv_cache_tuner tuner;
 
     struct kv_epochs epochs;
 };
@@ -50,24 +51,25 @@ struct kv_table {
 /** Return the version below which the reader may see entries. Call this before the index lookup, so
  * that the lookup sees all of those versions. Otherwise the reader could see a version that was
  * overwritten before it became visible. */
-static inline int64_t kv_table_limit(const struct kv_table *table, const struct kv_seat *seat)
+static inline int64_t kv_table_limit(const struct kv_table *table,
+                                     const struct kv_reader_slot *slot)
 {
-    int64_t shown = atomic_load_explicit(&table->shown, memory_order_acquire);
-    return seat->limit < shown ? seat->limit : shown;
+    int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
+    return slot->limit < visible_end ? slot->limit : visible_end;
 }
 
 /** Return the newest version below @limit in the chain that starts at @entry (which may be NULL).
  * Returns NULL if there is none, or if it is a tombstone or has expired. @limit must have been
  * loaded before @entry. */
-const struct kv_entry *kv_table_pick(const struct kv_table *table,
-                                     const struct kv_entry *entry,
-                                     int64_t limit);
+const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
+                                                const struct kv_entry *entry,
+                                                int64_t limit);
 
 /* Maximum allocations retired by rolling back one change: the entry and ordered index nodes. */
-#define KV_RETIRED_A_CHANGE (1 + KV_ORDER_RETIRED_MAX)
+#define KV_RETIRED_PER_CHANGE (1 + KV_ORDER_RETIRED_MAX)
 
 /** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */
-void kv_table_count_use(struct kv_seat *seat, const struct kv_entry *entry);
+void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entry);
 
 /** Replace the entry @from with @to in both indexes. They have the same key, whose hash is
  * @hash. */

@@ -4,35 +4,38 @@
 #include "kv/internal.h"
 
 /* Estimated overhead per row: the entry header and its share of both indexes. */
-enum { ROW_BYTES = 40 };
+enum { ROW_OVERHEAD_BYTES = 40 };
 
 static uint64_t row_bytes(const struct kv_entry *entry)
 {
     bool is_row = entry && !entry->is_deleted;
-    return is_row ? ROW_BYTES + (uint64_t)entry->key_bytes + entry->value_bytes : 0;
+    return is_row ? ROW_OVERHEAD_BYTES + (uint64_t)entry->key_bytes + entry->value_bytes : 0;
 }
 
-void kv_rows_init(struct kv_rows *rows, struct io *io, uint64_t seed, uint64_t bytes_max)
+void kv_local_table_init(struct kv_local_table *rows,
+                         struct io *io,
+                         uint64_t seed,
+                         uint64_t bytes_max)
 {
-    *rows = (struct kv_rows){
+    *rows = (struct kv_local_table){
         .options = {.io = io, .seed = seed, .bytes_max = bytes_max, .is_ordered = true}};
 }
 
-void kv_rows_clear(struct kv_rows *rows)
+void kv_local_table_clear(struct kv_local_table *rows)
 {
     kv_table_destroy(rows->table);
     rows->table = NULL;
     rows->bytes = 0;
 }
 
-enum pyr_err kv_rows_apply(struct kv_rows *rows,
-                           const struct kv_change *change,
-                           int64_t version,
-                           struct pyr_error *reterr)
+enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
+                                  const struct kv_change *change,
+                                  int64_t version,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(change->end_ms == 0);
+    ASSERT(change->expiry_ms == 0);
 
-    const struct kv_entry *older = kv_rows_get(rows, change->key);
+    const struct kv_entry *older = kv_local_table_get(rows, change->key);
     if (change->is_deletion && !older) {
         return PYR_OK;
     }
@@ -42,8 +45,8 @@ enum pyr_err kv_rows_apply(struct kv_rows *rows,
     }
     /* One record can make several changes, so a version is complete only when a later one
      * arrives. */
-    kv_table_show(rows->table, version);
-    kv_table_settle(rows->table);
+    kv_table_publish(rows->table, version);
+    kv_table_prune(rows->table);
 
     struct kv_entry *entry = NULL;
     err = kv_table_stage(rows->table, change, &entry, reterr);
@@ -56,19 +59,19 @@ enum pyr_err kv_rows_apply(struct kv_rows *rows,
     return PYR_OK;
 }
 
-const struct kv_entry *kv_rows_get(const struct kv_rows *rows, struct bytes key)
+const struct kv_entry *kv_local_table_get(const struct kv_local_table *rows, struct bytes key)
 {
     const struct kv_entry *entry = rows->table ? kv_table_newest(rows->table, key) : NULL;
     return entry && !entry->is_deleted ? entry : NULL;
 }
 
-const struct kv_entry *kv_rows_after(const struct kv_rows *rows, struct bytes key)
+const struct kv_entry *kv_local_table_after(const struct kv_local_table *rows, struct bytes key)
 {
     if (!rows->table) {
         return NULL;
     }
     struct kv_cursor cursor;
-    kv_order_seek(&rows->table->order, key, KV_SIDE_AFTER, &cursor);
+    kv_order_seek(&rows->table->order, key, KV_SEEK_AFTER, &cursor);
     while (cursor.entry && cursor.entry->is_deleted) {
         kv_order_step(&rows->table->order, &cursor, false);
     }

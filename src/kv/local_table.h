@@ -17,17 +17,20 @@
 #include "kv/table.h"
 
 /* All fields except bytes are private. */
-struct kv_rows {
+struct kv_local_table {
     struct kv_table_options options;
     struct kv_table *table; /* NULL until the first write. */
     uint64_t bytes;         /* Logical size of the live rows; identical on all replicas. */
 };
 
 /** Initialize @rows with a memory limit of @bytes_max. @io must outlive it. Allocates nothing. */
-void kv_rows_init(struct kv_rows *rows, struct io *io, uint64_t seed, uint64_t bytes_max);
+void kv_local_table_init(struct kv_local_table *rows,
+                         struct io *io,
+                         uint64_t seed,
+                         uint64_t bytes_max);
 
 /** Remove all rows and free their memory. @rows can then be reused, starting at any version. */
-void kv_rows_clear(struct kv_rows *rows);
+void kv_local_table_clear(struct kv_local_table *rows);
 
 /**
  * Apply @change, which must have no expiry time, at @version. The key and value are copied.
@@ -35,15 +38,15 @@ void kv_rows_clear(struct kv_rows *rows);
  * Versions must not decrease. Returns the errors of kv_table_stage, in which case nothing has
  * changed.
  */
-MUST_CHECK enum pyr_err kv_rows_apply(struct kv_rows *rows,
-                                      const struct kv_change *change,
-                                      int64_t version,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
+                                             const struct kv_change *change,
+                                             int64_t version,
+                                             struct pyr_error *reterr);
 
 /** Return the entry for @key, or NULL. */
-const struct kv_entry *kv_rows_get(const struct kv_rows *rows, struct bytes key);
+const struct kv_entry *kv_local_table_get(const struct kv_local_table *rows, struct bytes key);
 
 /** Return the first entry whose key is greater than @key, or NULL. */
-const struct kv_entry *kv_rows_after(const struct kv_rows *rows, struct bytes key);
+const struct kv_entry *kv_local_table_after(const struct kv_local_table *rows, struct bytes key);
 
 #endif /* KV_LOCAL_TABLE_H */

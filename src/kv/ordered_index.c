@@ -7,25 +7,26 @@
 enum {
     ROWS = 62, /* Makes a leaf 512 bytes. */
     LEVELS_MAX = KV_ORDER_LEVELS_MAX,
-    AHEAD = 8, /* Number of entries that a scan prefetches. */
+    PREFETCH_ROWS = 8, /* Number of entries that a scan prefetches. */
 };
 
 /* The key that separates a child from the previous child. */
-struct parting {
+struct separator {
     uint32_t bytes;
     uint8_t data[];
 };
 
 struct kv_order_node {
     uint32_t count;
-    uint16_t level;     /* 0 for a leaf. */
-    atomic_bool is_old; /* The node has been replaced by a copy. */
-    uint32_t live;      /* Rows that are not holes. Writer only. */
+    uint16_t level;          /* 0 for a leaf. */
+    atomic_bool is_obsolete; /* The node has been replaced by a copy. */
+    uint32_t live;           /* Rows that are not holes. Writer only. */
     _Atomic(void *) rows[ROWS];
-    struct parting *partings[]; /* Inner nodes only: one for each row except the first. */
+    struct separator *separators[]; /* Inner nodes only: one for each row except the first. */
 };
 
-ASSERT_STATIC(offsetof(struct kv_order_node, partings) == 512, "a leaf must be exactly 512 bytes");
+ASSERT_STATIC(offsetof(struct kv_order_node, separators) == 512,
+              "a leaf must be exactly 512 bytes");
 
 /* The nodes from the root to a leaf, and the row taken in each. */
 struct path {
@@ -48,17 +49,18 @@ static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
     uint32_t end = node->count;
     while (end - first > 1) {
         uint32_t middle = first + (end - first) / 2;
-        const struct parting *parting = node->partings[middle];
-        bool is_there = kv_compare((struct bytes){parting->data, parting->bytes}, key) <= 0;
-        first = is_there ? middle : first;
-        end = is_there ? end : middle;
+        const struct separator *separator = node->separators[middle];
+        bool is_at_or_after =
+            kv_compare((struct bytes){separator->data, separator->bytes}, key) <= 0;
+        first = is_at_or_after ? middle : first;
+        end = is_at_or_after ? end : middle;
     }
     return first;
 }
 
 /* Return the first row of @leaf whose key is >= @key (> @key if @is_after), or the row count if
  * there is none. The binary search skips holes. */
-static uint32_t row_from(const struct kv_order_node *leaf, struct bytes key, bool is_after)
+static uint32_t lower_bound(const struct kv_order_node *leaf, struct bytes key, bool is_after)
 {
     ASSERT(leaf->level == 0);
     uint32_t first = 0;
@@ -94,37 +96,37 @@ static void descend(const struct kv_order *order, struct bytes key, struct path 
 }
 
 /* Move @path to the adjacent leaf. Returns false if there is none. */
-static bool move(struct path *path, bool is_back)
+static bool move_to_adjacent_leaf(struct path *path, bool is_backward)
 {
     ASSERT(path->depth > 0);
     uint32_t at = path->depth - 1;
     bool is_end = true;
     while (is_end && at > 0) {
         at--;
-        is_end = is_back ? path->rows[at] == 0 : path->rows[at] + 1 == path->nodes[at]->count;
+        is_end = is_backward ? path->rows[at] == 0 : path->rows[at] + 1 == path->nodes[at]->count;
     }
     if (is_end) {
         return false;
     }
-    path->rows[at] = is_back ? path->rows[at] - 1 : path->rows[at] + 1;
+    path->rows[at] = is_backward ? path->rows[at] - 1 : path->rows[at] + 1;
     for (; at + 1 < path->depth; at++) {
         struct kv_order_node *node = row_of(path->nodes[at], path->rows[at]);
         path->nodes[at + 1] = node;
-        path->rows[at + 1] = is_back && node->count > 0 ? node->count - 1 : 0;
+        path->rows[at + 1] = is_backward && node->count > 0 ? node->count - 1 : 0;
     }
     return true;
 }
 
 /* Position @cursor at the first entry of @leaf, starting at @row. Returns false if only holes
  * remain. */
-static bool take(const struct kv_order_node *leaf,
-                 uint32_t row,
-                 bool is_back,
-                 struct kv_cursor *cursor)
+static bool seek_in_leaf(const struct kv_order_node *leaf,
+                         uint32_t row,
+                         bool is_backward,
+                         struct kv_cursor *cursor)
 {
     ASSERT(leaf->level == 0);
     /* Going backward, row wraps around below 0 and ends the loop. */
-    for (; row < leaf->count; row = is_back ? row - 1 : row + 1) {
+    for (; row < leaf->count; row = is_backward ? row - 1 : row + 1) {
         const struct kv_entry *entry = row_of(leaf, row);
         if (entry) {
             *cursor = (struct kv_cursor){.leaf = leaf, .row = row, .entry = entry};
@@ -134,40 +136,44 @@ static bool take(const struct kv_order_node *leaf,
     return false;
 }
 
-static void fetch_ahead(const struct kv_order_node *leaf, uint32_t row, bool is_back)
+static void prefetch_rows(const struct kv_order_node *leaf, uint32_t row, bool is_backward)
 {
     ASSERT(leaf->level == 0);
-    for (uint32_t ahead = 0; ahead < AHEAD && row < leaf->count; ahead++) {
+    for (uint32_t ahead = 0; ahead < PREFETCH_ROWS && row < leaf->count; ahead++) {
         __builtin_prefetch(row_of(leaf, row));
-        row = is_back ? row - 1 : row + 1;
+        row = is_backward ? row - 1 : row + 1;
     }
 }
 
 /* Position @ret_cursor at the first entry starting at @row of the path's leaf, continuing into
  * adjacent leaves if needed. */
-static void take_from(struct path *path, uint32_t row, bool is_back, struct kv_cursor *ret_cursor)
+static void seek_from_path(struct path *path,
+                           uint32_t row,
+                           bool is_backward,
+                           struct kv_cursor *ret_cursor)
 {
     const struct kv_order_node *leaf = path->nodes[path->depth - 1];
     *ret_cursor = (struct kv_cursor){.leaf = leaf};
-    fetch_ahead(leaf, row, is_back);
-    while (!take(leaf, row, is_back, ret_cursor) && move(path, is_back)) {
+    prefetch_rows(leaf, row, is_backward);
+    while (!seek_in_leaf(leaf, row, is_backward, ret_cursor) &&
+           move_to_adjacent_leaf(path, is_backward)) {
         leaf = path->nodes[path->depth - 1];
         row = path->rows[path->depth - 1];
-        fetch_ahead(leaf, row, is_back);
+        prefetch_rows(leaf, row, is_backward);
     }
 }
 
 void kv_order_seek(const struct kv_order *order,
                    struct bytes key,
-                   enum kv_side side,
+                   enum kv_seek_mode mode,
                    struct kv_cursor *ret_cursor)
 {
     ASSERT(key.data || key.count == 0);
     struct path path;
     descend(order, key, &path);
-    uint32_t row = row_from(path.nodes[path.depth - 1], key, side == KV_SIDE_AFTER);
-    bool is_back = side == KV_SIDE_BEFORE;
-    take_from(&path, is_back ? row - 1 : row, is_back, ret_cursor);
+    uint32_t row = lower_bound(path.nodes[path.depth - 1], key, mode == KV_SEEK_AFTER);
+    bool is_backward = mode == KV_SEEK_BEFORE;
+    seek_from_path(&path, is_backward ? row - 1 : row, is_backward, ret_cursor);
 }
 
 void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor)
@@ -180,24 +186,25 @@ void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor)
         path.rows[path.depth++] = node->count - 1;
     }
     path.nodes[path.depth++] = node;
-    take_from(&path, node->count - 1, true, ret_cursor);
+    seek_from_path(&path, node->count - 1, true, ret_cursor);
 }
 
-void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_back)
+void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward)
 {
     ASSERT(cursor->entry);
     const struct kv_order_node *leaf = cursor->leaf;
-    if (!atomic_load_explicit(&leaf->is_old, memory_order_acquire) ||
+    if (!atomic_load_explicit(&leaf->is_obsolete, memory_order_acquire) ||
         MUTANT(kv_steps_in_old_leaf)) { /* KV-12 */
-        uint32_t ahead = is_back ? cursor->row - AHEAD : cursor->row + AHEAD;
+        uint32_t ahead = is_backward ? cursor->row - PREFETCH_ROWS : cursor->row + PREFETCH_ROWS;
         if (ahead < leaf->count) {
             __builtin_prefetch(row_of(leaf, ahead));
         }
-        if (take(leaf, is_back ? cursor->row - 1 : cursor->row + 1, is_back, cursor)) {
+        if (seek_in_leaf(leaf, is_backward ? cursor->row - 1 : cursor->row + 1, is_backward,
+                         cursor)) {
             return;
         }
     }
-    kv_order_seek(order, kv_entry_key(cursor->entry), is_back ? KV_SIDE_BEFORE : KV_SIDE_AFTER,
+    kv_order_seek(order, kv_entry_key(cursor->entry), is_backward ? KV_SEEK_BEFORE : KV_SEEK_AFTER,
                   cursor);
 }
 
@@ -205,15 +212,15 @@ void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool 
 
 /* State of a copy-on-write update: its allocations, to free on failure, and the replacement for the
  * current node (a copy, plus a right sibling if the node was split). */
-struct growth {
+struct update {
     struct kv_order *order;
-    void *made[3 * LEVELS_MAX];
-    uint32_t made_count;
-    bool is_urgent;
+    void *allocated[3 * LEVELS_MAX];
+    uint32_t allocated_count;
+    bool use_reserve;
     bool has_failed;
     struct kv_order_node *first;
     struct kv_order_node *second; /* NULL unless the node was split. */
-    struct parting *parting;      /* Separator between first and second. */
+    struct separator *separator;  /* Separator between first and second. */
 };
 
 /* The rows for a new node. Can hold one row too many, before a split. */
@@ -221,80 +228,82 @@ struct content {
     uint32_t count;
     uint16_t level;
     void *rows[ROWS + 1];
-    struct parting *partings[ROWS + 1];
+    struct separator *separators[ROWS + 1];
 };
 
-static void *make(struct growth *growth, size_t bytes)
+static void *update_alloc(struct update *update, size_t bytes)
 {
-    ASSERT(growth->made_count < 3 * LEVELS_MAX);
-    void *made =
-        growth->has_failed ? NULL : kv_pool_take(growth->order->pool, bytes, growth->is_urgent);
-    growth->has_failed = !made;
-    growth->made[growth->made_count] = made;
-    growth->made_count += made != NULL;
-    return made;
+    ASSERT(update->allocated_count < 3 * LEVELS_MAX);
+    void *allocated =
+        update->has_failed ? NULL : kv_pool_alloc(update->order->pool, bytes, update->use_reserve);
+    update->has_failed = !allocated;
+    update->allocated[update->allocated_count] = allocated;
+    update->allocated_count += allocated != NULL;
+    return allocated;
 }
 
-static struct kv_order_node *make_node(struct growth *growth,
+static struct kv_order_node *make_node(struct update *update,
                                        const struct content *content,
                                        uint32_t first,
                                        uint32_t end)
 {
     ASSERT(end - first <= ROWS);
     size_t bytes = sizeof(struct kv_order_node);
-    bytes += content->level > 0 ? ROWS * sizeof(struct parting *) : 0;
-    struct kv_order_node *node = make(growth, bytes);
+    bytes += content->level > 0 ? ROWS * sizeof(struct separator *) : 0;
+    struct kv_order_node *node = update_alloc(update, bytes);
     if (!node) {
         return NULL;
     }
     node->count = end - first;
     node->live = end - first;
     node->level = content->level;
-    atomic_init(&node->is_old, false);
+    atomic_init(&node->is_obsolete, false);
     for (uint32_t row = 0; row < node->count; row++) {
         atomic_init(&node->rows[row], content->rows[first + row]);
         if (content->level > 0) {
-            node->partings[row] = row > 0 ? content->partings[first + row] : NULL;
+            node->separators[row] = row > 0 ? content->separators[first + row] : NULL;
         }
     }
     return node;
 }
 
 /* Allocate the shortest key that is > @left and <= @right. */
-static struct parting *make_parting(struct growth *growth, struct bytes left, struct bytes right)
+static struct separator *make_separator(struct update *update,
+                                        struct bytes left,
+                                        struct bytes right)
 {
     ASSERT(kv_compare(left, right) < 0); /* KV-11 */
     uint32_t bytes = 0;
     while (bytes < left.count && left.data[bytes] == right.data[bytes]) {
         bytes++;
     }
-    bytes += !MUTANT(kv_parts_too_short);
-    struct parting *parting = make(growth, sizeof *parting + bytes);
-    if (parting) {
-        parting->bytes = bytes;
-        memcpy(parting->data, right.data, bytes);
+    bytes += !MUTANT(kv_separator_too_short);
+    struct separator *separator = update_alloc(update, sizeof *separator + bytes);
+    if (separator) {
+        separator->bytes = bytes;
+        memcpy(separator->data, right.data, bytes);
     }
-    return parting;
+    return separator;
 }
 
 /* Build a node from @content, or two if it overflows. If the new @row is the last one, the first
  * node stays full, so that ascending inserts produce full leaves. */
-static void grow(struct growth *growth, const struct content *content, uint32_t row)
+static void build_or_split(struct update *update, const struct content *content, uint32_t row)
 {
-    growth->second = NULL;
+    update->second = NULL;
     if (content->count <= ROWS) {
-        growth->first = make_node(growth, content, 0, content->count);
+        update->first = make_node(update, content, 0, content->count);
         return;
     }
     uint32_t half = row == ROWS ? ROWS : content->count / 2;
     if (content->level > 0) {
-        growth->parting = content->partings[half];
+        update->separator = content->separators[half];
     } else {
-        growth->parting = make_parting(growth, kv_entry_key(content->rows[half - 1]),
-                                       kv_entry_key(content->rows[half]));
+        update->separator = make_separator(update, kv_entry_key(content->rows[half - 1]),
+                                           kv_entry_key(content->rows[half]));
     }
-    growth->first = make_node(growth, content, 0, half);
-    growth->second = make_node(growth, content, half, content->count);
+    update->first = make_node(update, content, 0, half);
+    update->second = make_node(update, content, half, content->count);
 }
 
 /* Fill @content with the live rows of @leaf, inserting @entry before @row. Returns the entry's
@@ -313,9 +322,9 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
             at = content->count;
             content->rows[content->count++] = entry;
         }
-        void *there = from < leaf->count ? row_of(leaf, from) : NULL;
-        if (there) {
-            content->rows[content->count++] = there;
+        void *existing = from < leaf->count ? row_of(leaf, from) : NULL;
+        if (existing) {
+            content->rows[content->count++] = existing;
         }
     }
     return at;
@@ -324,18 +333,18 @@ static uint32_t leaf_content(const struct kv_order_node *leaf,
 /* Fill @content with the rows of @node, replacing child @row with the two halves of its split. */
 static void node_content(const struct kv_order_node *node,
                          uint32_t row,
-                         const struct growth *growth,
+                         const struct update *update,
                          struct content *content)
 {
     ASSERT(row < node->count);
     content->count = 0;
     content->level = node->level;
     for (uint32_t from = 0; from < node->count; from++) {
-        content->partings[content->count] = node->partings[from];
-        content->rows[content->count++] = from == row ? growth->first : row_of(node, from);
+        content->separators[content->count] = node->separators[from];
+        content->rows[content->count++] = from == row ? update->first : row_of(node, from);
         if (from == row) {
-            content->partings[content->count] = growth->parting;
-            content->rows[content->count++] = growth->second;
+            content->separators[content->count] = update->separator;
+            content->rows[content->count++] = update->second;
         }
     }
 }
@@ -354,7 +363,7 @@ static void install(struct kv_order *order,
                               memory_order_release);
     }
     for (uint32_t at = depth; at < path->depth; at++) {
-        atomic_store_explicit(&path->nodes[at]->is_old, true, memory_order_release);
+        atomic_store_explicit(&path->nodes[at]->is_obsolete, true, memory_order_release);
         kv_epochs_retire(order->epochs, path->nodes[at], sizeof(struct kv_order_node));
     }
 }
@@ -363,32 +372,32 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
 {
     struct path path;
     struct content content;
-    struct growth growth = {.order = order};
+    struct update update = {.order = order};
     descend(order, kv_entry_key(entry), &path);
     uint32_t depth = path.depth - 1;
-    uint32_t row = row_from(path.nodes[depth], kv_entry_key(entry), false);
+    uint32_t row = lower_bound(path.nodes[depth], kv_entry_key(entry), false);
     row = leaf_content(path.nodes[depth], row, entry, &content);
-    grow(&growth, &content, row);
-    while (growth.second && depth > 0 && !growth.has_failed) {
+    build_or_split(&update, &content, row);
+    while (update.second && depth > 0 && !update.has_failed) {
         depth--;
-        node_content(path.nodes[depth], path.rows[depth], &growth, &content);
-        grow(&growth, &content, path.rows[depth] + 1);
+        node_content(path.nodes[depth], path.rows[depth], &update, &content);
+        build_or_split(&update, &content, path.rows[depth] + 1);
     }
-    if (growth.second && !growth.has_failed && content.level + 1 < LEVELS_MAX) {
+    if (update.second && !update.has_failed && content.level + 1 < LEVELS_MAX) {
         content = (struct content){.count = 2, .level = (uint16_t)(content.level + 1)};
-        content.rows[0] = growth.first;
-        content.rows[1] = growth.second;
-        content.partings[1] = growth.parting;
-        growth.first = make_node(&growth, &content, 0, 2);
-        growth.second = NULL;
+        content.rows[0] = update.first;
+        content.rows[1] = update.second;
+        content.separators[1] = update.separator;
+        update.first = make_node(&update, &content, 0, 2);
+        update.second = NULL;
     }
-    if (growth.has_failed || growth.second) {
-        for (uint32_t index = 0; index < growth.made_count; index++) {
-            kv_pool_give(order->pool, growth.made[index]);
+    if (update.has_failed || update.second) {
+        for (uint32_t index = 0; index < update.allocated_count; index++) {
+            kv_pool_free(order->pool, update.allocated[index]);
         }
         return false;
     }
-    install(order, &path, depth, growth.first);
+    install(order, &path, depth, update.first);
     return true;
 }
 
@@ -397,19 +406,21 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry)
 bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epochs *epochs)
 {
     *order = (struct kv_order){.pool = pool, .epochs = epochs};
-    struct growth growth = {.order = order};
+    struct update update = {.order = order};
     const struct content content = {.count = 0};
-    atomic_init(&order->root, make_node(&growth, &content, 0, 0));
-    return !growth.has_failed;
+    atomic_init(&order->root, make_node(&update, &content, 0, 0));
+    return !update.has_failed;
 }
 
 /* Overwrite the row of @entry with @to, and return the path to its leaf. */
-static struct path point(struct kv_order *order, const struct kv_entry *entry, struct kv_entry *to)
+static struct path set_row(struct kv_order *order,
+                           const struct kv_entry *entry,
+                           struct kv_entry *to)
 {
     struct path path;
     descend(order, kv_entry_key(entry), &path);
     struct kv_order_node *leaf = path.nodes[path.depth - 1];
-    uint32_t row = row_from(leaf, kv_entry_key(entry), false);
+    uint32_t row = lower_bound(leaf, kv_entry_key(entry), false);
     ASSERT(row < leaf->count);
     ASSERT(row_of(leaf, row) == entry);
     atomic_store_explicit(&leaf->rows[row], to, memory_order_release);
@@ -418,7 +429,7 @@ static struct path point(struct kv_order *order, const struct kv_entry *entry, s
 
 void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struct kv_entry *to)
 {
-    (void)point(order, from, to);
+    (void)set_row(order, from, to);
 }
 
 /* Remove the path's leaf, which has only holes. If out of memory, the leaf stays in the tree. */
@@ -434,25 +445,26 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
     }
     depth--;
     const struct kv_order_node *node = path->nodes[depth];
-    struct growth growth = {.order = order, .is_urgent = true};
+    struct update update = {.order = order, .use_reserve = true};
     struct content content = {.level = node->level};
     uint32_t row = path->rows[depth];
     for (uint32_t from = 0; from < node->count; from++) {
         content.rows[content.count] = row_of(node, from);
-        content.partings[content.count] = node->partings[from];
+        content.separators[content.count] = node->separators[from];
         content.count += from != row;
     }
-    struct kv_order_node *copy = make_node(&growth, &content, 0, content.count);
+    struct kv_order_node *copy = make_node(&update, &content, 0, content.count);
     if (copy) {
         install(order, path, depth, copy);
-        struct parting *parting = node->partings[row > 0 ? row : 1]; /* Row 0 has no separator. */
-        kv_epochs_retire(order->epochs, parting, parting->bytes);
+        struct separator *separator =
+            node->separators[row > 0 ? row : 1]; /* Row 0 has no separator. */
+        kv_epochs_retire(order->epochs, separator, separator->bytes);
     }
 }
 
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry)
 {
-    struct path path = point(order, entry, NULL);
+    struct path path = set_row(order, entry, NULL);
     struct kv_order_node *leaf = path.nodes[path.depth - 1];
     ASSERT(leaf->live > 0);
     leaf->live--;

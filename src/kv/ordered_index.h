@@ -53,10 +53,10 @@ struct kv_cursor {
 };
 
 /* Which entry a seek finds, relative to the search key. */
-enum kv_side {
-    KV_SIDE_AT_OR_AFTER,
-    KV_SIDE_AFTER,
-    KV_SIDE_BEFORE,
+enum kv_seek_mode {
+    KV_SEEK_AT_OR_AFTER,
+    KV_SEEK_AFTER,
+    KV_SEEK_BEFORE,
 };
 
 /** Initialize an empty @order. Its memory comes from @pool and is freed with it. @pool and @epochs
@@ -73,18 +73,18 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
 /** Remove @entry. Retires up to KV_ORDER_RETIRED_MAX allocations. Writer only. */
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry);
 
-/** Position @ret_cursor at the nearest entry on the given @side of @key. Any thread may call this
+/** Position @ret_cursor at the nearest entry on the given @mode of @key. Any thread may call this
  * inside a read section. */
 void kv_order_seek(const struct kv_order *order,
                    struct bytes key,
-                   enum kv_side side,
+                   enum kv_seek_mode mode,
                    struct kv_cursor *ret_cursor);
 
 /** Position @ret_cursor at the last entry. Otherwise like kv_order_seek. */
 void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor);
 
-/** Move @cursor to the next entry, or to the previous one if @is_back. Call this in a new read
+/** Move @cursor to the next entry, or to the previous one if @is_backward. Call this in a new read
  * section, while the reader's slot still protects the current entry. */
-void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_back);
+void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward);
 
 #endif /* KV_ORDERED_INDEX_H */

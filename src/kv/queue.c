@@ -7,19 +7,19 @@ enum { BLOCK_ROWS = 250 };
 
 struct kv_queue_block {
     struct kv_queue_block *next;
-    struct kv_queue_block *before; /* NULL once the previous block has been freed. */
+    struct kv_queue_block *prev; /* NULL once the previous block has been freed. */
     uint32_t first;
     uint32_t end;
-    struct kv_queued rows[BLOCK_ROWS];
+    struct kv_queue_item rows[BLOCK_ROWS];
 };
 
 static struct kv_queue_block *make_block(struct kv_queue *queue)
 {
     ASSERT(queue->pool);
-    struct kv_queue_block *block = kv_pool_take(queue->pool, sizeof *block, true);
+    struct kv_queue_block *block = kv_pool_alloc(queue->pool, sizeof *block, true);
     if (block) {
         block->next = NULL;
-        block->before = NULL;
+        block->prev = NULL;
         block->first = 0;
         block->end = 0;
     }
@@ -28,38 +28,38 @@ static struct kv_queue_block *make_block(struct kv_queue *queue)
 
 bool kv_queue_reserve(struct kv_queue *queue, uint32_t count)
 {
-    while (queue->room < count) {
+    while (queue->space < count) {
         struct kv_queue_block *block = make_block(queue);
         if (!block) {
             return false;
         }
         if (queue->end) {
             queue->end->next = block;
-            block->before = queue->end;
+            block->prev = queue->end;
         } else {
             queue->first = queue->last = block;
         }
         queue->end = block;
-        queue->room += BLOCK_ROWS;
+        queue->space += BLOCK_ROWS;
     }
     return true;
 }
 
-void kv_queue_push(struct kv_queue *queue, void *what, int64_t number)
+void kv_queue_push(struct kv_queue *queue, void *pointer, int64_t number)
 {
-    ASSERT(queue->room > 0); /* The caller must have reserved capacity. */
+    ASSERT(queue->space > 0); /* The caller must have reserved capacity. */
     if (queue->last->end == BLOCK_ROWS) {
         ASSERT(queue->last->next);
         queue->last = queue->last->next;
     }
     struct kv_queue_block *block = queue->last;
     ASSERT(block->end == block->first || block->rows[block->end - 1].number <= number);
-    block->rows[block->end++] = (struct kv_queued){what, number};
+    block->rows[block->end++] = (struct kv_queue_item){pointer, number};
     queue->count++;
-    queue->room--;
+    queue->space--;
 }
 
-const struct kv_queued *kv_queue_first(const struct kv_queue *queue)
+const struct kv_queue_item *kv_queue_first(const struct kv_queue *queue)
 {
     if (queue->count == 0) {
         return NULL;
@@ -80,38 +80,38 @@ void kv_queue_pop(struct kv_queue *queue)
     }
     if (block != queue->last) {
         queue->first = block->next;
-        queue->first->before = NULL;
-        kv_pool_give(queue->pool, block);
+        queue->first->prev = NULL;
+        kv_pool_free(queue->pool, block);
         return;
     }
-    queue->room += block->end;
+    queue->space += block->end;
     block->first = 0;
     block->end = 0;
 }
 
-const struct kv_queued *kv_queue_last(const struct kv_queue *queue,
-                                      struct kv_queue_place *ret_place)
+const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue,
+                                          struct kv_queue_cursor *ret_cursor)
 {
     if (queue->count == 0) {
         return NULL;
     }
     ASSERT(queue->last->first < queue->last->end);
-    *ret_place = (struct kv_queue_place){queue->last, queue->last->end - 1};
-    return &queue->last->rows[ret_place->row];
+    *ret_cursor = (struct kv_queue_cursor){queue->last, queue->last->end - 1};
+    return &queue->last->rows[ret_cursor->row];
 }
 
-const struct kv_queued *kv_queue_back(struct kv_queue_place *place)
+const struct kv_queue_item *kv_queue_prev(struct kv_queue_cursor *cursor)
 {
-    ASSERT(place->row >= place->block->first);
-    if (place->row > place->block->first) {
-        place->row--;
-        return &place->block->rows[place->row];
+    ASSERT(cursor->row >= cursor->block->first);
+    if (cursor->row > cursor->block->first) {
+        cursor->row--;
+        return &cursor->block->rows[cursor->row];
     }
-    place->block = place->block->before;
-    if (!place->block) {
+    cursor->block = cursor->block->prev;
+    if (!cursor->block) {
         return NULL;
     }
-    ASSERT(place->block->first < place->block->end);
-    place->row = place->block->end - 1;
-    return &place->block->rows[place->row];
+    ASSERT(cursor->block->first < cursor->block->end);
+    cursor->row = cursor->block->end - 1;
+    return &cursor->block->rows[cursor->row];
 }

@@ -14,13 +14,13 @@
 
 struct kv_queue_block;
 
-struct kv_queued {
-    void *what;
+struct kv_queue_item {
+    void *pointer;
     int64_t number;
 };
 
 /* A position in the queue. */
-struct kv_queue_place {
+struct kv_queue_cursor {
     const struct kv_queue_block *block;
     uint32_t row;
 };
@@ -32,7 +32,7 @@ struct kv_queue {
     struct kv_queue_block *last; /* Block for the next push. Spare blocks are linked after it. */
     struct kv_queue_block *end;  /* Last block, including spares. */
     uint64_t count;
-    uint64_t room; /* Number of items that can be pushed without allocating. */
+    uint64_t space; /* Number of items that can be pushed without allocating. */
 };
 
 /** Reserve capacity for @count more items. Returns false if out of memory. */
@@ -40,20 +40,20 @@ bool kv_queue_reserve(struct kv_queue *queue, uint32_t count);
 
 /** Append an item. @number must not be less than the last item's, and capacity must have been
  * reserved. */
-void kv_queue_push(struct kv_queue *queue, void *what, int64_t number);
+void kv_queue_push(struct kv_queue *queue, void *pointer, int64_t number);
 
 /** Return the first item, or NULL. It is valid until the next pop. */
-const struct kv_queued *kv_queue_first(const struct kv_queue *queue);
+const struct kv_queue_item *kv_queue_first(const struct kv_queue *queue);
 
 /** Remove the first item. The queue must not be empty. */
 void kv_queue_pop(struct kv_queue *queue);
 
-/** Return the last item and store its position in @ret_place, or return NULL. The item is valid
+/** Return the last item and store its position in @ret_cursor, or return NULL. The item is valid
  * until the next pop. */
-const struct kv_queued *kv_queue_last(const struct kv_queue *queue,
-                                      struct kv_queue_place *ret_place);
+const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue,
+                                          struct kv_queue_cursor *ret_cursor);
 
-/** Move @place to the previous item and return it, or return NULL at the front of the queue. */
-const struct kv_queued *kv_queue_back(struct kv_queue_place *place);
+/** Move @cursor to the previous item and return it, or return NULL at the front of the queue. */
+const struct kv_queue_item *kv_queue_prev(struct kv_queue_cursor *cursor);
 
 #endif /* KV_QUEUE_H */

@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 
 /* Allocations are 16-byte aligned, so the low bit of a retired pointer marks cache page entries. */
-enum { OF_PAGES = 1 };
+enum { PAGED_TAG = 1 };
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
 {
@@ -14,34 +14,34 @@ void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pa
     atomic_init(&epochs->now, 1);
 }
 
-struct kv_seat *kv_epochs_join(struct kv_epochs *epochs)
+struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
 {
-    ASSERT(epochs->seats_used <= KV_READERS_MAX);
+    ASSERT(epochs->slots_used <= KV_READERS_MAX);
     for (uint32_t index = 0; index < KV_READERS_MAX; index++) {
-        struct kv_seat *seat = &epochs->seats[index];
-        uint64_t epoch = atomic_load_explicit(&seat->epoch, memory_order_relaxed);
-        if (index == epochs->seats_used || epoch == KV_EPOCH_NOBODY) {
-            epochs->seats_used += index == epochs->seats_used;
-            atomic_store_explicit(&seat->epoch, KV_EPOCH_RESTS, memory_order_release);
-            return seat;
+        struct kv_reader_slot *slot = &epochs->slots[index];
+        uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_relaxed);
+        if (index == epochs->slots_used || epoch == KV_EPOCH_UNUSED) {
+            epochs->slots_used += index == epochs->slots_used;
+            atomic_store_explicit(&slot->epoch, KV_EPOCH_IDLE, memory_order_release);
+            return slot;
         }
     }
     return NULL;
 }
 
-void kv_epochs_leave(struct kv_epochs *epochs, struct kv_seat *seat)
+void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot)
 {
-    ASSERT(seat >= epochs->seats);
-    ASSERT(seat < epochs->seats + epochs->seats_used);
-    atomic_store_explicit(&seat->epoch, KV_EPOCH_NOBODY, memory_order_release);
+    ASSERT(slot >= epochs->slots);
+    ASSERT(slot < epochs->slots + epochs->slots_used);
+    atomic_store_explicit(&slot->epoch, KV_EPOCH_UNUSED, memory_order_release);
 }
 
-uint64_t kv_epochs_wake(const struct kv_epochs *epochs, struct kv_seat *seat)
+uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slot *slot)
 {
     uint64_t epoch = atomic_load_explicit(&epochs->now, memory_order_seq_cst);
     for (;;) {
-        ASSERT(epoch < KV_EPOCH_RESTS);
-        atomic_store_explicit(&seat->epoch, epoch, memory_order_seq_cst);
+        ASSERT(epoch < KV_EPOCH_IDLE);
+        atomic_store_explicit(&slot->epoch, epoch, memory_order_seq_cst);
         uint64_t now = atomic_load_explicit(&epochs->now, memory_order_seq_cst);
         if (now == epoch) { /* KV-6: the writer will see the slot before it collects this epoch. */
             return epoch;
@@ -55,53 +55,53 @@ bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count)
     return kv_queue_reserve(&epochs->retired, count);
 }
 
-void kv_epochs_retire(struct kv_epochs *epochs, void *place, size_t bytes)
+void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes)
 {
     uint64_t now = atomic_load_explicit(&epochs->now, memory_order_relaxed);
-    kv_queue_push(&epochs->retired, place, (int64_t)now);
+    kv_queue_push(&epochs->retired, memory, (int64_t)now);
     epochs->retired_bytes += bytes;
 }
 
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes)
 {
-    kv_epochs_retire(epochs, (uint8_t *)entry + OF_PAGES, bytes);
+    kv_epochs_retire(epochs, (uint8_t *)entry + PAGED_TAG, bytes);
 }
 
-static void give(struct kv_epochs *epochs, uint8_t *place)
+static void free_retired(struct kv_epochs *epochs, uint8_t *memory)
 {
-    if ((uintptr_t)place % 2 == OF_PAGES) {
-        kv_pages_give(epochs->pages, (void *)(place - OF_PAGES));
+    if ((uintptr_t)memory % 2 == PAGED_TAG) {
+        kv_pages_free(epochs->pages, (void *)(memory - PAGED_TAG));
     } else {
-        kv_pool_give(epochs->retired.pool, place);
+        kv_pool_free(epochs->retired.pool, memory);
     }
 }
 
 /* Return the oldest epoch that any reader may still reference. */
-static uint64_t epoch_held(const struct kv_epochs *epochs)
+static uint64_t oldest_reader_epoch(const struct kv_epochs *epochs)
 {
     uint64_t held = atomic_load_explicit(&epochs->now, memory_order_relaxed);
-    for (uint32_t index = 0; index < epochs->seats_used; index++) {
-        uint64_t epoch = atomic_load_explicit(&epochs->seats[index].epoch, memory_order_seq_cst);
+    for (uint32_t index = 0; index < epochs->slots_used; index++) {
+        uint64_t epoch = atomic_load_explicit(&epochs->slots[index].epoch, memory_order_seq_cst);
         held = epoch < held ? epoch : held;
     }
     return held;
 }
 
-void kv_epochs_turn(struct kv_epochs *epochs, bool is_urgent)
+void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced)
 {
     uint64_t count = epochs->retired.count;
-    if (!is_urgent && count < epochs->retired_before + KV_RETIRED_ROUND &&
+    if (!is_forced && count < epochs->retired_before + KV_RETIRED_ROUND &&
         epochs->retired_bytes < KV_RETIRED_BYTES) {
         return;
     }
     (void)atomic_fetch_add_explicit(&epochs->now, 1, memory_order_seq_cst);
-    uint64_t held = MUTANT(kv_forgets_readers) ? KV_EPOCH_RESTS : epoch_held(epochs);
-    const struct kv_queued *row = kv_queue_first(&epochs->retired);
-    while (row && (uint64_t)row->number < held) { /* KV-6 */
-        void *place = row->what;
+    uint64_t held = MUTANT(kv_forgets_readers) ? KV_EPOCH_IDLE : oldest_reader_epoch(epochs);
+    const struct kv_queue_item *item = kv_queue_first(&epochs->retired);
+    while (item && (uint64_t)item->number < held) { /* KV-6 */
+        void *memory = item->pointer;
         kv_queue_pop(&epochs->retired);
-        give(epochs, place);
-        row = kv_queue_first(&epochs->retired);
+        free_retired(epochs, memory);
+        item = kv_queue_first(&epochs->retired);
     }
     epochs->retired_before = epochs->retired.count;
     epochs->retired_bytes = 0;

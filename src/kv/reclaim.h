@@ -14,7 +14,7 @@
  *                                                 slot = 8, so X can be freed
  *
  * A reader keeps references only to what its last call returned. Each call is one read section:
- * load the epoch (kv_epochs_look), do the lookup, and only then publish the epoch (kv_epochs_hold),
+ * load the epoch (kv_epochs_read_begin), do the lookup, and only then publish the epoch (kv_epochs_read_end),
  * which releases the previous result. While the epoch is unchanged, this loads one shared word and
  * stores nothing. Only a reader that was idle needs a seq_cst store, because the writer must see
  * that it is active before it reads anything.
@@ -43,10 +43,10 @@
 #define KV_CACHE_LINE 64
 
 /* Special values of a reader slot's epoch. */
-#define KV_EPOCH_NOBODY UINT64_MAX /* The slot is unused. */
-#define KV_EPOCH_RESTS  (UINT64_MAX - 1)
+#define KV_EPOCH_UNUSED UINT64_MAX /* The slot is unused. */
+#define KV_EPOCH_IDLE   (UINT64_MAX - 1)
 
-struct kv_seat {
+struct kv_reader_slot {
     /* Epoch of the last read section, or a special value. */
     _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
     int64_t limit; /* The version that the reader is pinned to; see kv/table.h. */
@@ -62,69 +62,71 @@ struct kv_epochs {
     struct kv_pages *pages;  /* Allocator that retired cache entries are returned to. */
     uint64_t retired_before; /* Length of the retire queue after the last collection. */
     uint64_t retired_bytes;  /* Bytes retired since the last collection. */
-    uint32_t seats_used;     /* Slots from this index on have never been used. */
-    struct kv_seat seats[KV_READERS_MAX];
+    uint32_t slots_used;     /* Slots from this index on have never been used. */
+    struct kv_reader_slot slots[KV_READERS_MAX];
 };
 
 /** Initialize @epochs, which must be zeroed. @pool and @pages must outlive it. */
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages);
 
-/** Allocate an idle reader slot, or return NULL if all are in use. Free it with kv_epochs_leave.
+/** Allocate an idle reader slot, or return NULL if all are in use. Free it with kv_epochs_unregister.
  * The caller must hold the writer's lock. */
-struct kv_seat *kv_epochs_join(struct kv_epochs *epochs);
+struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs);
 
 /** Free a reader slot, releasing everything that it protects. The caller must hold the writer's
  * lock. */
-void kv_epochs_leave(struct kv_epochs *epochs, struct kv_seat *seat);
+void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
 /** Activate an idle reader slot in the current epoch, and return that epoch. */
-uint64_t kv_epochs_wake(const struct kv_epochs *epochs, struct kv_seat *seat);
+uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
-/** Begin a read section, and return the epoch to pass to kv_epochs_hold. The reader's previous
+/** Begin a read section, and return the epoch to pass to kv_epochs_read_end. The reader's previous
  * results stay protected until then. */
-static inline uint64_t kv_epochs_look(const struct kv_epochs *epochs, struct kv_seat *seat)
+static inline uint64_t kv_epochs_read_begin(const struct kv_epochs *epochs,
+                                            struct kv_reader_slot *slot)
 {
-    if (atomic_load_explicit(&seat->epoch, memory_order_relaxed) == KV_EPOCH_RESTS) {
-        return kv_epochs_wake(epochs, seat);
+    if (atomic_load_explicit(&slot->epoch, memory_order_relaxed) == KV_EPOCH_IDLE) {
+        return kv_epochs_activate(epochs, slot);
     }
     return atomic_load_explicit(&epochs->now, memory_order_acquire);
 }
 
 /** Return whether the slot already holds the current epoch, in which case a read section needs no
  * bookkeeping. */
-static inline bool kv_epochs_is_held(const struct kv_epochs *epochs, const struct kv_seat *seat)
+static inline bool kv_epochs_is_current(const struct kv_epochs *epochs,
+                                        const struct kv_reader_slot *slot)
 {
     return atomic_load_explicit(&epochs->now, memory_order_acquire) ==
-           atomic_load_explicit(&seat->epoch, memory_order_relaxed);
+           atomic_load_explicit(&slot->epoch, memory_order_relaxed);
 }
 
 /** End a read section that began in @epoch. From now on, only the results of that section are
  * protected. */
-static inline void kv_epochs_hold(struct kv_seat *seat, uint64_t epoch)
+static inline void kv_epochs_read_end(struct kv_reader_slot *slot, uint64_t epoch)
 {
-    if (atomic_load_explicit(&seat->epoch, memory_order_relaxed) != epoch) {
-        atomic_store_explicit(&seat->epoch, epoch, memory_order_release);
+    if (atomic_load_explicit(&slot->epoch, memory_order_relaxed) != epoch) {
+        atomic_store_explicit(&slot->epoch, epoch, memory_order_release);
     }
 }
 
 /** Mark the slot as idle, so that it protects nothing and does not delay reclamation. */
-static inline void kv_epochs_rest(struct kv_seat *seat)
+static inline void kv_epochs_set_idle(struct kv_reader_slot *slot)
 {
-    atomic_store_explicit(&seat->epoch, KV_EPOCH_RESTS, memory_order_release);
+    atomic_store_explicit(&slot->epoch, KV_EPOCH_IDLE, memory_order_release);
 }
 
 /** Reserve capacity to retire @count allocations. Returns false if out of memory. Writer only. */
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
 
-/** Free the unlinked pool allocation @place once no reader references it. @bytes is its approximate
+/** Free the unlinked pool allocation @memory once no reader references it. @bytes is its approximate
  * size. Capacity must have been reserved. Writer only. */
-void kv_epochs_retire(struct kv_epochs *epochs, void *place, size_t bytes);
+void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
 
 /** Retire an entry that was allocated from the cache pages. Otherwise like kv_epochs_retire. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
 /** Advance the epoch and free retired memory that no reader references. Does nothing unless enough
- * has been retired since the last collection, or @is_urgent is set. Writer only. */
-void kv_epochs_turn(struct kv_epochs *epochs, bool is_urgent);
+ * has been retired since the last collection, or @is_forced is set. Writer only. */
+void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced);
 
 #endif /* KV_RECLAIM_H */

@@ -18,28 +18,28 @@ void kv_replay_begin(struct kv_replay *replay,
                                  .offset_end = offset_first};
 }
 
-static void free_unpacked(struct kv_replay *replay)
+static void free_decompressed(struct kv_replay *replay)
 {
-    ASSERT(!replay->unpacked || replay->batch_end > 0);
-    io_free(replay->io, replay->unpacked);
-    replay->unpacked = NULL;
+    ASSERT(!replay->decompressed || replay->batch_end > 0);
+    io_free(replay->io, replay->decompressed);
+    replay->decompressed = NULL;
 }
 
-/* Decompress @packed into a buffer owned by @replay. */
-static enum pyr_err unpack(struct kv_replay *replay,
-                           enum batch_codec codec,
-                           struct bytes packed,
-                           struct bytes *ret_records)
+/* Decompress @compressed into a buffer owned by @replay. */
+static enum pyr_err decompress_records(struct kv_replay *replay,
+                                       enum batch_codec codec,
+                                       struct bytes compressed,
+                                       struct bytes *ret_records)
 {
-    ASSERT(!replay->unpacked);
+    ASSERT(!replay->decompressed);
 
     size_t bytes = 0;
     size_t bytes_max = 0;
-    enum pyr_err err = compress_unpacked_bytes_max(codec, packed, &bytes_max, &replay->error);
+    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error);
     if (err != PYR_OK) {
         return err;
     }
-    struct bytes_mut workspace = {.count = compress_unpack_workspace_bytes(codec)};
+    struct bytes_mut workspace = {.count = compress_decode_workspace_bytes(codec)};
     uint8_t *out = io_alloc_raw(replay->io, bytes_max, COMPRESS_WORKSPACE_ALIGNMENT);
     if (workspace.count > 0) {
         workspace.data = io_alloc_raw(replay->io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
@@ -49,13 +49,13 @@ static enum pyr_err unpack(struct kv_replay *replay,
             err_set(&replay->error, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
         goto fail_free;
     }
-    err = compress_unpack(codec, packed, workspace, (struct bytes_mut){out, bytes_max}, &bytes,
+    err = compress_decode(codec, compressed, workspace, (struct bytes_mut){out, bytes_max}, &bytes,
                           &replay->error);
     if (err != PYR_OK) {
         goto fail_free;
     }
     io_free(replay->io, workspace.data);
-    replay->unpacked = out;
+    replay->decompressed = out;
     *ret_records = (struct bytes){.data = out, .count = bytes};
     return PYR_OK;
 
@@ -66,22 +66,23 @@ fail_free:
 }
 
 /* Consume the next batch, and start iterating over it if it has data records not yet seen. */
-static enum pyr_err take_batch(struct kv_replay *replay, const struct batch_header *header)
+static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_header *header)
 {
-    ASSERT(!replay->is_walking);
+    ASSERT(!replay->is_in_batch);
     ASSERT(header->bytes <= replay->batches.count);
 
     int64_t batch_end = batch_offset_end(header);
     if (batch_end > replay->offset_end && !batch_is_control(header)) {
         struct bytes records = batch_records(replay->batches, header);
         enum batch_codec codec = batch_codec(header);
-        enum pyr_err err =
-            codec == BATCH_CODEC_NONE ? PYR_OK : unpack(replay, codec, records, &records);
+        enum pyr_err err = codec == BATCH_CODEC_NONE
+                               ? PYR_OK
+                               : decompress_records(replay, codec, records, &records);
         if (err != PYR_OK) {
             return err;
         }
-        walk_init(&replay->walk, header, records);
-        replay->is_walking = true;
+        record_iter_init(&replay->iter, header, records);
+        replay->is_in_batch = true;
         replay->batch_end = batch_end;
     } else if (batch_end > replay->offset_end) {
         replay->offset_end = batch_end;
@@ -92,34 +93,34 @@ static enum pyr_err take_batch(struct kv_replay *replay, const struct batch_head
 }
 
 /* Advance to the next batch with records to return. Returns false at the end or on error. */
-static bool begin_batch(struct kv_replay *replay)
+static bool next_batch(struct kv_replay *replay)
 {
-    ASSERT(!replay->is_walking);
-    while (replay->batches.count > 0 && !replay->is_walking) {
+    ASSERT(!replay->is_in_batch);
+    while (replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
         if (batch_header_read(replay->batches, &header, &replay->error) != PYR_OK ||
             batch_verify(replay->batches, &header, &replay->error) != PYR_OK ||
-            take_batch(replay, &header) != PYR_OK) {
+            consume_batch(replay, &header) != PYR_OK) {
             return false;
         }
     }
-    return replay->is_walking;
+    return replay->is_in_batch;
 }
 
 /* Return the next record of the current batch. After the last one, advance the end offset. */
 static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_record)
 {
-    ASSERT(replay->is_walking);
+    ASSERT(replay->is_in_batch);
     struct record_view record;
-    while (walk_next(&replay->walk, &record)) {
+    while (record_iter_next(&replay->iter, &record)) {
         if (record.offset >= replay->offset_end) {
             *ret_record = record;
             return true;
         }
     }
-    replay->is_walking = false;
-    free_unpacked(replay);
-    if (walk_end(&replay->walk, &replay->error) == PYR_OK) {
+    replay->is_in_batch = false;
+    free_decompressed(replay);
+    if (record_iter_end(&replay->iter, &replay->error) == PYR_OK) {
         ASSERT(replay->batch_end > replay->offset_end);
         replay->offset_end = replay->batch_end;
     }
@@ -128,7 +129,7 @@ static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_reco
 
 bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record)
 {
-    while (replay->error.code == PYR_OK && (replay->is_walking || begin_batch(replay))) {
+    while (replay->error.code == PYR_OK && (replay->is_in_batch || next_batch(replay))) {
         if (next_in_batch(replay, ret_record)) {
             return true;
         }
@@ -142,7 +143,7 @@ enum pyr_err kv_replay_end(struct kv_replay *replay,
 {
     ASSERT(replay->offset_end >= replay->offset_first);
 
-    free_unpacked(replay);
+    free_decompressed(replay);
     *ret_offset_end = replay->offset_end;
     if (replay->error.code != PYR_OK) {
         return err_set(reterr, replay->error.code, "replay failed at offset %" PRId64 ": %s",

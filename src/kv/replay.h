@@ -34,9 +34,9 @@ struct kv_replay {
     int64_t offset_first; /* Records below this offset are skipped. */
     int64_t offset_end;   /* End offset of the last fully consumed batch. */
     int64_t batch_end;    /* End offset of the current batch. */
-    struct walk walk;
-    bool is_walking;
-    uint8_t *unpacked; /* Decompressed records; NULL if the batch is not compressed. */
+    struct record_iter iter;
+    bool is_in_batch;
+    uint8_t *decompressed; /* Decompressed records; NULL if the batch is not compressed. */
     struct pyr_error error;
 };
 
@@ -56,7 +56,7 @@ bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
  * even on failure.
  *
  * Errors: PYR_ERR_CORRUPT, PYR_ERR_INVALID or PYR_ERR_UNSUPPORTED from batch_verify and
- * compress_unpack; PYR_ERR_NO_MEMORY.
+ * compress_decode; PYR_ERR_NO_MEMORY.
  */
 MUST_CHECK enum pyr_err kv_replay_end(struct kv_replay *replay,
                                       int64_t *ret_offset_end,

@@ -8,61 +8,62 @@
 #include "kv/internal.h"
 
 /* Advance @cursor to the first key with a live version below @limit, and return that version. */
-static const struct kv_entry *see(const struct kv_table *table,
-                                  int64_t limit,
-                                  struct kv_cursor *cursor,
-                                  bool is_back)
+static const struct kv_entry *skip_to_visible(const struct kv_table *table,
+                                              int64_t limit,
+                                              struct kv_cursor *cursor,
+                                              bool is_backward)
 {
     ASSERT(table->is_ordered);
-    const struct kv_entry *seen = NULL;
-    while (cursor->entry && !seen) {
-        seen = kv_table_pick(table, cursor->entry, limit);
-        if (!seen) {
-            kv_order_step(&table->order, cursor, is_back);
+    const struct kv_entry *visible = NULL;
+    while (cursor->entry && !visible) {
+        visible = kv_table_visible_version(table, cursor->entry, limit);
+        if (!visible) {
+            kv_order_step(&table->order, cursor, is_backward);
         }
     }
-    return seen;
+    return visible;
 }
 
 const struct kv_entry *kv_table_seek(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct bytes key,
-                                     enum kv_side side,
+                                     enum kv_seek_mode mode,
                                      struct kv_cursor *ret_cursor)
 {
     ASSERT(table->is_ordered);
-    uint64_t epoch = kv_epochs_look(&table->epochs, seat);
-    int64_t limit = kv_table_limit(table, seat);
-    kv_order_seek(&table->order, key, side, ret_cursor);
-    const struct kv_entry *entry = see(table, limit, ret_cursor, side == KV_SIDE_BEFORE);
-    kv_epochs_hold(seat, epoch);
+    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
+    int64_t limit = kv_table_limit(table, slot);
+    kv_order_seek(&table->order, key, mode, ret_cursor);
+    const struct kv_entry *entry =
+        skip_to_visible(table, limit, ret_cursor, mode == KV_SEEK_BEFORE);
+    kv_epochs_read_end(slot, epoch);
     return entry;
 }
 
 const struct kv_entry *kv_table_last(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct kv_cursor *ret_cursor)
 {
     ASSERT(table->is_ordered);
-    uint64_t epoch = kv_epochs_look(&table->epochs, seat);
-    int64_t limit = kv_table_limit(table, seat);
+    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
+    int64_t limit = kv_table_limit(table, slot);
     kv_order_last(&table->order, ret_cursor);
-    const struct kv_entry *entry = see(table, limit, ret_cursor, true);
-    kv_epochs_hold(seat, epoch);
+    const struct kv_entry *entry = skip_to_visible(table, limit, ret_cursor, true);
+    kv_epochs_read_end(slot, epoch);
     return entry;
 }
 
 const struct kv_entry *kv_table_step(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct kv_cursor *cursor,
-                                     bool is_back)
+                                     bool is_backward)
 {
     ASSERT(table->is_ordered);
-    uint64_t epoch = kv_epochs_look(&table->epochs, seat);
-    int64_t limit = kv_table_limit(table, seat);
-    kv_order_step(&table->order, cursor, is_back);
-    const struct kv_entry *entry = see(table, limit, cursor, is_back);
-    kv_epochs_hold(seat, epoch);
+    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
+    int64_t limit = kv_table_limit(table, slot);
+    kv_order_step(&table->order, cursor, is_backward);
+    const struct kv_entry *entry = skip_to_visible(table, limit, cursor, is_backward);
+    kv_epochs_read_end(slot, epoch);
     return entry;
 }
 
@@ -73,7 +74,7 @@ const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
 {
     ASSERT(table->is_ordered);
     struct kv_cursor cursor;
-    kv_order_seek(&table->order, first, KV_SIDE_AT_OR_AFTER, &cursor);
+    kv_order_seek(&table->order, first, KV_SEEK_AT_OR_AFTER, &cursor);
     while (cursor.entry && (end.count == 0 || kv_compare(kv_entry_key(cursor.entry), end) < 0)) {
         if (kv_entry_version(cursor.entry) >= version) {
             return cursor.entry;

@@ -5,18 +5,18 @@
 #include "base/mutant.h"
 #include "kv/internal.h"
 
-#define SECOND_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
+#define SECONDARY_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
 /* Build the index key for @key and @value in @out, and store the length of its field part in @head.
  * The result's data is NULL if the value is not indexed. */
-static struct bytes make_key(const struct kv_second *second,
+static struct bytes make_key(const struct kv_secondary *secondary,
                              struct bytes key,
                              struct bytes value,
                              uint8_t *out,
                              uint8_t head[sizeof(uint16_t)])
 {
     ASSERT(key.count <= KV_KEY_BYTES_MAX);
-    size_t bytes = kv_field_of(&second->field, value, out);
+    size_t bytes = kv_field_extract(&secondary->field, value, out);
     if (bytes == 0) {
         return (struct bytes){NULL, 0};
     }
@@ -27,7 +27,7 @@ static struct bytes make_key(const struct kv_second *second,
     return (struct bytes){out, bytes + key.count};
 }
 
-struct bytes kv_second_key(const struct kv_entry *entry)
+struct bytes kv_secondary_primary_key(const struct kv_entry *entry)
 {
     struct bytes key = kv_entry_key(entry);
     size_t bytes = get_le16(kv_entry_value(entry).data);
@@ -35,121 +35,122 @@ struct bytes kv_second_key(const struct kv_entry *entry)
     return (struct bytes){key.data + bytes, key.count - bytes};
 }
 
-enum pyr_err kv_second_stage(struct kv_second *second,
-                             const struct kv_entry *older,
-                             const struct kv_change *change,
-                             struct kv_second_marks *ret_marks,
-                             struct pyr_error *reterr)
+enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
+                                const struct kv_entry *older,
+                                const struct kv_change *change,
+                                struct kv_secondary_staged *ret_staged,
+                                struct pyr_error *reterr)
 {
-    ASSERT(second->scratch);
+    ASSERT(secondary->scratch);
     uint8_t heads[2][sizeof(uint16_t)];
-    struct bytes gone = {NULL, 0};
-    struct bytes come = {NULL, 0};
-    *ret_marks = (struct kv_second_marks){.gone = NULL};
+    struct bytes old_key = {NULL, 0};
+    struct bytes new_key = {NULL, 0};
+    *ret_staged = (struct kv_secondary_staged){.removed = NULL};
     if (older && !older->is_deleted) {
-        gone = make_key(second, change->key, kv_entry_value(older), second->scratch, heads[0]);
+        old_key =
+            make_key(secondary, change->key, kv_entry_value(older), secondary->scratch, heads[0]);
     }
     if (!change->is_deletion) {
-        come = make_key(second, change->key, change->value, second->scratch + SECOND_KEY_BYTES_MAX,
-                        heads[1]);
+        new_key = make_key(secondary, change->key, change->value,
+                           secondary->scratch + SECONDARY_KEY_BYTES_MAX, heads[1]);
     }
-    if (gone.data && come.data && bytes_equal(gone, come)) {
+    if (old_key.data && new_key.data && bytes_equal(old_key, new_key)) {
         return PYR_OK;
     }
     enum pyr_err err = PYR_OK;
-    if (gone.data && !MUTANT(kv_keeps_old_fields)) {
-        const struct kv_change wanted = {.key = gone, .is_deletion = true};
-        err = kv_table_stage(second->table, &wanted, &ret_marks->gone, reterr);
+    if (old_key.data && !MUTANT(kv_keeps_old_fields)) {
+        const struct kv_change update = {.key = old_key, .is_deletion = true};
+        err = kv_table_stage(secondary->table, &update, &ret_staged->removed, reterr);
     }
-    if (err == PYR_OK && come.data) {
-        const struct kv_change wanted = {.key = come, .value = {heads[1], sizeof heads[1]}};
-        err = kv_table_stage(second->table, &wanted, &ret_marks->come, reterr);
+    if (err == PYR_OK && new_key.data) {
+        const struct kv_change update = {.key = new_key, .value = {heads[1], sizeof heads[1]}};
+        err = kv_table_stage(secondary->table, &update, &ret_staged->added, reterr);
     }
     return err;
 }
 
-void kv_second_confirm(struct kv_second *second,
-                       const struct kv_second_marks *marks,
-                       int64_t version)
+void kv_secondary_confirm(struct kv_secondary *secondary,
+                          const struct kv_secondary_staged *staged,
+                          int64_t version)
 {
-    ASSERT(second->table);
-    if (marks->gone) {
-        kv_table_confirm(second->table, marks->gone, version);
+    ASSERT(secondary->table);
+    if (staged->removed) {
+        kv_table_confirm(secondary->table, staged->removed, version);
     }
-    if (marks->come) {
-        kv_table_confirm(second->table, marks->come, version);
+    if (staged->added) {
+        kv_table_confirm(secondary->table, staged->added, version);
     }
 }
 
-void kv_second_revoke(struct kv_second *second, const struct kv_second_marks *marks)
+void kv_secondary_rollback(struct kv_secondary *secondary, const struct kv_secondary_staged *staged)
 {
-    ASSERT(second->table);
-    if (marks->come) {
-        kv_table_revoke(second->table, marks->come);
+    ASSERT(secondary->table);
+    if (staged->added) {
+        kv_table_rollback(secondary->table, staged->added);
     }
-    if (marks->gone) {
-        kv_table_revoke(second->table, marks->gone);
+    if (staged->removed) {
+        kv_table_rollback(secondary->table, staged->removed);
     }
 }
 
-static enum pyr_err fill_one(struct kv_second *second,
-                             const struct kv_entry *entry,
-                             struct pyr_error *reterr)
+static enum pyr_err index_entry(struct kv_secondary *secondary,
+                                const struct kv_entry *entry,
+                                struct pyr_error *reterr)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
     const struct kv_change change = {.key = kv_entry_key(entry),
                                      .value = kv_entry_value(entry),
                                      .is_deletion = entry->is_deleted};
-    struct kv_second_marks marks;
-    enum pyr_err err = kv_second_stage(second, NULL, &change, &marks, reterr);
+    struct kv_secondary_staged staged;
+    enum pyr_err err = kv_secondary_stage(secondary, NULL, &change, &staged, reterr);
     if (err == PYR_OK) {
-        kv_second_confirm(second, &marks, kv_entry_version(entry));
+        kv_secondary_confirm(secondary, &staged, kv_entry_version(entry));
     }
     return err;
 }
 
-static enum pyr_err fill(struct kv_second *second,
-                         const struct kv_table *table,
-                         struct pyr_error *reterr)
+static enum pyr_err index_all_entries(struct kv_secondary *secondary,
+                                      const struct kv_table *table,
+                                      struct pyr_error *reterr)
 {
     ASSERT(table->staged == 0);
-    struct kv_walk walk = {.is_over = false};
-    struct kv_entry *entries[KV_WALK_MAX];
+    struct kv_index_iter walk = {.is_done = false};
+    struct kv_entry *entries[KV_ITER_STEP_MAX];
     enum pyr_err err = PYR_OK;
-    while (!walk.is_over && err == PYR_OK) {
-        size_t count = kv_index_walk(&table->index, &walk, entries);
+    while (!walk.is_done && err == PYR_OK) {
+        size_t count = kv_index_iter_next(&table->index, &walk, entries);
         for (size_t index = 0; index < count && err == PYR_OK; index++) {
-            err = fill_one(second, entries[index], reterr);
+            err = index_entry(secondary, entries[index], reterr);
         }
     }
-    kv_table_show(second->table, kv_table_shown(table));
+    kv_table_publish(secondary->table, kv_table_visible_end(table));
     return err;
 }
 
-enum pyr_err kv_second_init(struct kv_second *second,
-                            struct io *io,
-                            struct kv_table *table,
-                            uint64_t seed,
-                            uint64_t bytes_max,
-                            struct pyr_error *reterr)
+enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
+                               struct io *io,
+                               struct kv_table *table,
+                               uint64_t seed,
+                               uint64_t bytes_max,
+                               struct pyr_error *reterr)
 {
-    ASSERT(!second->table);
+    ASSERT(!secondary->table);
     const struct kv_table_options options = {.io = io,
                                              .seed = seed,
                                              .bytes_max = bytes_max,
                                              .is_ordered = true,
-                                             .leader = table};
-    second->scratch = io_alloc_raw(io, 2 * SECOND_KEY_BYTES_MAX, 1);
-    if (!second->scratch) {
+                                             .primary = table};
+    secondary->scratch = io_alloc_raw(io, 2 * SECONDARY_KEY_BYTES_MAX, 1);
+    if (!secondary->scratch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a secondary index");
     }
-    enum pyr_err err = kv_table_create(&options, &second->table, reterr);
-    return err == PYR_OK ? fill(second, table, reterr) : err;
+    enum pyr_err err = kv_table_create(&options, &secondary->table, reterr);
+    return err == PYR_OK ? index_all_entries(secondary, table, reterr) : err;
 }
 
-void kv_second_deinit(struct kv_second *second, struct io *io)
+void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io)
 {
-    kv_table_destroy(second->table);
-    io_free(io, second->scratch);
-    *second = (struct kv_second){.table = NULL};
+    kv_table_destroy(secondary->table);
+    io_free(io, secondary->scratch);
+    *secondary = (struct kv_secondary){.table = NULL};
 }

@@ -22,47 +22,48 @@
 #include "kv/field.h"
 #include "kv/table.h"
 
-struct kv_second {
+struct kv_secondary {
     struct kv_field field;
     struct kv_table *table; /* Each value is the length of the field part of its key. */
     uint8_t *scratch;       /* Buffer for two index keys. */
 };
 
 /* The index entries staged for one change. Either may be NULL. */
-struct kv_second_marks {
-    struct kv_entry *gone;
-    struct kv_entry *come;
+struct kv_secondary_staged {
+    struct kv_entry *removed;
+    struct kv_entry *added;
 };
 
-/** Build the index of @table on @second->field. @table must have no readers yet. The caller must
- * call kv_second_deinit, even after an error. Can fail with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_second_init(struct kv_second *second,
-                                       struct io *io,
-                                       struct kv_table *table,
-                                       uint64_t seed,
-                                       uint64_t bytes_max,
-                                       struct pyr_error *reterr);
+/** Build the index of @table on @secondary->field. @table must have no readers yet. The caller must
+ * call kv_secondary_deinit, even after an error. Can fail with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
+                                          struct io *io,
+                                          struct kv_table *table,
+                                          uint64_t seed,
+                                          uint64_t bytes_max,
+                                          struct pyr_error *reterr);
 
-/** Free @second. Call this before destroying the primary table. Safe on a zeroed struct. */
-void kv_second_deinit(struct kv_second *second, struct io *io);
+/** Free @secondary. Call this before destroying the primary table. Safe on a zeroed struct. */
+void kv_secondary_deinit(struct kv_secondary *secondary, struct io *io);
 
 /** Stage the index updates for @change. @older is the key's newest entry before the change, or
- * NULL. Returns the errors of kv_table_stage; the caller must then still roll back @ret_marks. */
-MUST_CHECK enum pyr_err kv_second_stage(struct kv_second *second,
-                                        const struct kv_entry *older,
-                                        const struct kv_change *change,
-                                        struct kv_second_marks *ret_marks,
-                                        struct pyr_error *reterr);
+ * NULL. Returns the errors of kv_table_stage; the caller must then still roll back @ret_staged. */
+MUST_CHECK enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
+                                           const struct kv_entry *older,
+                                           const struct kv_change *change,
+                                           struct kv_secondary_staged *ret_staged,
+                                           struct pyr_error *reterr);
 
-/** Confirm the staged index entries in @marks; see kv_table_confirm. */
-void kv_second_confirm(struct kv_second *second,
-                       const struct kv_second_marks *marks,
-                       int64_t version);
+/** Confirm the staged index entries in @staged; see kv_table_confirm. */
+void kv_secondary_confirm(struct kv_secondary *secondary,
+                          const struct kv_secondary_staged *staged,
+                          int64_t version);
 
-/** Roll back the staged index entries in @marks; see kv_table_revoke. */
-void kv_second_revoke(struct kv_second *second, const struct kv_second_marks *marks);
+/** Roll back the staged index entries in @staged; see kv_table_rollback. */
+void kv_secondary_rollback(struct kv_secondary *secondary,
+                           const struct kv_secondary_staged *staged);
 
 /** Return the primary key that the index entry @entry refers to. */
-struct bytes kv_second_key(const struct kv_entry *entry);
+struct bytes kv_secondary_primary_key(const struct kv_entry *entry);
 
 #endif /* KV_SECONDARY_INDEX_H */

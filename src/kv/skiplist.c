@@ -16,7 +16,7 @@ struct kv_node {
 };
 
 /* The predecessor of a key on each level; NULL stands for the list head. */
-struct kv_place {
+struct predecessors {
     struct kv_node *before[KV_LEVELS_MAX];
 };
 
@@ -88,8 +88,10 @@ static void set_next(struct kv_map *map, struct kv_node *node, uint32_t level, s
     }
 }
 
-/* Return the first node whose key is >= @key, or NULL, and store its predecessors in @ret_place. */
-static struct kv_node *find(const struct kv_map *map, struct bytes key, struct kv_place *ret_place)
+/* Return the first node whose key is >= @key, or NULL, and store its predecessors in @ret_path. */
+static struct kv_node *find(const struct kv_map *map,
+                            struct bytes key,
+                            struct predecessors *ret_path)
 {
     struct kv_node *node = NULL;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
@@ -98,7 +100,7 @@ static struct kv_node *find(const struct kv_map *map, struct bytes key, struct k
             node = next;
             next = next_of(map, node, level);
         }
-        ret_place->before[level] = node;
+        ret_path->before[level] = node;
     }
     return next_of(map, node, 0);
 }
@@ -109,12 +111,12 @@ static bool is_at(const struct kv_node *node, struct bytes key)
     return node && compare(node_key(node), key) == 0;
 }
 
-/* Unlink and free @node, whose predecessors are @place. */
-static void unlink_node(struct kv_map *map, const struct kv_place *place, struct kv_node *node)
+/* Unlink and free @node, whose predecessors are @path. */
+static void unlink_node(struct kv_map *map, const struct predecessors *path, struct kv_node *node)
 {
     for (uint32_t level = 0; level < node->levels; level++) {
-        ASSERT(next_of(map, place->before[level], level) == node);
-        set_next(map, place->before[level], level, node->next[level]);
+        ASSERT(next_of(map, path->before[level], level) == node);
+        set_next(map, path->before[level], level, node->next[level]);
     }
     uint64_t bytes = node_bytes(node->levels, node->key_bytes, node->value_bytes);
     ASSERT(map->bytes >= bytes); /* KV-3 */
@@ -181,10 +183,10 @@ enum pyr_err kv_map_put(struct kv_map *map,
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "value of %zu bytes exceeds the maximum record size", value.count);
     }
-    struct kv_place place;
-    struct kv_node *old = find(map, key, &place);
-    bool is_there = is_at(old, key);
-    if (is_there && old->value_bytes == value.count) {
+    struct predecessors path;
+    struct kv_node *old = find(map, key, &path);
+    bool exists = is_at(old, key);
+    if (exists && old->value_bytes == value.count) {
         old->version = version;
         if (value.count > 0) {
             memmove(node_data(old) + old->key_bytes, value.data, value.count);
@@ -193,7 +195,7 @@ enum pyr_err kv_map_put(struct kv_map *map,
     }
 
     uint64_t bytes = node_bytes(levels_of(map, key), key.count, value.count);
-    uint64_t freed = is_there ? node_bytes(old->levels, old->key_bytes, old->value_bytes) : 0;
+    uint64_t freed = exists ? node_bytes(old->levels, old->key_bytes, old->value_bytes) : 0;
     if (map->bytes - freed + bytes > map->bytes_max) { /* KV-3 */
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "map is full: its memory limit is %" PRIu64 " bytes", map->bytes_max);
@@ -203,12 +205,12 @@ enum pyr_err kv_map_put(struct kv_map *map,
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory while allocating a map entry of %" PRIu64 " bytes", bytes);
     }
-    if (is_there) {
-        unlink_node(map, &place, old);
+    if (exists) {
+        unlink_node(map, &path, old);
     }
     for (uint32_t level = 0; level < node->levels; level++) {
-        node->next[level] = next_of(map, place.before[level], level);
-        set_next(map, place.before[level], level, node);
+        node->next[level] = next_of(map, path.before[level], level);
+        set_next(map, path.before[level], level, node);
     }
     map->bytes += bytes;
     map->count++;
@@ -218,16 +220,16 @@ enum pyr_err kv_map_put(struct kv_map *map,
 
 bool kv_map_delete(struct kv_map *map, struct bytes key)
 {
-    struct kv_place place;
-    struct kv_node *node = find(map, key, &place);
+    struct predecessors path;
+    struct kv_node *node = find(map, key, &path);
     if (!is_at(node, key)) {
         return false;
     }
-    unlink_node(map, &place, node);
+    unlink_node(map, &path, node);
     return true;
 }
 
-static bool show(const struct kv_node *node, struct kv_view *ret_view)
+static bool fill_view(const struct kv_node *node, struct kv_view *ret_view)
 {
     if (!node) {
         return false;
@@ -238,29 +240,29 @@ static bool show(const struct kv_node *node, struct kv_view *ret_view)
 
 bool kv_map_get(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
 {
-    struct kv_place place;
-    struct kv_node *node = find(map, key, &place);
-    return is_at(node, key) && show(node, ret_view);
+    struct predecessors path;
+    struct kv_node *node = find(map, key, &path);
+    return is_at(node, key) && fill_view(node, ret_view);
 }
 
 bool kv_map_seek(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
 {
-    struct kv_place place;
-    return show(find(map, key, &place), ret_view);
+    struct predecessors path;
+    return fill_view(find(map, key, &path), ret_view);
 }
 
 bool kv_map_after(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
 {
-    struct kv_place place;
-    struct kv_node *node = find(map, key, &place);
-    return show(is_at(node, key) ? node->next[0] : node, ret_view);
+    struct predecessors path;
+    struct kv_node *node = find(map, key, &path);
+    return fill_view(is_at(node, key) ? node->next[0] : node, ret_view);
 }
 
 bool kv_map_before(const struct kv_map *map, struct bytes key, struct kv_view *ret_view)
 {
-    struct kv_place place;
-    (void)find(map, key, &place); /* Only the predecessor is needed. */
-    return show(place.before[0], ret_view);
+    struct predecessors path;
+    (void)find(map, key, &path); /* Only the predecessor is needed. */
+    return fill_view(path.before[0], ret_view);
 }
 
 bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view)
@@ -273,14 +275,14 @@ bool kv_map_last(const struct kv_map *map, struct kv_view *ret_view)
             next = next_of(map, node, level);
         }
     }
-    return show(node, ret_view);
+    return fill_view(node, ret_view);
 }
 
 bool kv_map_next(const struct kv_map *map, struct kv_view *view)
 {
     ASSERT(map->count > 0);
     ASSERT(view->node);
-    return show(view->node->next[0], view);
+    return fill_view(view->node->next[0], view);
 }
 
 bool kv_has_prefix(struct bytes key, struct bytes prefix)

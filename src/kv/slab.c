@@ -8,10 +8,10 @@ enum {
     PAGE_BYTES = 4096, /* The smallest page size of any supported CPU. */
     STEP_BYTES = 16,
     SMALL_CLASSES = 16, /* Size classes that are 16 bytes apart. */
-    STEPS_A_DOUBLING = 8,
+    STEPS_PER_DOUBLING = 8,
     SMALL_SHIFT = 5, /* From 256 to 512 bytes, size classes are 32 bytes apart. */
     CLASS_LARGE = KV_POOL_CLASSES,
-    CHUNK_SHARE = 16, /* A new chunk is about 1/16 of the pool's current size. */
+    CHUNK_DIVISOR = 16, /* A new chunk is about 1/16 of the pool's current size. */
 };
 
 #define CHUNK_BYTES_MAX ((size_t)64 << 20)
@@ -35,8 +35,8 @@ struct kv_slab {
     struct kv_free *free; /* Free list of objects. */
     uint64_t bytes;       /* Object size. */
     uint32_t class;
-    uint32_t places; /* Number of objects that fit. */
-    uint32_t begun;  /* Objects from this index on have never been allocated. */
+    uint32_t capacity;    /* Number of objects that fit. */
+    uint32_t next_unused; /* Objects from this index on have never been allocated. */
     uint32_t used;
 };
 
@@ -50,19 +50,19 @@ void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max)
     *pool = (struct kv_pool){.io = io, .bytes_max = bytes_max};
 }
 
-void kv_pool_follow(struct kv_pool *pool, struct kv_pool *lead)
+void kv_pool_set_parent(struct kv_pool *pool, struct kv_pool *parent)
 {
     ASSERT(pool->bytes == 0);
-    ASSERT(!lead->lead);
-    pool->lead = lead;
+    ASSERT(!parent->parent);
+    pool->parent = parent;
 }
 
 /* Add @bytes, which may be negative, to the memory usage of @pool and its parent. */
 static void account(struct kv_pool *pool, int64_t bytes)
 {
     pool->bytes += (uint64_t)bytes;
-    if (pool->lead) {
-        pool->lead->bytes_led += (uint64_t)bytes;
+    if (pool->parent) {
+        pool->parent->bytes_children += (uint64_t)bytes;
     }
     ASSERT(pool->bytes <= INT64_MAX);
 }
@@ -85,27 +85,27 @@ void kv_pool_deinit(struct kv_pool *pool)
     *pool = (struct kv_pool){.io = io};
 }
 
-static bool has_room(const struct kv_pool *pool, uint64_t bytes, bool is_urgent)
+static bool has_space(const struct kv_pool *pool, uint64_t bytes, bool use_reserve)
 {
-    const struct kv_pool *lead = pool->lead ? pool->lead : pool;
-    uint64_t bytes_max = lead->bytes_max + (is_urgent ? KV_POOL_URGENT_BYTES : 0);
-    return bytes <= bytes_max && lead->bytes + lead->bytes_led <= bytes_max - bytes;
+    const struct kv_pool *parent = pool->parent ? pool->parent : pool;
+    uint64_t bytes_max = parent->bytes_max + (use_reserve ? KV_POOL_URGENT_BYTES : 0);
+    return bytes <= bytes_max && parent->bytes + parent->bytes_children <= bytes_max - bytes;
 }
 
-bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent)
+bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve)
 {
-    bool may = has_room(pool, bytes, is_urgent); /* KV-5 */
-    if (may) {
-        pool->bytes_borrowed += bytes;
+    bool fits = has_space(pool, bytes, use_reserve); /* KV-5 */
+    if (fits) {
+        pool->bytes_external += bytes;
         account(pool, (int64_t)bytes);
     }
-    return may;
+    return fits;
 }
 
-void kv_pool_return(struct kv_pool *pool, uint64_t bytes)
+void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes)
 {
-    ASSERT(pool->bytes_borrowed >= bytes);
-    pool->bytes_borrowed -= bytes;
+    ASSERT(pool->bytes_external >= bytes);
+    pool->bytes_external -= bytes;
     account(pool, -(int64_t)bytes);
 }
 
@@ -135,7 +135,7 @@ static bool add_chunk(struct kv_pool *pool, size_t bytes)
     return true;
 }
 
-static void give_unit(struct kv_pool *pool, void *unit)
+static void free_unit(struct kv_pool *pool, void *unit)
 {
     ASSERT((uintptr_t)unit % KV_UNIT_BYTES == 0);
     struct kv_free *free = unit;
@@ -146,11 +146,11 @@ static void give_unit(struct kv_pool *pool, void *unit)
 /* Return the size of the next chunk. It grows with the pool, in whole huge pages. */
 static size_t chunk_bytes(const struct kv_pool *pool)
 {
-    uint64_t own = pool->bytes - pool->bytes_borrowed;
+    uint64_t own = pool->bytes - pool->bytes_external;
     if (own < IO_LARGE_PAGE_BYTES) {
         return KV_UNIT_BYTES;
     }
-    uint64_t share = align_up(own / CHUNK_SHARE, IO_LARGE_PAGE_BYTES);
+    uint64_t share = align_up(own / CHUNK_DIVISOR, IO_LARGE_PAGE_BYTES);
     return share < CHUNK_BYTES_MAX ? (size_t)share : CHUNK_BYTES_MAX;
 }
 
@@ -161,23 +161,23 @@ void kv_pool_touch(uint8_t *memory, size_t bytes)
     }
 }
 
-void kv_pool_warm(struct kv_pool *pool, uint64_t bytes)
+void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes)
 {
-    const struct kv_pool *lead = pool->lead ? pool->lead : pool;
-    uint64_t held = lead->bytes + lead->bytes_led;
-    uint64_t room = held < lead->bytes_max ? lead->bytes_max - held : 0;
-    size_t whole = (size_t)align_up(bytes < room ? bytes : room, IO_LARGE_PAGE_BYTES);
-    whole -= whole > room ? IO_LARGE_PAGE_BYTES : 0;
+    const struct kv_pool *parent = pool->parent ? pool->parent : pool;
+    uint64_t held = parent->bytes + parent->bytes_children;
+    uint64_t space = held < parent->bytes_max ? parent->bytes_max - held : 0;
+    size_t total_bytes = (size_t)align_up(bytes < space ? bytes : space, IO_LARGE_PAGE_BYTES);
+    total_bytes -= total_bytes > space ? IO_LARGE_PAGE_BYTES : 0;
     for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
-        give_unit(pool, pool->fresh); /* Only one chunk at a time can have never-used units. */
+        free_unit(pool, pool->fresh); /* Only one chunk at a time can have never-used units. */
         pool->fresh += KV_UNIT_BYTES;
     }
-    if (whole > 0 && add_chunk(pool, whole)) { /* KV-5 */
-        kv_pool_touch(pool->fresh, whole);
+    if (total_bytes > 0 && add_chunk(pool, total_bytes)) { /* KV-5 */
+        kv_pool_touch(pool->fresh, total_bytes);
     }
 }
 
-static void *take_unit(struct kv_pool *pool, bool is_urgent)
+static void *alloc_unit(struct kv_pool *pool, bool use_reserve)
 {
     if (pool->units) {
         struct kv_free *unit = pool->units;
@@ -186,8 +186,8 @@ static void *take_unit(struct kv_pool *pool, bool is_urgent)
     }
     if (pool->fresh_bytes == 0) {
         size_t bytes = chunk_bytes(pool);
-        bytes = has_room(pool, bytes, false) ? bytes : KV_UNIT_BYTES;
-        if (!has_room(pool, bytes, is_urgent) || !add_chunk(pool, bytes)) { /* KV-5 */
+        bytes = has_space(pool, bytes, false) ? bytes : KV_UNIT_BYTES;
+        if (!has_space(pool, bytes, use_reserve) || !add_chunk(pool, bytes)) { /* KV-5 */
             return NULL;
         }
     }
@@ -198,9 +198,9 @@ static void *take_unit(struct kv_pool *pool, bool is_urgent)
     return unit;
 }
 
-void *kv_pool_take_unit(struct kv_pool *pool)
+void *kv_pool_alloc_unit(struct kv_pool *pool)
 {
-    return take_unit(pool, false);
+    return alloc_unit(pool, false);
 }
 
 /* -- Slabs -- */
@@ -209,7 +209,7 @@ void *kv_pool_take_unit(struct kv_pool *pool)
 static uint32_t class_of(size_t bytes, uint64_t *ret_bytes)
 {
     ASSERT(bytes > 0);
-    ASSERT(bytes <= KV_PLACE_BYTES_MAX);
+    ASSERT(bytes <= KV_SLOT_BYTES_MAX);
 
     if (bytes <= (size_t)SMALL_CLASSES * STEP_BYTES) {
         uint32_t steps = (uint32_t)((bytes + STEP_BYTES - 1) / STEP_BYTES);
@@ -219,7 +219,7 @@ static uint32_t class_of(size_t bytes, uint64_t *ret_bytes)
     uint32_t shift = (uint32_t)(63 - __builtin_clzll(bytes - 1)) - 3;
     uint32_t steps = (uint32_t)((bytes - 1) >> shift); /* From 8 to 15. */
     *ret_bytes = ((uint64_t)steps + 1) << shift;
-    return SMALL_CLASSES + (shift - SMALL_SHIFT) * STEPS_A_DOUBLING + steps - STEPS_A_DOUBLING;
+    return SMALL_CLASSES + (shift - SMALL_SHIFT) * STEPS_PER_DOUBLING + steps - STEPS_PER_DOUBLING;
 }
 
 static void push_slab(struct kv_slab **first, struct kv_slab *slab)
@@ -246,67 +246,68 @@ static void remove_slab(struct kv_slab **first, struct kv_slab *slab)
     }
 }
 
-static void *take_large(struct kv_pool *pool, size_t bytes, bool is_urgent)
+static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
-    ASSERT(bytes > KV_PLACE_BYTES_MAX);
-    size_t whole = bytes + SLAB_HEADER_BYTES;
-    if (!has_room(pool, whole, is_urgent)) { /* KV-5 */
+    ASSERT(bytes > KV_SLOT_BYTES_MAX);
+    size_t total_bytes = bytes + SLAB_HEADER_BYTES;
+    if (!has_space(pool, total_bytes, use_reserve)) { /* KV-5 */
         return NULL;
     }
-    struct kv_slab *slab = io_alloc_raw(pool->io, whole, KV_UNIT_BYTES);
+    struct kv_slab *slab = io_alloc_raw(pool->io, total_bytes, KV_UNIT_BYTES);
     if (!slab) {
         return NULL;
     }
-    *slab = (struct kv_slab){.bytes = whole, .class = CLASS_LARGE};
+    *slab = (struct kv_slab){.bytes = total_bytes, .class = CLASS_LARGE};
     push_slab(&pool->large, slab);
-    account(pool, (int64_t)whole);
+    account(pool, (int64_t)total_bytes);
     return (uint8_t *)slab + SLAB_HEADER_BYTES;
 }
 
-void *kv_pool_take(struct kv_pool *pool, size_t bytes, bool is_urgent)
+void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
-    if (bytes > KV_PLACE_BYTES_MAX) {
-        return take_large(pool, bytes, is_urgent);
+    if (bytes > KV_SLOT_BYTES_MAX) {
+        return alloc_large(pool, bytes, use_reserve);
     }
-    uint64_t place_bytes = 0;
-    uint32_t class = class_of(bytes, &place_bytes);
+    uint64_t object_bytes = 0;
+    uint32_t class = class_of(bytes, &object_bytes);
     ASSERT(class < KV_POOL_CLASSES);
     struct kv_slab *slab = pool->slabs[class];
     if (!slab) {
-        slab = take_unit(pool, is_urgent);
+        slab = alloc_unit(pool, use_reserve);
         if (!slab) {
             return NULL;
         }
-        uint64_t places = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / place_bytes;
-        *slab = (struct kv_slab){.bytes = place_bytes, .class = class, .places = (uint32_t)places};
+        uint64_t capacity = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / object_bytes;
+        *slab =
+            (struct kv_slab){.bytes = object_bytes, .class = class, .capacity = (uint32_t)capacity};
         push_slab(&pool->slabs[class], slab);
     }
-    void *place = slab->free;
+    void *object = slab->free;
     if (slab->free) {
         slab->free = slab->free->next;
     } else {
-        place = (uint8_t *)slab + SLAB_HEADER_BYTES + slab->begun * slab->bytes;
-        slab->begun++;
+        object = (uint8_t *)slab + SLAB_HEADER_BYTES + slab->next_unused * slab->bytes;
+        slab->next_unused++;
     }
     slab->used++;
-    ASSERT(slab->used <= slab->places);
-    if (slab->used == slab->places) {
+    ASSERT(slab->used <= slab->capacity);
+    if (slab->used == slab->capacity) {
         remove_slab(&pool->slabs[class], slab);
     }
-    return place;
+    return object;
 }
 
-void kv_pool_give(struct kv_pool *pool, void *place)
+void kv_pool_free(struct kv_pool *pool, void *object)
 {
-    if (!place) {
+    if (!object) {
         return;
     }
-    size_t past = (uintptr_t)place % KV_UNIT_BYTES;
+    size_t past = (uintptr_t)object % KV_UNIT_BYTES;
     if (past == 0) {
-        give_unit(pool, place);
+        free_unit(pool, object);
         return;
     }
-    struct kv_slab *slab = (void *)((uint8_t *)place - past);
+    struct kv_slab *slab = (void *)((uint8_t *)object - past);
     if (slab->class == CLASS_LARGE) {
         ASSERT(pool->bytes >= slab->bytes);
         account(pool, -(int64_t)slab->bytes);
@@ -315,15 +316,15 @@ void kv_pool_give(struct kv_pool *pool, void *place)
         return;
     }
     ASSERT(slab->used > 0);
-    if (slab->used == slab->places) {
+    if (slab->used == slab->capacity) {
         push_slab(&pool->slabs[slab->class], slab);
     }
-    struct kv_free *free = place;
+    struct kv_free *free = object;
     free->next = slab->free;
     slab->free = free;
     slab->used--;
     if (slab->used == 0) {
         remove_slab(&pool->slabs[slab->class], slab);
-        give_unit(pool, slab);
+        free_unit(pool, slab);
     }
 }

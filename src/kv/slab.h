@@ -41,9 +41,9 @@ struct kv_pool {
     struct io *io;
     uint64_t bytes_max;
     uint64_t bytes;          /* Total allocated from io. */
-    uint64_t bytes_borrowed; /* The part of `bytes` allocated by the cache pages. */
-    uint64_t bytes_led;      /* Allocated by child pools, which share this pool's limit. */
-    struct kv_pool *lead;    /* The parent pool whose limit this one shares, or NULL. */
+    uint64_t bytes_external; /* The part of `bytes` allocated by the cache pages. */
+    uint64_t bytes_children; /* Allocated by child pools, which share this pool's limit. */
+    struct kv_pool *parent;  /* The parent pool whose limit this one shares, or NULL. */
     struct kv_chunk *chunks;
     struct kv_free *units; /* Free list of units. */
     uint8_t *fresh;        /* Start of the never-used units in the newest chunk. */
@@ -56,40 +56,40 @@ struct kv_pool {
  * nothing. */
 void kv_pool_init(struct kv_pool *pool, struct io *io, uint64_t bytes_max);
 
-/** Make the empty @pool share the limit of @lead, which must outlive it and have no parent
+/** Make the empty @pool share the limit of @parent, which must outlive it and have no parent
  * itself. */
-void kv_pool_follow(struct kv_pool *pool, struct kv_pool *lead);
+void kv_pool_set_parent(struct kv_pool *pool, struct kv_pool *parent);
 
 /** Free all memory, including objects that are still allocated. */
 void kv_pool_deinit(struct kv_pool *pool);
 
 /**
  * Allocate @bytes of uninitialized, 16-byte aligned memory. Returns NULL if the pool is full or out
- * of memory. The caller must free it with kv_pool_give.
+ * of memory. The caller must free it with kv_pool_free.
  *
- * @is_urgent allows exceeding the limit (KV-5), for allocations that eventually free memory, such
+ * @use_reserve allows exceeding the limit (KV-5), for allocations that eventually free memory, such
  * as tombstones.
  */
-void *kv_pool_take(struct kv_pool *pool, size_t bytes, bool is_urgent);
+void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve);
 
-/** Allocate a whole unit of KV_UNIT_BYTES, aligned to its size. Otherwise like kv_pool_take. */
-void *kv_pool_take_unit(struct kv_pool *pool);
+/** Allocate a whole unit of KV_UNIT_BYTES, aligned to its size. Otherwise like kv_pool_alloc. */
+void *kv_pool_alloc_unit(struct kv_pool *pool);
 
 /** Preallocate up to @bytes in whole huge pages and prefault them, so that later writes do not wait
  * for the kernel to zero them. Best effort. */
-void kv_pool_warm(struct kv_pool *pool, uint64_t bytes);
+void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes);
 
 /** Write to every page of @memory to fault it in. */
 void kv_pool_touch(uint8_t *memory, size_t bytes);
 
 /** Charge @bytes of memory allocated elsewhere against the pool's limit. Returns false if they do
- * not fit. Undo with kv_pool_return. */
-bool kv_pool_borrow(struct kv_pool *pool, uint64_t bytes, bool is_urgent);
+ * not fit. Undo with kv_pool_uncharge. */
+bool kv_pool_charge(struct kv_pool *pool, uint64_t bytes, bool use_reserve);
 
-/** Undo a charge of @bytes made with kv_pool_borrow. */
-void kv_pool_return(struct kv_pool *pool, uint64_t bytes);
+/** Undo a charge of @bytes made with kv_pool_charge. */
+void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes);
 
-/** Free @place, which is an object or a unit. Does nothing if it is NULL. */
-void kv_pool_give(struct kv_pool *pool, void *place);
+/** Free @object, which is an object or a unit. Does nothing if it is NULL. */
+void kv_pool_free(struct kv_pool *pool, void *object);
 
 #endif /* KV_SLAB_H */

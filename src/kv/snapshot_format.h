@@ -36,7 +36,7 @@
 #include "kv/table.h"
 
 /* Identifies the log, and the position in it, that a snapshot belongs to. */
-struct kv_saved_place {
+struct kv_snapshot_position {
     struct log_id log;
     int64_t offset_start; /* Log start offset. */
     int64_t offset;       /* Replay starts at this offset after loading. */
@@ -46,8 +46,8 @@ struct kv_saved_place {
 };
 
 /* The snapshot file header. */
-struct kv_saved_head {
-    struct kv_saved_place place;
+struct kv_snapshot_header {
+    struct kv_snapshot_position position;
     uint64_t seed;     /* Hash seed that determines the order of the keys. */
     uint64_t entries;  /* Total number of entries. */
     int64_t bytes;     /* File size. */
@@ -55,16 +55,16 @@ struct kv_saved_head {
 };
 
 /* Writes a snapshot. All fields except offset and bytes are private. */
-struct kv_saver {
+struct kv_snapshot_writer {
     struct io *io;
     const struct kv_table *table;
-    struct kv_seat *seat;
+    struct kv_reader_slot *slot;
     char path[PATH_BYTES_MAX];
-    char path_new[PATH_BYTES_MAX];
+    char temp_path[PATH_BYTES_MAX];
     struct io_file *file;
-    struct kv_walk walk;     /* Position in an unordered table. */
-    struct kv_cursor cursor; /* Position in an ordered table. */
-    bool has_begun;
+    struct kv_index_iter iter; /* Position in an unordered table. */
+    struct kv_cursor cursor;   /* Position in an ordered table. */
+    bool has_started;
     struct bytes_mut block;
     size_t block_used;
     uint32_t block_entries;
@@ -75,85 +75,87 @@ struct kv_saver {
     int64_t bytes;  /* Bytes written so far. */
 };
 
-/* Loads a snapshot. All fields except `head` are private. */
-struct kv_loader {
+/* Loads a snapshot. All fields except `header` are private. */
+struct kv_snapshot_reader {
     struct io *io;
     struct io_file *file;
-    struct kv_saved_head head;
+    struct kv_snapshot_header header;
 };
 
 /**
- * Start writing a snapshot of @table to @path. The reader slot @seat must not be used for anything
+ * Start writing a snapshot of @table to @path. The reader slot @slot must not be used for anything
  * else until the writer is closed.
  *
- * The caller must call kv_saver_close, even after an error. Can fail with PYR_ERR_NO_MEMORY or an
+ * The caller must call kv_snapshot_writer_close, even after an error. Can fail with PYR_ERR_NO_MEMORY or an
  * I/O error.
  */
-MUST_CHECK enum pyr_err kv_saver_open(struct kv_saver *saver,
-                                      const struct kv_table *table,
-                                      struct kv_seat *seat,
-                                      const char *path,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
+                                                const struct kv_table *table,
+                                                struct kv_reader_slot *slot,
+                                                const char *path,
+                                                struct pyr_error *reterr);
 
-/** Write the next block, and set @ret_is_over if it was the last. Blocks on I/O. */
-MUST_CHECK enum pyr_err kv_saver_step(struct kv_saver *saver,
-                                      bool *ret_is_over,
-                                      struct pyr_error *reterr);
+/** Write the next block, and set @ret_is_done if it was the last. Blocks on I/O. */
+MUST_CHECK enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
+                                                bool *ret_is_done,
+                                                struct pyr_error *reterr);
 
-/** Write the header with @place, sync the file, and rename it over the previous snapshot. The
- * offset in @place must be the writer's offset, and everything visible in the table must already be
+/** Write the header with @position, sync the file, and rename it over the previous snapshot. The
+ * offset in @position must be the writer's offset, and everything visible in the table must already be
  * durable in the log. */
-MUST_CHECK enum pyr_err kv_saver_end(struct kv_saver *saver,
-                                     const struct kv_saved_place *place,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
+                                                  const struct kv_snapshot_position *position,
+                                                  struct pyr_error *reterr);
 
-/** Free @saver, and delete the temporary file if the snapshot was not finished. */
-void kv_saver_close(struct kv_saver *saver);
+/** Free @writer, and delete the temporary file if the snapshot was not finished. */
+void kv_snapshot_writer_close(struct kv_snapshot_writer *writer);
 
 /**
  * Open the snapshot at @path and validate its header. The caller must close it with
- * kv_loader_close.
+ * kv_snapshot_reader_close.
  *
  * Errors: PYR_ERR_NOT_FOUND; PYR_ERR_CORRUPT; PYR_ERR_VERSION if the format is too new.
  */
-MUST_CHECK enum pyr_err kv_loader_open(struct kv_loader *loader,
-                                       struct io *io,
-                                       const char *path,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
+                                                struct io *io,
+                                                const char *path,
+                                                struct pyr_error *reterr);
 
 /** Load the snapshot into the empty @table and make it visible. This is fastest if the table uses
  * the snapshot's seed. After an error (PYR_ERR_CORRUPT or PYR_ERR_NO_MEMORY), the table must be
  * discarded. */
-MUST_CHECK enum pyr_err kv_loader_fill(struct kv_loader *loader,
-                                       struct kv_table *table,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
+                                                struct kv_table *table,
+                                                struct pyr_error *reterr);
 
-/** Close @loader. */
-void kv_loader_close(struct kv_loader *loader);
+/** Close @reader. */
+void kv_snapshot_reader_close(struct kv_snapshot_reader *reader);
 
 /* -- Encoding -- */
 
-#define KV_SAVED_HAS_END (UINT32_C(1) << 31) /* Flag in an entry's key length field. */
+#define KV_SNAPSHOT_HAS_EXPIRY (UINT32_C(1) << 31) /* Flag in an entry's key length field. */
 
 enum {
-    KV_SAVED_HEAD_BYTES = 96,
-    KV_SAVED_BLOCK_HEAD_BYTES = 16,
-    KV_SAVED_ENTRY_BYTES = 16, /* Followed by an optional 8-byte expiry, the key and the value. */
+    KV_SNAPSHOT_HEADER_BYTES = 96,
+    KV_SNAPSHOT_BLOCK_HEADER_BYTES = 16,
+    KV_SNAPSHOT_ENTRY_BYTES =
+        16, /* Followed by an optional 8-byte expiry, the key and the value. */
 };
 
-/** Encode @head into the KV_SAVED_HEAD_BYTES bytes at @data. */
-void kv_saved_head_put(uint8_t *data, const struct kv_saved_head *head);
+/** Encode @header into the KV_SNAPSHOT_HEADER_BYTES bytes at @data. */
+void kv_snapshot_header_encode(uint8_t *data, const struct kv_snapshot_header *header);
 
-/** Decode the KV_SAVED_HEAD_BYTES bytes at @data. Can fail with PYR_ERR_CORRUPT or
+/** Decode the KV_SNAPSHOT_HEADER_BYTES bytes at @data. Can fail with PYR_ERR_CORRUPT or
  * PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err kv_saved_head_get(const uint8_t *data, struct kv_saved_head *ret_head);
+MUST_CHECK enum pyr_err kv_snapshot_header_decode(const uint8_t *data,
+                                                  struct kv_snapshot_header *ret_header);
 
 /** Decode @count entries from @data and insert them into @table. Returns PYR_ERR_CORRUPT if the
  * data is malformed, repeats a key or has a version >= @offset. Can also fail with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err kv_saved_take(struct kv_table *table,
-                                      struct bytes data,
-                                      uint32_t count,
-                                      int64_t offset);
+MUST_CHECK enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
+                                                 struct bytes data,
+                                                 uint32_t count,
+                                                 int64_t offset);
 
 #endif /* KV_SNAPSHOT_FORMAT_H */

@@ -10,7 +10,7 @@
 enum {
     /* Maximum allocations retired by staging one entry: split subtables, directories and tree
      * nodes. */
-    RETIRED_A_STAGING = 2 * KV_INDEX_DEPTH_MAX + KV_ORDER_RETIRED_MAX,
+    RETIRED_PER_STAGE = 2 * KV_INDEX_DEPTH_MAX + KV_ORDER_RETIRED_MAX,
 };
 
 /* -- Lifecycle -- */
@@ -26,20 +26,20 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
     table->io = options->io;
     table->seed = options->seed;
     table->is_ordered = options->is_ordered;
-    table->leader = options->leader;
+    table->primary = options->primary;
     kv_pool_init(&table->pool, options->io, options->bytes_max);
-    if (options->leader) {
-        kv_pool_follow(&table->pool, &options->leader->pool);
+    if (options->primary) {
+        kv_pool_set_parent(&table->pool, &options->primary->pool);
     }
     if (options->is_cache) {
-        ASSERT(!options->leader);
+        ASSERT(!options->primary);
         kv_pages_init(&table->pages, &table->pool);
     }
     kv_epochs_init(&table->epochs, &table->pool, &table->pages);
-    table->unsettled = (struct kv_queue){.pool = &table->pool};
-    atomic_init(&table->shown, 0);
-    bool is_there = kv_index_init(&table->index, &table->pool, &table->epochs);
-    if (!is_there ||
+    table->prune_queue = (struct kv_queue){.pool = &table->pool};
+    atomic_init(&table->visible_end, 0);
+    bool is_created = kv_index_init(&table->index, &table->pool, &table->epochs);
+    if (!is_created ||
         (options->is_ordered && !kv_order_init(&table->order, &table->pool, &table->epochs))) {
         kv_table_destroy(table);
         return err_set(
@@ -71,14 +71,14 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
 
 /* Allocate memory for an entry. Tombstones never go in cache pages: they are short-lived, and a
  * page cannot reuse their space. */
-static void *take_place(struct kv_table *table, size_t bytes, bool is_mark)
+static void *alloc_entry(struct kv_table *table, size_t bytes, bool is_tombstone)
 {
     ASSERT(bytes >= sizeof(struct kv_entry));
-    return table->pages.pool && !is_mark ? kv_pages_take(&table->pages, bytes, false)
-                                         : kv_pool_take(&table->pool, bytes, is_mark);
+    return table->pages.pool && !is_tombstone ? kv_pages_alloc(&table->pages, bytes, false)
+                                              : kv_pool_alloc(&table->pool, bytes, is_tombstone);
 }
 
-void kv_table_expect(const struct kv_table *table, struct bytes key)
+void kv_table_prefetch(const struct kv_table *table, struct bytes key)
 {
     kv_index_prefetch(&table->index, kv_hash(table->seed, key));
 }
@@ -92,9 +92,10 @@ static struct kv_entry *make_entry(struct kv_table *table,
     size_t value_bytes = change->is_deletion ? 0 : change->value.count;
     bool has_uses = table->pages.pool && !change->is_deletion;
     size_t bytes = align_up(change->key.count + value_bytes + has_uses, sizeof(uint64_t));
-    size_t end_at = bytes + (older ? sizeof(void *) : 0);
-    size_t whole = sizeof(struct kv_entry) + end_at + (change->end_ms != 0 ? sizeof(int64_t) : 0);
-    struct kv_entry *entry = take_place(table, whole, change->is_deletion);
+    size_t expiry_at = bytes + (older ? sizeof(void *) : 0);
+    size_t total_bytes =
+        sizeof(struct kv_entry) + expiry_at + (change->expiry_ms != 0 ? sizeof(int64_t) : 0);
+    struct kv_entry *entry = alloc_entry(table, total_bytes, change->is_deletion);
     if (!entry) {
         return NULL;
     }
@@ -103,7 +104,7 @@ static struct kv_entry *make_entry(struct kv_table *table,
     entry->key_bytes = (uint32_t)change->key.count & KV_KEY_BYTES_MASK;
     entry->is_deleted = change->is_deletion;
     entry->has_older = older != NULL;
-    entry->has_end = change->end_ms != 0;
+    entry->has_expiry = change->expiry_ms != 0;
     entry->has_uses = has_uses;
     if (has_uses) {
         atomic_init(kv_entry_uses(entry), 0);
@@ -115,22 +116,22 @@ static struct kv_entry *make_entry(struct kv_table *table,
         memcpy(entry->data + change->key.count, change->value.data, value_bytes);
     }
     if (older) {
-        atomic_init(kv_entry_older(entry), older);
+        atomic_init(kv_entry_older_link(entry), older);
     }
-    table->ending += entry->has_end;
-    if (change->end_ms != 0) {
-        memcpy(entry->data + end_at, &change->end_ms, sizeof change->end_ms);
+    table->expiring_count += entry->has_expiry;
+    if (change->expiry_ms != 0) {
+        memcpy(entry->data + expiry_at, &change->expiry_ms, sizeof change->expiry_ms);
     }
     return entry;
 }
 
-static enum pyr_err change_check(const struct kv_table *table,
+static enum pyr_err check_change(const struct kv_table *table,
                                  const struct kv_change *change,
                                  struct pyr_error *reterr)
 {
     ASSERT(change->value.data || change->value.count == 0);
 
-    size_t key_bytes_max = KV_KEY_BYTES_MAX + (table->leader ? KV_FIELD_BYTES_MAX : 0);
+    size_t key_bytes_max = KV_KEY_BYTES_MAX + (table->primary ? KV_FIELD_BYTES_MAX : 0);
     if (change->key.count > key_bytes_max) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "key of %zu bytes exceeds the limit of %zu bytes",
                        change->key.count, key_bytes_max);
@@ -145,10 +146,10 @@ static enum pyr_err change_check(const struct kv_table *table,
 /* Reserve queue capacity, so that confirming or rolling back one more entry cannot fail. */
 static bool reserve(struct kv_table *table)
 {
-    ASSERT(table->staged < UINT32_MAX / KV_RETIRED_A_CHANGE / 2);
+    ASSERT(table->staged < UINT32_MAX / KV_RETIRED_PER_CHANGE / 2);
     uint32_t staged = table->staged + 1;
-    return kv_queue_reserve(&table->unsettled, staged) &&
-           kv_epochs_reserve(&table->epochs, staged * KV_RETIRED_A_CHANGE + RETIRED_A_STAGING);
+    return kv_queue_reserve(&table->prune_queue, staged) &&
+           kv_epochs_reserve(&table->epochs, staged * KV_RETIRED_PER_CHANGE + RETIRED_PER_STAGE);
 }
 
 void kv_table_replace(struct kv_table *table,
@@ -165,8 +166,8 @@ void kv_table_replace(struct kv_table *table,
 
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 {
-    ASSERT(table->ending >= entry->has_end);
-    table->ending -= entry->has_end;
+    ASSERT(table->expiring_count >= entry->has_expiry);
+    table->expiring_count -= entry->has_expiry;
     size_t bytes = (size_t)entry->key_bytes + entry->value_bytes;
     if (entry->has_uses) {
         kv_epochs_retire_paged(&table->epochs, entry, bytes);
@@ -176,15 +177,15 @@ void kv_table_retire(struct kv_table *table, struct kv_entry *entry)
 }
 
 /* Insert @entry for a new key. If out of memory, disposes of the entry and returns false. */
-static bool add(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
+static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
 {
     ASSERT(!entry->has_older);
     if (!kv_index_add(&table->index, hash, entry)) {
-        table->ending -= entry->has_end;
+        table->expiring_count -= entry->has_expiry;
         if (entry->has_uses) {
-            kv_pages_give(&table->pages, entry);
+            kv_pages_free(&table->pages, entry);
         } else {
-            kv_pool_give(&table->pool, entry);
+            kv_pool_free(&table->pool, entry);
         }
         return false;
     }
@@ -196,7 +197,7 @@ static bool add(struct kv_table *table, uint64_t hash, struct kv_entry *entry)
     return true;
 }
 
-static void take_out(struct kv_table *table, struct kv_entry *entry)
+static void remove_from_indexes(struct kv_table *table, struct kv_entry *entry)
 {
     kv_index_remove(&table->index, kv_hash(table->seed, kv_entry_key(entry)), entry);
     if (table->is_ordered) {
@@ -213,7 +214,7 @@ static struct kv_entry *stage(struct kv_table *table, const struct kv_change *ch
     struct kv_entry *entry = reserve(table) ? make_entry(table, change, older) : NULL;
     if (entry && older) {
         kv_table_replace(table, hash, older, entry);
-    } else if (entry && !add(table, hash, entry)) {
+    } else if (entry && !add_to_indexes(table, hash, entry)) {
         return NULL;
     }
     return entry;
@@ -224,14 +225,15 @@ enum pyr_err kv_table_stage(struct kv_table *table,
                             struct kv_entry **ret_entry,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = change_check(table, change, reterr);
+    enum pyr_err err = check_change(table, change, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    kv_epochs_turn(&table->epochs, false);
+    kv_epochs_collect(&table->epochs, false);
     struct kv_entry *entry = stage(table, change);
     if (!entry) {
-        kv_epochs_turn(&table->epochs, true); /* Readers may have released retired memory by now. */
+        kv_epochs_collect(&table->epochs,
+                          true); /* Readers may have released retired memory by now. */
         kv_pages_trim(&table->pages);
         entry = stage(table, change);
     }
@@ -256,53 +258,54 @@ enum pyr_err kv_table_restore(struct kv_table *table,
     if (kv_index_find(&table->index, hash, change->key)) {
         return PYR_ERR_CORRUPT; /* KV-8 */
     }
-    kv_epochs_turn(&table->epochs, false);
+    kv_epochs_collect(&table->epochs, false);
     struct kv_entry *entry = reserve(table) ? make_entry(table, change, NULL) : NULL;
     if (!entry) {
         return PYR_ERR_NO_MEMORY;
     }
     atomic_store_explicit(&entry->version, version, memory_order_release);
-    return add(table, hash, entry) ? PYR_OK : PYR_ERR_NO_MEMORY;
+    return add_to_indexes(table, hash, entry) ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version)
 {
     ASSERT(table->staged > 0);
     ASSERT(kv_entry_version(entry) == KV_VERSION_NONE);
-    ASSERT(version >= atomic_load_explicit(&table->shown, memory_order_relaxed)); /* KV-9 */
+    ASSERT(version >= atomic_load_explicit(&table->visible_end, memory_order_relaxed)); /* KV-9 */
 
     atomic_store_explicit(&entry->version, version, memory_order_release);
     table->staged--;
     if (MUTANT(kv_shows_confirmed)) {
-        kv_table_show(table, version + 1);
+        kv_table_publish(table, version + 1);
     }
-    bool is_read = table->is_ordered && table->pinned > 0; /* Keep all changes for kv_table_news. */
-    if (entry->is_deleted || entry->has_older || is_read) {
-        kv_queue_push(&table->unsettled, entry, version);
+    bool is_tracked =
+        table->is_ordered && table->pinned > 0; /* Keep all changes for kv_table_prev_change. */
+    if (entry->is_deleted || entry->has_older || is_tracked) {
+        kv_queue_push(&table->prune_queue, entry, version);
     } else {
-        table->noted_from = version + 1;
+        table->tracked_from = version + 1;
     }
 }
 
-void kv_table_revoke(struct kv_table *table, struct kv_entry *entry)
+void kv_table_rollback(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(table->staged > 0);
     ASSERT(kv_entry_version(entry) == KV_VERSION_NONE);
 
     uint64_t hash = kv_hash(table->seed, kv_entry_key(entry));
-    struct kv_entry *older = kv_entry_before(entry);
+    struct kv_entry *older = kv_entry_previous(entry);
     if (older) {
         kv_table_replace(table, hash, entry, older);
     } else {
-        take_out(table, entry);
+        remove_from_indexes(table, entry);
     }
     kv_table_retire(table, entry);
     table->staged--;
 }
 
-int64_t kv_table_shown(const struct kv_table *table)
+int64_t kv_table_visible_end(const struct kv_table *table)
 {
-    return atomic_load_explicit(&table->shown, memory_order_acquire);
+    return atomic_load_explicit(&table->visible_end, memory_order_acquire);
 }
 
 bool kv_table_is_ordered(const struct kv_table *table)
@@ -310,12 +313,12 @@ bool kv_table_is_ordered(const struct kv_table *table)
     return table->is_ordered;
 }
 
-void kv_table_show(struct kv_table *table, int64_t offset_end)
+void kv_table_publish(struct kv_table *table, int64_t offset_end)
 {
     ASSERT(offset_end >= 0);
-    int64_t shown = atomic_load_explicit(&table->shown, memory_order_relaxed);
-    while (shown < offset_end &&
-           !atomic_compare_exchange_weak_explicit(&table->shown, &shown, offset_end,
+    int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_relaxed);
+    while (visible_end < offset_end &&
+           !atomic_compare_exchange_weak_explicit(&table->visible_end, &visible_end, offset_end,
                                                   memory_order_acq_rel, memory_order_relaxed)) {
     }
 }
@@ -323,133 +326,135 @@ void kv_table_show(struct kv_table *table, int64_t offset_end)
 /* Return the offset below which entries can be pruned: the lowest that any reader is pinned to, or
  * else the visible offset. A secondary index uses its primary's, because its readers are pinned
  * there too. */
-static int64_t offset_settled(const struct kv_table *follower)
+static int64_t prune_horizon(const struct kv_table *pruned_table)
 {
-    ASSERT(!follower->leader || !follower->leader->leader);
-    const struct kv_table *table = follower->leader ? follower->leader : follower;
+    ASSERT(!pruned_table->primary || !pruned_table->primary->primary);
+    const struct kv_table *table = pruned_table->primary ? pruned_table->primary : pruned_table;
     ASSERT(table->pinned <= KV_READERS_MAX);
-    int64_t offset = atomic_load_explicit(&table->shown, memory_order_acquire);
-    uint32_t seats = table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.seats_used : 0;
-    for (uint32_t index = 0; index < seats; index++) {
-        const struct kv_seat *seat = &table->epochs.seats[index];
-        offset = seat->limit < offset ? seat->limit : offset;
+    int64_t offset = atomic_load_explicit(&table->visible_end, memory_order_acquire);
+    uint32_t slot_count =
+        table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.slots_used : 0;
+    for (uint32_t index = 0; index < slot_count; index++) {
+        const struct kv_reader_slot *slot = &table->epochs.slots[index];
+        offset = slot->limit < offset ? slot->limit : offset;
     }
     return offset;
 }
 
 /* Retire the version before @entry, which every reader can now see. Also remove @entry itself if it
  * is a tombstone and the newest version of its key. */
-static void settle(struct kv_table *table, struct kv_entry *entry)
+static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
-    struct kv_entry *older = kv_entry_before(entry);
+    struct kv_entry *older = kv_entry_previous(entry);
     if (older) {
-        ASSERT(!kv_entry_before(older)); /* Entries are pruned in version order. */
-        atomic_store_explicit(kv_entry_older(entry), NULL, memory_order_release);
+        ASSERT(!kv_entry_previous(older)); /* Entries are pruned in version order. */
+        atomic_store_explicit(kv_entry_older_link(entry), NULL, memory_order_release);
         kv_table_retire(table, older);
     }
     if (entry->is_deleted &&
         (MUTANT(kv_settles_covered) || kv_table_newest(table, kv_entry_key(entry)) == entry)) {
-        take_out(table, entry);
+        remove_from_indexes(table, entry);
         kv_table_retire(table, entry);
     }
 }
 
-void kv_table_settle(struct kv_table *table)
+void kv_table_prune(struct kv_table *table)
 {
     ASSERT(table->staged == 0); /* A rollback would need the older version. */
 
-    int64_t offset = offset_settled(table);
-    const struct kv_queued *row = kv_queue_first(&table->unsettled);
-    while (row && row->number < offset &&
-           kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_A_CHANGE)) {
-        struct kv_entry *entry = row->what;
-        kv_queue_pop(&table->unsettled);
-        settle(table, entry);
-        row = kv_queue_first(&table->unsettled);
+    int64_t offset = prune_horizon(table);
+    const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
+    while (item && item->number < offset &&
+           kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
+        struct kv_entry *entry = item->pointer;
+        kv_queue_pop(&table->prune_queue);
+        prune_entry(table, entry);
+        item = kv_queue_first(&table->prune_queue);
     }
 }
 
-bool kv_table_has_news(const struct kv_table *table, int64_t version)
+bool kv_table_tracks_changes(const struct kv_table *table, int64_t version)
 {
-    return version >= table->noted_from;
+    return version >= table->tracked_from;
 }
 
-const struct kv_entry *kv_table_news(const struct kv_table *table, struct kv_queue_place *place)
+const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
+                                            struct kv_queue_cursor *cursor)
 {
     ASSERT(table->pinned > 0);
-    const struct kv_queued *row =
-        place->block ? kv_queue_back(place) : kv_queue_last(&table->unsettled, place);
-    return row ? row->what : NULL;
+    const struct kv_queue_item *item =
+        cursor->block ? kv_queue_prev(cursor) : kv_queue_last(&table->prune_queue, cursor);
+    return item ? item->pointer : NULL;
 }
 
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
 {
     *ret_stat = (struct kv_table_stat){
         .keys = table->index.count,
-        .bytes = table->pool.bytes + table->pool.bytes_led,
+        .bytes = table->pool.bytes + table->pool.bytes_children,
         .bytes_max = table->pool.bytes_max,
-        .unsettled = table->unsettled.count,
+        .unpruned = table->prune_queue.count,
         .retired = table->epochs.retired.count,
-        .shown = atomic_load_explicit(&table->shown, memory_order_relaxed),
+        .visible_end = atomic_load_explicit(&table->visible_end, memory_order_relaxed),
         .evicted = table->evicted,
-        .spared = table->spared,
-        .bytes_wanted = table->pages.bytes_wanted,
+        .reinserted = table->reinserted,
+        .bytes_target = table->pages.bytes_target,
     };
-    for (uint32_t index = 0; index < table->epochs.seats_used; index++) {
-        const struct kv_seat *seat = &table->epochs.seats[index];
-        ret_stat->hits += atomic_load_explicit(&seat->hits, memory_order_relaxed);
-        ret_stat->misses += atomic_load_explicit(&seat->misses, memory_order_relaxed);
+    for (uint32_t index = 0; index < table->epochs.slots_used; index++) {
+        const struct kv_reader_slot *slot = &table->epochs.slots[index];
+        ret_stat->hits += atomic_load_explicit(&slot->hits, memory_order_relaxed);
+        ret_stat->misses += atomic_load_explicit(&slot->misses, memory_order_relaxed);
     }
 }
 
 /* -- Readers -- */
 
-bool kv_table_is_there(const struct kv_table *table, const struct kv_entry *entry)
+bool kv_table_is_live(const struct kv_table *table, const struct kv_entry *entry)
 {
     return entry && !entry->is_deleted &&
-           (!entry->has_end || io_now_wall_ms(table->io) < kv_entry_end_ms(entry));
+           (!entry->has_expiry || io_now_wall_ms(table->io) < kv_entry_expiry_ms(entry));
 }
 
-const struct kv_entry *kv_table_pick(const struct kv_table *table,
-                                     const struct kv_entry *entry,
-                                     int64_t limit)
+const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
+                                                const struct kv_entry *entry,
+                                                int64_t limit)
 {
     ASSERT(limit >= 0);
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
-        const struct kv_entry *older = kv_entry_before(entry);
+        const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
             /* The entry was published and pruned concurrently, so this reader is not pinned below
              * it. But the entry may have been overwritten in the same batch, so restart with the
              * new limit. */
-            limit = atomic_load_explicit(&table->shown, memory_order_acquire);
+            limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }
         entry = older;
     }
-    return kv_table_is_there(table, entry) ? entry : NULL;
+    return kv_table_is_live(table, entry) ? entry : NULL;
 }
 
 /* Return whether @entry is visible and needs no tombstone, expiry or cache handling. */
 static inline bool is_plain(const struct kv_entry *entry, int64_t limit)
 {
-    return kv_entry_version(entry) < limit && !entry->is_deleted && !entry->has_end &&
+    return kv_entry_version(entry) < limit && !entry->is_deleted && !entry->has_expiry &&
            !entry->has_uses;
 }
 
 /* The slow path of kv_table_get, which handles all cases. */
-static __attribute__((noinline)) const struct kv_entry *get_any(const struct kv_table *table,
-                                                                struct kv_seat *seat,
-                                                                struct bytes key)
+static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv_table *table,
+                                                                 struct kv_reader_slot *slot,
+                                                                 struct bytes key)
 {
     uint64_t hash = kv_hash(table->seed, key);
-    uint64_t epoch = kv_epochs_look(&table->epochs, seat);
-    int64_t limit = kv_table_limit(table, seat);
+    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
+    int64_t limit = kv_table_limit(table, slot);
     const struct kv_entry *entry = kv_index_search(&table->index, hash, key);
-    entry = kv_table_pick(table, entry, limit);
-    kv_epochs_hold(seat, epoch);
+    entry = kv_table_visible_version(table, entry, limit);
+    kv_epochs_read_end(slot, epoch);
     if (table->pages.pool) {
-        kv_table_count_use(seat, entry);
+        kv_table_count_use(slot, entry);
     }
     return entry;
 }
@@ -458,31 +463,31 @@ static __attribute__((noinline)) const struct kv_entry *get_any(const struct kv_
  * a plain value. It makes no calls, so two lookups fit in the CPU's out-of-order window
  * (kv/bucket.h). */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
-                                    struct kv_seat *seat,
+                                    struct kv_reader_slot *slot,
                                     struct bytes key)
 {
-    if (kv_is_short(key) && kv_epochs_is_held(&table->epochs, seat)) {
-        int64_t limit = kv_table_limit(table, seat);
+    if (kv_is_short(key) && kv_epochs_is_current(&table->epochs, slot)) {
+        int64_t limit = kv_table_limit(table, slot);
         uint64_t hash = kv_hash_short(table->seed, key);
-        const struct kv_entry *entry = kv_index_glance(&table->index, hash, key);
+        const struct kv_entry *entry = kv_index_find_fast(&table->index, hash, key);
         if (entry && is_plain(entry, limit)) {
             return entry;
         }
     }
-    return get_any(table, seat, key);
+    return get_slow(table, slot, key);
 }
 
 /* Uses separate passes for hashes, buckets and entries, so that the group's cache misses
  * overlap. */
 size_t kv_table_get_group(const struct kv_table *table,
-                          struct kv_seat *seat,
+                          struct kv_reader_slot *slot,
                           const struct bytes *keys,
                           size_t count,
                           const struct kv_entry **ret_entries)
 {
     ASSERT(count <= KV_GROUP);
 
-    int64_t limit = kv_table_limit(table, seat);
+    int64_t limit = kv_table_limit(table, slot);
     uint64_t hashes[KV_GROUP];
     for (size_t index = 0; index < count; index++) {
         hashes[index] = kv_hash(table->seed, keys[index]);
@@ -495,86 +500,88 @@ size_t kv_table_get_group(const struct kv_table *table,
     for (size_t index = 0; index < count; index++) {
         const struct kv_entry *entry = kv_index_find(&table->index, hashes[index], keys[index]);
         bool is_done = entry && is_plain(entry, limit);
-        ret_entries[index] = is_done ? entry : kv_table_pick(table, entry, limit);
+        ret_entries[index] = is_done ? entry : kv_table_visible_version(table, entry, limit);
         found += ret_entries[index] != NULL;
     }
     for (size_t index = 0; table->pages.pool && index < count; index++) {
-        kv_table_count_use(seat, ret_entries[index]);
+        kv_table_count_use(slot, ret_entries[index]);
     }
     return found;
 }
 
 size_t kv_table_get_many(const struct kv_table *table,
-                         struct kv_seat *seat,
+                         struct kv_reader_slot *slot,
                          const struct bytes *keys,
                          size_t count,
                          const struct kv_entry **ret_entries)
 {
     ASSERT(keys || count == 0);
 
-    uint64_t epoch = kv_epochs_look(&table->epochs, seat);
+    uint64_t epoch = kv_epochs_read_begin(&table->epochs, slot);
     size_t found = 0;
     for (size_t first = 0; first < count; first += KV_GROUP) {
         size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
-        found += kv_table_get_group(table, seat, keys + first, group, ret_entries + first);
+        found += kv_table_get_group(table, slot, keys + first, group, ret_entries + first);
     }
-    kv_epochs_hold(seat, epoch);
+    kv_epochs_read_end(slot, epoch);
     return found;
 }
 
-uint64_t kv_table_look(const struct kv_table *table, struct kv_seat *seat)
+uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot)
 {
-    return kv_epochs_look(&table->epochs, seat);
+    return kv_epochs_read_begin(&table->epochs, slot);
 }
 
-void kv_table_hold(struct kv_seat *seat, uint64_t look)
+void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch)
 {
-    ASSERT(look < KV_EPOCH_RESTS);
-    kv_epochs_hold(seat, look);
+    ASSERT(epoch < KV_EPOCH_IDLE);
+    kv_epochs_read_end(slot, epoch);
 }
 
-void kv_table_rest(struct kv_seat *seat)
+void kv_table_release(struct kv_reader_slot *slot)
 {
-    kv_epochs_rest(seat);
+    kv_epochs_set_idle(slot);
 }
 
 /* -- Reader slots (writer only) -- */
 
-struct kv_seat *kv_table_join(struct kv_table *table)
+struct kv_reader_slot *kv_table_add_reader(struct kv_table *table)
 {
-    struct kv_seat *seat = kv_epochs_join(&table->epochs);
-    if (seat) {
-        seat->limit = KV_NOT_PINNED;
+    struct kv_reader_slot *slot = kv_epochs_register(&table->epochs);
+    if (slot) {
+        slot->limit = KV_NOT_PINNED;
     }
-    return seat;
+    return slot;
 }
 
-void kv_table_leave(struct kv_table *table, struct kv_seat *seat)
+void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    if (seat->limit != KV_NOT_PINNED) {
-        kv_table_unpin(table, seat);
+    if (slot->limit != KV_NOT_PINNED) {
+        kv_table_unpin(table, slot);
     }
-    kv_epochs_leave(&table->epochs, seat);
+    kv_epochs_unregister(&table->epochs, slot);
 }
 
-int64_t kv_table_pin(struct kv_table *table, struct kv_seat *seat)
+int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    int64_t shown = atomic_load_explicit(&table->shown, memory_order_acquire);
-    table->pinned += seat->limit == KV_NOT_PINNED;
-    seat->limit = shown;
-    return shown;
+    int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
+    table->pinned += slot->limit == KV_NOT_PINNED;
+    slot->limit = visible_end;
+    return visible_end;
 }
 
-void kv_table_pin_alike(struct kv_table *table, struct kv_seat *seat, const struct kv_seat *like)
+void kv_table_pin_same(struct kv_table *table,
+                       struct kv_reader_slot *slot,
+                       const struct kv_reader_slot *other)
 {
-    ASSERT(like->limit != KV_NOT_PINNED);
-    table->pinned += seat->limit == KV_NOT_PINNED;
-    seat->limit = like->limit;
+    ASSERT(other->limit != KV_NOT_PINNED);
+    table->pinned += slot->limit == KV_NOT_PINNED;
+    slot->limit = other->limit;
 }
 
-void kv_table_unpin(struct kv_table *table, struct kv_seat *seat)
+void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    ASSERT(table->pinned > 0 || seat->limit == KV_NOT_PINNED);
-    table->pinned -= seat->limit != KV_NOT_PINNED;
-    seat->limit = KV_NOT_PINNED;
+    ASSERT(table->pinned > 0 || slot->limit == KV_NOT_PINNED);
+    table->pinned -= slot->limit != KV_NOT_PINNED;
+    slot->limit = KV_NOT_PINNED;
 }

@@ -48,7 +48,7 @@ struct kv_table_options {
     /* For a secondary index, its primary table; otherwise NULL. The index shares the primary's
      * memory limit, keeps the versions that the primary's pinned readers need, and must be
      * destroyed first. */
-    struct kv_table *leader;
+    struct kv_table *primary;
 };
 
 /* A put or delete of one key. */
@@ -56,23 +56,23 @@ struct kv_change {
     struct bytes key;
     struct bytes value;
     bool is_deletion;
-    int64_t end_ms; /* Wall-clock expiry time; 0 for never. */
+    int64_t expiry_ms; /* Wall-clock expiry time; 0 for never. */
 };
 
 struct kv_table_stat {
     uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
     uint64_t bytes_max;
-    uint64_t unsettled; /* Changes that have not been pruned. */
-    uint64_t retired;   /* Retired allocations that have not been freed. */
-    int64_t shown;      /* Versions below this are visible to readers. */
+    uint64_t unpruned;   /* Changes that have not been pruned. */
+    uint64_t retired;    /* Retired allocations that have not been freed. */
+    int64_t visible_end; /* Versions below this are visible to readers. */
     /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
      * escaped eviction because it had been read. */
     uint64_t hits;
     uint64_t misses;
     uint64_t evicted;
-    uint64_t spared;
-    uint64_t bytes_wanted; /* Eviction keeps the cache's memory below this. */
+    uint64_t reinserted;
+    uint64_t bytes_target; /* Eviction keeps the cache's memory below this. */
 };
 
 /** Create an empty table. The caller must free it with kv_table_destroy. Can fail with
@@ -87,22 +87,22 @@ void kv_table_destroy(struct kv_table *table);
 /* -- Writer -- */
 
 /** Return the newest entry for @key, even if it is not visible yet, or NULL. The entry may be a
- * tombstone or expired; see kv_table_is_there. */
+ * tombstone or expired; see kv_table_is_live. */
 const struct kv_entry *kv_table_newest(const struct kv_table *table, struct bytes key);
 
 /** Preallocate and prefault @bytes of memory, or as much as the table's limit allows. */
-void kv_table_warm(struct kv_table *table, uint64_t bytes);
+void kv_table_prefault(struct kv_table *table, uint64_t bytes);
 
 /** Make the cache @table use only as much memory as it needs for a hit rate of @percent, but at
  * least a quarter of its limit. */
-void kv_table_aim(struct kv_table *table, uint32_t percent);
+void kv_table_set_hit_target(struct kv_table *table, uint32_t percent);
 
 /** Prefetch the hash bucket that a write to @key will access. */
-void kv_table_expect(const struct kv_table *table, struct bytes key);
+void kv_table_prefetch(const struct kv_table *table, struct bytes key);
 
 /** Return whether @entry is a live value: not NULL, not a tombstone and not expired.
  * Thread-safe. */
-bool kv_table_is_there(const struct kv_table *table, const struct kv_entry *entry);
+bool kv_table_is_live(const struct kv_table *table, const struct kv_entry *entry);
 
 /**
  * Stage @change as the newest version of its key, invisible to readers. The key and value are
@@ -121,10 +121,10 @@ MUST_CHECK enum pyr_err kv_table_stage(struct kv_table *table,
 void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t version);
 
 /** Roll back @entry, which must be the most recently staged entry. */
-void kv_table_revoke(struct kv_table *table, struct kv_entry *entry);
+void kv_table_rollback(struct kv_table *table, struct kv_entry *entry);
 
 /** Return the offset below which versions are visible. Thread-safe. */
-int64_t kv_table_shown(const struct kv_table *table);
+int64_t kv_table_visible_end(const struct kv_table *table);
 
 /** Return whether @table has an ordered index. Thread-safe. */
 bool kv_table_is_ordered(const struct kv_table *table);
@@ -148,7 +148,7 @@ MUST_CHECK enum pyr_err kv_table_replay_below(struct kv_table *table,
                                               struct pyr_error *reterr);
 
 /** Make all versions below @offset_end visible. The visible offset never decreases. Thread-safe. */
-void kv_table_show(struct kv_table *table, int64_t offset_end);
+void kv_table_publish(struct kv_table *table, int64_t offset_end);
 
 /** Find the first key in [@first, @end) that was written at or after @version, and return its
  * newest entry, or NULL. An empty @end is unbounded. The table must be ordered, and a reader must
@@ -158,18 +158,19 @@ const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
                                            struct bytes end,
                                            int64_t version);
 
-/** Return whether kv_table_news can list all changes at or after @version. The table must be
+/** Return whether kv_table_prev_change can list all changes at or after @version. The table must be
  * ordered, and a reader must still be pinned at @version. */
-bool kv_table_has_news(const struct kv_table *table, int64_t version);
+bool kv_table_tracks_changes(const struct kv_table *table, int64_t version);
 
-/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero @place
+/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero @cursor
  * before the first call. Writer only; the table must not be modified between calls. */
-const struct kv_entry *kv_table_news(const struct kv_table *table, struct kv_queue_place *place);
+const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
+                                            struct kv_queue_cursor *cursor);
 
 /** Check the next few keys for expiry. Stores up to KV_SWEEP_MAX expired entries in @ret_entries
  * and returns their number. Repeated calls cycle through all keys. The entries are valid until the
  * next write. */
-size_t kv_table_find_over(struct kv_table *table, const struct kv_entry **ret_entries);
+size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret_entries);
 
 /**
  * Choose keys to evict if the cache @table is low on memory. Stores up to KV_SWEEP_MAX entries in
@@ -182,27 +183,29 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
 
 /** Defragment the oldest pages of a cache that is being opened, and return whether it now has
  * enough free memory. The table must have no readers and no staged entries. */
-bool kv_table_pack(struct kv_table *table);
+bool kv_table_defragment(struct kv_table *table);
 
 /** Retire the old versions and tombstones that no reader can need. No entries may be staged. */
-void kv_table_settle(struct kv_table *table);
+void kv_table_prune(struct kv_table *table);
 
 /** Allocate a reader slot, or return NULL if KV_READERS_MAX are in use. Free it with
- * kv_table_leave. */
-struct kv_seat *kv_table_join(struct kv_table *table);
+ * kv_table_remove_reader. */
+struct kv_reader_slot *kv_table_add_reader(struct kv_table *table);
 
 /** Free a reader slot. */
-void kv_table_leave(struct kv_table *table, struct kv_seat *seat);
+void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Pin the reader to the current visible offset until kv_table_unpin, and return that offset. Later
  * changes are not pruned while it is pinned. */
-int64_t kv_table_pin(struct kv_table *table, struct kv_seat *seat);
+int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Pin the reader to the same offset as @like, a pinned reader of this table or of its primary. */
-void kv_table_pin_alike(struct kv_table *table, struct kv_seat *seat, const struct kv_seat *like);
+/** Pin the reader to the same offset as @other, a pinned reader of this table or of its primary. */
+void kv_table_pin_same(struct kv_table *table,
+                       struct kv_reader_slot *slot,
+                       const struct kv_reader_slot *other);
 
 /** Unpin the reader, if it is pinned. */
-void kv_table_unpin(struct kv_table *table, struct kv_seat *seat);
+void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Fill @ret_stat with the table's statistics. */
 void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat);
@@ -213,56 +216,56 @@ void kv_table_stat(const struct kv_table *table, struct kv_table_stat *ret_stat)
  * slot. @key may point into the previous result. In a cache, this function and kv_table_get_group
  * count hits and misses. */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
-                                    struct kv_seat *seat,
+                                    struct kv_reader_slot *slot,
                                     struct bytes key);
 
 /** Look up @count @keys, store each entry or NULL in @ret_entries, and return the number found. The
  * entries are valid until the next call with this reader slot. */
 size_t kv_table_get_many(const struct kv_table *table,
-                         struct kv_seat *seat,
+                         struct kv_reader_slot *slot,
                          const struct bytes *keys,
                          size_t count,
                          const struct kv_entry **ret_entries);
 
-/** Begin a read section for kv_table_get_group, and return the epoch to pass to kv_table_hold. */
-uint64_t kv_table_look(const struct kv_table *table, struct kv_seat *seat);
+/** Begin a read section for kv_table_get_group, and return the epoch to pass to kv_table_read_end. */
+uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Look up at most KV_GROUP keys like kv_table_get_many, inside the caller's read section. */
 size_t kv_table_get_group(const struct kv_table *table,
-                          struct kv_seat *seat,
+                          struct kv_reader_slot *slot,
                           const struct bytes *keys,
                           size_t count,
                           const struct kv_entry **ret_entries);
 
 /** End a read section. Only the entries returned during that section remain valid. */
-void kv_table_hold(struct kv_seat *seat, uint64_t look);
+void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
 
 /**
- * Return the nearest visible entry on the given @side of @key, or NULL, and store its position in
+ * Return the nearest visible entry on the given @mode of @key, or NULL, and store its position in
  * @ret_cursor. The table must be ordered.
  *
  * The entry and the cursor are valid until the next call with this reader slot, which may be
  * kv_table_step.
  */
 const struct kv_entry *kv_table_seek(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct bytes key,
-                                     enum kv_side side,
+                                     enum kv_seek_mode mode,
                                      struct kv_cursor *ret_cursor);
 
 /** Return the last visible entry, or NULL. Otherwise like kv_table_seek. */
 const struct kv_entry *kv_table_last(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct kv_cursor *ret_cursor);
 
-/** Move @cursor to the next visible entry (the previous one if @is_back) and return it. Returns
+/** Move @cursor to the next visible entry (the previous one if @is_backward) and return it. Returns
  * NULL at the end, after which the cursor is invalid. */
 const struct kv_entry *kv_table_step(const struct kv_table *table,
-                                     struct kv_seat *seat,
+                                     struct kv_reader_slot *slot,
                                      struct kv_cursor *cursor,
-                                     bool is_back);
+                                     bool is_backward);
 
 /** Release all entries returned through this reader slot, so that their memory can be reclaimed. */
-void kv_table_rest(struct kv_seat *seat);
+void kv_table_release(struct kv_reader_slot *slot);
 
 #endif /* KV_TABLE_H */

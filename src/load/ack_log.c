@@ -15,7 +15,7 @@
 enum {
     SLOTS_MIN = 64,
     RANGES_MIN = 4,
-    NUMBERS_A_LINE = 5,
+    NUMBERS_PER_LINE = 5,
 };
 
 #define READ_BYTES 65536
@@ -24,12 +24,12 @@ enum {
 
 /* -- Lines -- */
 
-const char *acks_title(void)
+const char *acks_header(void)
 {
     return TITLE;
 }
 
-size_t acks_line(const struct ack *ack, char *line)
+size_t acks_format_line(const struct ack *ack, char *line)
 {
     int bytes = snprintf(line, ACKS_LINE_BYTES_MAX,
                          "%" PRIu32 " %" PRIu32 " %" PRIu64 " %" PRIu64 " %" PRId64 "\n", ack->run,
@@ -39,8 +39,11 @@ size_t acks_line(const struct ack *ack, char *line)
     return (size_t)bytes;
 }
 
-/* Parse a decimal number that ends with the character @behind, and remove both from *@line. */
-static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64_t *ret_value)
+/* Parse a decimal number that ends with the character @terminator, and remove both from *@line. */
+static bool parse_number_field(struct bytes *line,
+                               uint8_t terminator,
+                               uint64_t max,
+                               uint64_t *ret_value)
 {
     uint64_t value = 0;
     size_t count = 0;
@@ -52,7 +55,7 @@ static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64
         value = value * 10 + digit;
         count++;
     }
-    if (count == 0 || count == line->count || line->data[count] != behind) {
+    if (count == 0 || count == line->count || line->data[count] != terminator) {
         return false;
     }
     ASSERT(value <= max);
@@ -64,11 +67,12 @@ static bool number_take(struct bytes *line, uint8_t behind, uint64_t max, uint64
 /* Parse one line, including its newline. */
 static bool line_parse(struct bytes line, struct ack *ret_ack)
 {
-    uint64_t numbers[NUMBERS_A_LINE];
-    const uint64_t max[NUMBERS_A_LINE] = {UINT32_MAX, UINT32_MAX, INT64_MAX, INT64_MAX, INT64_MAX};
-    for (size_t index = 0; index < NUMBERS_A_LINE; index++) {
-        uint8_t behind = index + 1 < NUMBERS_A_LINE ? ' ' : '\n';
-        if (!number_take(&line, behind, max[index], &numbers[index])) {
+    uint64_t numbers[NUMBERS_PER_LINE];
+    const uint64_t max[NUMBERS_PER_LINE] = {UINT32_MAX, UINT32_MAX, INT64_MAX, INT64_MAX,
+                                            INT64_MAX};
+    for (size_t index = 0; index < NUMBERS_PER_LINE; index++) {
+        uint8_t terminator = index + 1 < NUMBERS_PER_LINE ? ' ' : '\n';
+        if (!parse_number_field(&line, terminator, max[index], &numbers[index])) {
             return false;
         }
     }
@@ -103,7 +107,7 @@ static enum pyr_err line_add(struct acks *acks, struct pyr_error *reterr)
     return err;
 }
 
-enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *reterr)
+enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *reterr)
 {
     for (size_t index = 0; index < data.count; index++) {
         if (acks->line_bytes == sizeof acks->line) {
@@ -135,7 +139,7 @@ enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *re
     while (count > 0 && err == PYR_OK) {
         count = read(fd, data, sizeof data);
         struct bytes lines = {data, count > 0 ? (size_t)count : 0};
-        err = count < 0 ? err_set_errno(reterr, errno, "read") : acks_feed(acks, lines, reterr);
+        err = count < 0 ? err_set_errno(reterr, errno, "read") : acks_parse(acks, lines, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "'%s'", path);
@@ -229,16 +233,17 @@ static enum pyr_err range_add(struct ack_stream *stream,
         last->sequence_end += ack->count;
         return PYR_OK;
     }
-    if (stream->range_count == stream->range_room) {
-        size_t room = stream->range_room ? stream->range_room * 2 : RANGES_MIN;
-        struct ack_range *ranges = realloc(stream->ranges, room * sizeof *ranges);
+    if (stream->range_count == stream->range_capacity) {
+        size_t capacity = stream->range_capacity ? stream->range_capacity * 2 : RANGES_MIN;
+        struct ack_range *ranges = realloc(stream->ranges, capacity * sizeof *ranges);
         if (!ranges) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu acknowledgements", room);
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu acknowledgements",
+                           capacity);
         }
         stream->ranges = ranges;
-        stream->range_room = room;
+        stream->range_capacity = capacity;
     }
-    ASSERT(stream->range_count < stream->range_room);
+    ASSERT(stream->range_count < stream->range_capacity);
     stream->ranges[stream->range_count++] = (struct ack_range){
         .sequence = ack->sequence,
         .sequence_end = ack->sequence + ack->count,
@@ -290,14 +295,14 @@ enum pyr_err acks_check(struct acks *acks,
         *ret_verdict = ACKS_REPEATED;
         return PYR_OK;
     }
-    *ret_verdict = record->sequence > stream->seen_end ? ACKS_GAP : ACKS_FINE;
+    *ret_verdict = record->sequence > stream->seen_end ? ACKS_GAP : ACKS_OK;
     *ret_detail = (int64_t)(record->sequence - stream->seen_end);
     stream->seen_end = record->sequence + 1;
     while (stream->cursor < stream->range_count &&
            stream->ranges[stream->cursor].sequence_end <= record->sequence) {
         stream->cursor++;
     }
-    if (*ret_verdict == ACKS_FINE && stream->cursor < stream->range_count) {
+    if (*ret_verdict == ACKS_OK && stream->cursor < stream->range_count) {
         const struct ack_range *range = &stream->ranges[stream->cursor];
         int64_t acked = range->offset + (int64_t)(record->sequence - range->sequence);
         if (record->sequence >= range->sequence && acked != offset) {

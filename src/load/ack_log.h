@@ -55,7 +55,7 @@ struct ack_stream {
     bool is_seen;
     struct ack_range *ranges;
     size_t range_count;
-    size_t range_room;
+    size_t range_capacity;
     size_t cursor; /* The range that contains seen_end, or the next one. */
 };
 
@@ -74,17 +74,17 @@ struct acks {
 
 /* The result of checking one record. */
 enum acks_verdict {
-    ACKS_FINE,
+    ACKS_OK,
     ACKS_GAP,       /* Earlier records of its stream are missing. */
     ACKS_REPEATED,  /* The record is a duplicate or out of order. */
     ACKS_MISPLACED, /* The record was acknowledged at another offset. */
 };
 
 /** Format @ack into @line, which holds ACKS_LINE_BYTES_MAX bytes. Return the length. */
-size_t acks_line(const struct ack *ack, char *line);
+size_t acks_format_line(const struct ack *ack, char *line);
 
 /** Return the first line of an acknowledgement log. */
-const char *acks_title(void);
+const char *acks_header(void);
 
 /** Free the memory of @acks and leave it empty. */
 void acks_deinit(struct acks *acks);
@@ -97,7 +97,7 @@ MUST_CHECK enum pyr_err acks_add(struct acks *acks,
 
 /** Add the lines in @data, which may start or end in the middle of a line. Return PYR_ERR_CORRUPT,
  * with the line number, if a line is invalid. */
-MUST_CHECK enum pyr_err acks_feed(struct acks *acks, struct bytes data, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *reterr);
 
 /** Add the lines of the file at @path. */
 MUST_CHECK enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *reterr);

@@ -12,59 +12,61 @@
 #include "cli/common/format.h"
 
 enum {
-    KEPT_BYTES_MAX = 1 << 26, /* A one-hour run takes less than 2 MB. */
-    CHANGE_FAR = 10,
+    RESULT_BYTES_MAX = 1 << 26, /* A one-hour run takes less than 2 MB. */
+    CHANGE_FACTOR_MIN = 10,
 };
 
 /* -- Reading -- */
 
-enum pyr_err kept_take(const char *name,
-                       char *text,
-                       struct kept *ret_kept,
-                       struct pyr_error *reterr)
+enum pyr_err saved_result_parse(const char *name,
+                                char *text,
+                                struct saved_result *ret_result,
+                                struct pyr_error *reterr)
 {
-    struct kept kept = {.name = name, .text = text, .root = cJSON_Parse(text)};
+    struct saved_result kept = {.name = name, .text = text, .root = cJSON_Parse(text)};
     const cJSON *program = cJSON_GetObjectItemCaseSensitive(kept.root, "program");
     const cJSON *format = cJSON_GetObjectItemCaseSensitive(kept.root, "format");
     bool has_figures =
         cJSON_HasObjectItem(kept.root, "append") || cJSON_HasObjectItem(kept.root, "read");
     bool is_ours = cJSON_IsString(program) && strcmp(program->valuestring, "pyralog-load") == 0;
     if (!is_ours || !cJSON_IsNumber(format) || format->valueint != 1 || !has_figures) {
-        kept_free(&kept);
+        saved_result_free(&kept);
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%s' is not a pyralog-load result; save one with --report=FILE.json", name);
     }
-    *ret_kept = kept;
+    *ret_result = kept;
     return PYR_OK;
 }
 
-enum pyr_err kept_read(const char *path, struct kept *ret_kept, struct pyr_error *reterr)
+enum pyr_err saved_result_read(const char *path,
+                               struct saved_result *ret_result,
+                               struct pyr_error *reterr)
 {
     FILE *file = fopen(path, "re");
     if (!file) {
         return err_set_errno(reterr, errno, "open '%s'", path);
     }
     char *text = NULL;
-    size_t room = 0;
+    size_t capacity = 0;
     /* Reads the whole file, because JSON contains no NUL. */
-    ssize_t bytes = getdelim(&text, &room, '\0', file);
+    ssize_t bytes = getdelim(&text, &capacity, '\0', file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file);
     ASSERT(bytes < 0 || text != NULL);
-    if (error != 0 || bytes <= 0 || bytes > KEPT_BYTES_MAX) {
+    if (error != 0 || bytes <= 0 || bytes > RESULT_BYTES_MAX) {
         free(text);
         return error != 0 ? err_set_errno(reterr, error, "read '%s'", path)
                           : err_set(reterr, PYR_ERR_INVALID, "'%s' is %s", path,
                                     bytes <= 0 ? "empty" : "too large for a result");
     }
-    return kept_take(path, text, ret_kept, reterr);
+    return saved_result_parse(path, text, ret_result, reterr);
 }
 
-void kept_free(struct kept *kept)
+void saved_result_free(struct saved_result *saved_result)
 {
-    cJSON_Delete(kept->root);
-    free(kept->text);
-    *kept = (struct kept){.name = NULL};
+    cJSON_Delete(saved_result->root);
+    free(saved_result->text);
+    *saved_result = (struct saved_result){.name = NULL};
 }
 
 /* -- Figures -- */
@@ -79,7 +81,7 @@ struct figure {
     const char *name;
     const char *field; /* The JSON field; for FIGURE_TIME, inside latency_ns. */
     enum figure_kind kind;
-    bool is_judged; /* KPT-1 */
+    bool can_fail; /* KPT-1 */
 };
 
 static const struct figure figures[] = {
@@ -98,7 +100,9 @@ static const char *const roles[] = {"append", "read"};
 #define COUNT_OF(list) (sizeof(list) / sizeof *(list))
 
 /* Return the value of @figure for @role, or a negative number if it is absent. */
-static double figure_value(const struct kept *kept, const char *role, const struct figure *figure)
+static double figure_value(const struct saved_result *kept,
+                           const char *role,
+                           const struct figure *figure)
 {
     const cJSON *tally = cJSON_GetObjectItemCaseSensitive(kept->root, role);
     const cJSON *holder =
@@ -114,13 +118,13 @@ static double change_percent(double before, double now)
 }
 
 /* Format the change from @before to @now as a percentage, or as a factor if it is large. */
-static struct show change_show(double before, double now)
+static struct show format_change(double before, double now)
 {
     struct show show;
     ASSERT(before > 0);
-    if (now >= CHANGE_FAR * before) {
+    if (now >= CHANGE_FACTOR_MIN * before) {
         (void)snprintf(show.text, sizeof show.text, "x %.3g", now / before);
-    } else if (now > 0 && before >= CHANGE_FAR * now) {
+    } else if (now > 0 && before >= CHANGE_FACTOR_MIN * now) {
         (void)snprintf(show.text, sizeof show.text, "/ %.3g", before / now);
     } else {
         (void)snprintf(show.text, sizeof show.text, "%+.1f%%", change_percent(before, now));
@@ -128,7 +132,7 @@ static struct show change_show(double before, double now)
     return show;
 }
 
-static struct show figure_show(enum figure_kind kind, double value)
+static struct show format_figure(enum figure_kind kind, double value)
 {
     uint64_t whole = (uint64_t)value;
     ASSERT(value >= 0);
@@ -139,8 +143,8 @@ static struct show figure_show(enum figure_kind kind, double value)
 
 /* -- Side by side -- */
 
-static void compare_role(const struct kept *before,
-                         const struct kept *now,
+static void compare_role(const struct saved_result *before,
+                         const struct saved_result *now,
                          const char *role,
                          FILE *out)
 {
@@ -154,14 +158,14 @@ static void compare_role(const struct kept *before,
         double change = change_percent(values[0], values[1]);
         bool is_better = figure->kind == FIGURE_TIME ? change < 0 : change > 0;
         (void)fprintf(out, "  %-10s %16s %16s %10s%s\n", figure->name,
-                      figure_show(figure->kind, values[0]).text,
-                      figure_show(figure->kind, values[1]).text,
-                      change_show(values[0], values[1]).text,
+                      format_figure(figure->kind, values[0]).text,
+                      format_figure(figure->kind, values[1]).text,
+                      format_change(values[0], values[1]).text,
                       fabs(change) < 1 ? "" : (is_better ? "  better" : "  worse"));
     }
 }
 
-static void value_put(const cJSON *value, FILE *out)
+static void print_value(const cJSON *value, FILE *out)
 {
     char *text = value ? cJSON_PrintUnformatted(value) : NULL;
     (void)fprintf(out, "%s", text ? text : "none");
@@ -170,7 +174,7 @@ static void value_put(const cJSON *value, FILE *out)
 }
 
 /* Print the fields that differ between the JSON objects @before and @now. */
-static void differences_put(const cJSON *before, const cJSON *now, FILE *out)
+static void print_differences(const cJSON *before, const cJSON *now, FILE *out)
 {
     const cJSON *field = NULL;
     cJSON_ArrayForEach(field, now)
@@ -179,27 +183,29 @@ static void differences_put(const cJSON *before, const cJSON *now, FILE *out)
         /* Skip fields that an older result does not have. */
         if (old && !cJSON_Compare(old, field, true)) {
             (void)fprintf(out, "  %-12s ", field->string);
-            value_put(old, out);
+            print_value(old, out);
             (void)fprintf(out, " in A, ");
-            value_put(field, out);
+            print_value(field, out);
             (void)fprintf(out, " in B\n");
         }
     }
     ASSERT(field == NULL);
 }
 
-static const char *text_of_field(const struct kept *kept, const char *name)
+static const char *text_of_field(const struct saved_result *kept, const char *name)
 {
     const cJSON *value = cJSON_GetObjectItemCaseSensitive(kept->root, name);
     return cJSON_IsString(value) ? value->valuestring : "unknown";
 }
 
-void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
+void saved_result_compare(const struct saved_result *before,
+                          const struct saved_result *now,
+                          FILE *out)
 {
     (void)fprintf(out, "A: %s, started %s\nB: %s, started %s\n", before->name,
                   text_of_field(before, "started"), now->name, text_of_field(now, "started"));
-    differences_put(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
-                    cJSON_GetObjectItemCaseSensitive(now->root, "options"), out);
+    print_differences(cJSON_GetObjectItemCaseSensitive(before->root, "options"),
+                      cJSON_GetObjectItemCaseSensitive(now->root, "options"), out);
     static const char *const others[] = {"version", "files", "acknowledged"};
     for (size_t index = 0; index < COUNT_OF(others); index++) {
         const char *old = text_of_field(before, others[index]);
@@ -219,16 +225,16 @@ void kept_compare(const struct kept *before, const struct kept *now, FILE *out)
 /* -- Regressions -- */
 
 /* Return whether @figure regressed by more than @worse_max percent, and if so, add it to @worse. */
-static bool figure_judge(const struct kept *before,
-                         const struct kept *now,
-                         const char *role,
-                         const struct figure *figure,
-                         double worse_max,
-                         struct text *worse)
+static bool check_regression(const struct saved_result *before,
+                             const struct saved_result *now,
+                             const char *role,
+                             const struct figure *figure,
+                             double worse_max,
+                             struct text *worse)
 {
     double old = figure_value(before, role, figure);
     double new = figure_value(now, role, figure);
-    if (!figure->is_judged || old <= 0 || new < 0) {
+    if (!figure->can_fail || old <= 0 || new < 0) {
         return false;
     }
     double change = change_percent(old, new);
@@ -236,23 +242,23 @@ static bool figure_judge(const struct kept *before,
         return false;
     }
     text_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role, figure->name,
-                figure_show(figure->kind, new).text, figure_show(figure->kind, old).text,
-                change_show(old, new).text);
+                format_figure(figure->kind, new).text, format_figure(figure->kind, old).text,
+                format_change(old, new).text);
     return true;
 }
 
-int kept_worse(const struct kept *before,
-               const struct kept *now,
-               double worse_max,
-               char *text,
-               size_t text_bytes)
+int saved_result_count_regressions(const struct saved_result *before,
+                                   const struct saved_result *now,
+                                   double worse_max,
+                                   char *text,
+                                   size_t text_bytes)
 {
     struct text worse = text_of(text, text_bytes);
     int count = 0;
     for (size_t role = 0; role < COUNT_OF(roles); role++) {
         for (size_t index = 0; index < COUNT_OF(figures); index++) {
             bool is_worse =
-                figure_judge(before, now, roles[role], &figures[index], worse_max, &worse);
+                check_regression(before, now, roles[role], &figures[index], worse_max, &worse);
             count += is_worse ? 1 : 0;
         }
     }

@@ -19,37 +19,39 @@
 struct cJSON;
 
 /* A parsed result. */
-struct kept {
+struct saved_result {
     const char *name; /* The file name, or a label. */
     char *text;
     struct cJSON *root;
 };
 
-/** Read the result file at @path, which must outlive the result. The caller must call kept_free().
+/** Read the result file at @path, which must outlive the result. The caller must call saved_result_free().
  * Return PYR_ERR_INVALID if the file is not a result of pyralog-load. */
-MUST_CHECK enum pyr_err kept_read(const char *path,
-                                  struct kept *ret_kept,
-                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err saved_result_read(const char *path,
+                                          struct saved_result *ret_result,
+                                          struct pyr_error *reterr);
 
 /** Parse the JSON @text as a result called @name, and take ownership of @text. Otherwise like
- * kept_read(). */
-MUST_CHECK enum pyr_err kept_take(const char *name,
-                                  char *text,
-                                  struct kept *ret_kept,
-                                  struct pyr_error *reterr);
+ * saved_result_read(). */
+MUST_CHECK enum pyr_err saved_result_parse(const char *name,
+                                           char *text,
+                                           struct saved_result *ret_result,
+                                           struct pyr_error *reterr);
 
-/** Free the memory of @kept, which may be zeroed. */
-void kept_free(struct kept *kept);
+/** Free the memory of @saved_result, which may be zeroed. */
+void saved_result_free(struct saved_result *saved_result);
 
 /** Print the figures of @before and @now side by side, and the options that differ. */
-void kept_compare(const struct kept *before, const struct kept *now, FILE *out);
+void saved_result_compare(const struct saved_result *before,
+                          const struct saved_result *now,
+                          FILE *out);
 
 /** Return how many figures in @now regressed by more than @worse_max percent, and list them in the
  * buffer @text. */
-int kept_worse(const struct kept *before,
-               const struct kept *now,
-               double worse_max,
-               char *text,
-               size_t text_bytes);
+int saved_result_count_regressions(const struct saved_result *before,
+                                   const struct saved_result *now,
+                                   double worse_max,
+                                   char *text,
+                                   size_t text_bytes);
 
 #endif /* LOAD_COMPARE_H */

@@ -33,13 +33,13 @@
 #include "load/workers.h"
 
 /* The most directories that nftw() keeps open. */
-enum { FOLDERS_OPEN_MAX = 16 };
+enum { DIRS_OPEN_MAX = 16 };
 
 struct demo {
     struct load_options options;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char data[PATH_BYTES_MAX];
-    struct load_board *board;
+    struct load_stats *stats;
     struct load_result *result;
     struct acks acks;
     struct pyr_recovery recovery;
@@ -60,31 +60,31 @@ static int entry_remove(const char *path, const struct stat *stat, int kind, str
     return remove(path);
 }
 
-static void folder_remove(const char *folder)
+static void dir_remove(const char *dir)
 {
-    ASSERT(folder[0] == '/' || folder[0] == '.' || folder[0] != '\0');
+    ASSERT(dir[0] == '/' || dir[0] == '.' || dir[0] != '\0');
 
-    if (nftw(folder, entry_remove, FOLDERS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
-        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", folder, strerror(errno));
+    if (nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
+        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", dir, strerror(errno));
     }
 }
 
-static enum pyr_err folder_make(struct demo *demo, struct pyr_error *reterr)
+static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
 {
     const char *base = getenv("TMPDIR");
     base = base && base[0] ? base : "/tmp";
-    int bytes = snprintf(demo->folder, sizeof demo->folder, "%s/pyralog-demo-XXXXXX", base);
-    if (bytes < 0 || (size_t)bytes + sizeof "/data" > sizeof demo->folder) {
-        demo->folder[0] = '\0';
+    int bytes = snprintf(demo->dir, sizeof demo->dir, "%s/pyralog-demo-XXXXXX", base);
+    if (bytes < 0 || (size_t)bytes + sizeof "/data" > sizeof demo->dir) {
+        demo->dir[0] = '\0';
         return err_set(reterr, PYR_ERR_INVALID, "TMPDIR is longer than %d bytes", PATH_BYTES_MAX);
     }
-    if (!mkdtemp(demo->folder)) {
-        demo->folder[0] = '\0';
+    if (!mkdtemp(demo->dir)) {
+        demo->dir[0] = '\0';
         return err_set_errno(reterr, errno,
                              "create a directory in '%s' (set TMPDIR to choose another)", base);
     }
-    (void)snprintf(demo->data, sizeof demo->data, "%s/data", demo->folder);
-    demo->options.folder = demo->data;
+    (void)snprintf(demo->data, sizeof demo->data, "%s/data", demo->dir);
+    demo->options.dir = demo->data;
     return PYR_OK;
 }
 
@@ -93,17 +93,17 @@ static enum pyr_err folder_make(struct demo *demo, struct pyr_error *reterr)
 /* Append until killed. Errors are reported through the shared statistics. */
 _Noreturn static void child_main(struct demo *demo, int ack_fd)
 {
-    struct load_crew crew;
+    struct load_workers workers;
     struct pyr_error error;
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* Never outlive the parent. */
     demo->options.duration_ns = 0;          /* The parent kills this process. */
-    if (crew_open(&demo->options, demo->board, &crew, &error) != PYR_OK) {
-        board_fail(demo->board, &error);
+    if (workers_open(&demo->options, demo->stats, &workers, &error) != PYR_OK) {
+        load_stats_fail(demo->stats, &error);
         _exit(1);
     }
-    crew.ack_fd = ack_fd;
-    crew_start(&crew);
-    crew_join(&crew);
+    workers.ack_fd = ack_fd;
+    workers_start(&workers);
+    workers_join(&workers);
     _exit(1); /* Reached only after a failure, which has been recorded. */
 }
 
@@ -157,13 +157,13 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
 {
     const struct load_watch watch = {
         .options = &demo->options,
-        .board = demo->board,
+        .stats = demo->stats,
         .result = demo->result,
         .acks = &demo->acks,
         .fd = demo->pipe_fd,
         .signal_fd = demo->signal_fd,
         .deadline_ns = (uint64_t)(demo->options.warmup_ns + demo->options.duration_ns),
-        .is_live = !demo->options.is_quiet && show_is_terminal(stderr),
+        .shows_progress = !demo->options.is_quiet && show_is_terminal(stderr),
     };
     enum watch_end end = watch_run(&watch, &demo->signal, reterr);
     pid_t child = demo->child;
@@ -171,17 +171,17 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
     if (end == WATCH_END_SIGNAL || end == WATCH_END_ERROR) {
         return end == WATCH_END_SIGNAL ? PYR_OK : reterr->code;
     }
-    if (board_failure(demo->board, reterr)) {
+    if (load_stats_failure(demo->stats, reterr)) {
         return reterr->code;
     }
     if (end == WATCH_END_DONE) {
         return err_set(reterr, PYR_ERR_FAILED, "the writer process exited before it was killed");
     }
     enum pyr_err err = watch_drain(&watch, reterr);
-    board_collect_end(demo->board, demo->result);
+    load_stats_finish(demo->stats, demo->result);
     if (err == PYR_OK && !demo->options.is_json) {
-        const struct load_tally *tally = &demo->result->tallies[LANE_ROLE_WRITER];
-        report_work(&demo->options, &demo->board->words);
+        const struct load_totals *tally = &demo->result->tallies[LANE_ROLE_WRITER];
+        report_workload(&demo->options, &demo->stats->description);
         report_tally(tally, "  ");
         report_over_time(tally, "  ");
         char text[128];
@@ -218,9 +218,9 @@ static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
 
 static enum pyr_err demo_run(struct demo *demo, struct pyr_error *reterr)
 {
-    enum pyr_err err = folder_make(demo, reterr);
+    enum pyr_err err = dir_make(demo, reterr);
     if (err == PYR_OK) {
-        err = board_create(&demo->options, &demo->board, reterr);
+        err = load_stats_create(&demo->options, &demo->stats, reterr);
     }
     demo->result = err == PYR_OK ? calloc(1, sizeof *demo->result) : NULL;
     if (err == PYR_OK && !demo->result) {
@@ -258,7 +258,7 @@ int load_demo(const struct load_options *options)
     } else if (demo.signal == 0) {
         const struct load_report report = {.options = options,
                                            .result = demo.result,
-                                           .board = demo.board,
+                                           .stats = demo.stats,
                                            .recovery = &demo.recovery,
                                            .verify = &demo.verify};
         if (options->is_json) {
@@ -271,9 +271,9 @@ int load_demo(const struct load_options *options)
     }
     acks_deinit(&demo.acks);
     free(demo.result);
-    board_destroy(demo.board);
-    if (demo.folder[0]) {
-        folder_remove(demo.folder);
+    load_stats_destroy(demo.stats);
+    if (demo.dir[0]) {
+        dir_remove(demo.dir);
     }
     if (demo.signal) {
         watch_signal_die(demo.signal);

@@ -20,12 +20,12 @@
 /* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */
 static void print_curve(FILE *out, const struct histogram *latency)
 {
-    double rest = 1;
-    for (int step = 0; rest * (double)latency->count >= 1; step++) {
-        double percent = 100 * (1 - rest);
+    double tail = 1;
+    for (int step = 0; tail * (double)latency->count >= 1; step++) {
+        double percent = 100 * (1 - tail);
         (void)fprintf(out, "%s[%.6g,%" PRIu64 "]", step > 0 ? "," : "", percent,
                       histogram_percentile(latency, percent));
-        rest *= CURVE_STEP;
+        tail *= CURVE_STEP;
     }
 }
 
@@ -49,7 +49,7 @@ static void print_latency(FILE *out, const struct histogram *latency)
     (void)fprintf(out, "]}");
 }
 
-static void print_tally(FILE *out, const char *name, const struct load_tally *tally)
+static void print_tally(FILE *out, const char *name, const struct load_totals *tally)
 {
     double seconds = tally_seconds(tally);
     ASSERT(seconds >= 0);
@@ -108,14 +108,14 @@ static void print_options(FILE *out, const struct load_options *options)
 }
 
 /* Print the start time, command line and machine of the run. */
-static void print_circumstances(FILE *out, const struct load_report *report)
+static void print_environment(FILE *out, const struct load_report *report)
 {
     struct utsname system = {.sysname = "unknown"};
     const struct load_options *options = report->options;
-    const struct load_board *board = report->board;
+    const struct load_stats *stats = report->stats;
     (void)uname(&system);
 
-    print_field(out, "started", show_time(board->started_ms).text);
+    print_field(out, "started", show_time(stats->started_ms).text);
     (void)fprintf(out, ",\"command\":[");
     for (int index = 0; index < options->word_count; index++) {
         (void)fputs(index > 0 ? "," : "", out);
@@ -127,10 +127,10 @@ static void print_circumstances(FILE *out, const struct load_report *report)
     print_field(out, "system", system.sysname);
     print_field(out, "release", system.release);
     (void)fprintf(out, "}");
-    print_field(out, "files", board->words.place);
-    print_field(out, "sync", board->words.sync);
+    print_field(out, "files", stats->description.place);
+    print_field(out, "sync", stats->description.sync);
     if (load_writer_count(options) > 0) {
-        print_field(out, "acknowledged", board->words.answered);
+        print_field(out, "acknowledged", stats->description.acknowledged);
     }
 }
 
@@ -143,9 +143,9 @@ static void print_recovery(FILE *out, const struct pyr_recovery *recovery)
                   ",\"indexes_rebuilt\":%" PRIu64 ",\"quarantined\":%" PRIu64,
                   recovery->was_clean ? "true" : "false", recovery->duration_us,
                   recovery->partitions, recovery->segments, recovery->batches, recovery->records,
-                  recovery->bytes_scanned, recovery->bytes_cut, recovery->indexes_rebuilt,
+                  recovery->bytes_scanned, recovery->bytes_truncated, recovery->indexes_rebuilt,
                   recovery->quarantined);
-    print_field(out, "cut_reason", recovery->cut_reason);
+    print_field(out, "cut_reason", recovery->truncate_reason);
     (void)fprintf(out, "}");
 }
 
@@ -173,10 +173,10 @@ void report_json(const struct load_report *report, FILE *out)
     print_field(out, "version", pyr_version());
     print_options(out, report->options);
     if (result) {
-        print_circumstances(out, report);
+        print_environment(out, report);
         (void)fprintf(out, ",\"interrupted\":%s,\"unacknowledged\":%lld",
                       result->was_interrupted ? "true" : "false",
-                      atomic_load(&report->board->unanswered));
+                      atomic_load(&report->stats->unacknowledged));
         if (load_writer_count(report->options) > 0) {
             print_tally(out, "append", &result->tallies[LANE_ROLE_WRITER]);
         }
@@ -202,7 +202,7 @@ void report_csv(const struct load_report *report, FILE *out)
     (void)fprintf(out, "role,end_s,duration_s,records,bytes,records_per_second,bytes_per_second,"
                        "p50_us,p99_us,max_us\n");
     for (int role = 0; role < LANE_ROLE_COUNT; role++) {
-        const struct load_tally *tally = &report->result->tallies[role];
+        const struct load_totals *tally = &report->result->tallies[role];
         for (uint64_t index = 0; index < tally_sample_count(tally); index++) {
             const struct load_sample *sample = tally_sample(tally, index);
             double seconds = (double)sample->duration_ns / 1e9;

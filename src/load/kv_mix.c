@@ -33,52 +33,56 @@ static double zeta_of(uint64_t count)
     return sum + (pow(to, 1 - THETA) - pow(from, 1 - THETA)) / (1 - THETA);
 }
 
-struct load_draw load_draw_of(const struct load_mix *mix,
-                              enum load_skew skew,
-                              uint64_t keys,
-                              uint64_t seed)
+struct load_generator load_generator_of(const struct load_mix *mix,
+                                        enum load_skew skew,
+                                        uint64_t keys,
+                                        uint64_t seed)
 {
     ASSERT(keys >= 2);
-    struct load_draw draw = {.mix = mix, .prng = prng_of(seed, 0), .skew = skew, .keys = keys};
-    draw.zeta = zeta_of(keys);
-    draw.eta = (1 - pow(2.0 / (double)keys, 1 - THETA)) / (1 - zeta_of(2) / draw.zeta);
-    return draw;
+    struct load_generator generator = {.mix = mix,
+                                       .prng = prng_of(seed, 0),
+                                       .skew = skew,
+                                       .keys = keys};
+    generator.zeta = zeta_of(keys);
+    generator.eta = (1 - pow(2.0 / (double)keys, 1 - THETA)) / (1 - zeta_of(2) / generator.zeta);
+    return generator;
 }
 
-enum load_act load_draw_act(struct load_draw *draw)
+enum load_op load_next_op(struct load_generator *generator)
 {
-    uint64_t left = prng_below(&draw->prng, 100);
-    int act = 0;
-    while (left >= draw->mix->percent[act]) {
-        left -= draw->mix->percent[act++];
-        ASSERT(act < LOAD_ACT_COUNT);
+    uint64_t left = prng_below(&generator->prng, 100);
+    int op = 0;
+    while (left >= generator->mix->percent[op]) {
+        left -= generator->mix->percent[op++];
+        ASSERT(op < LOAD_OP_COUNT);
     }
-    return (enum load_act)act;
+    return (enum load_op)op;
 }
 
 /* Return a random rank, starting at 0. With the Zipf distribution, low ranks are more likely. */
-static uint64_t rank_of(struct load_draw *draw)
+static uint64_t rank_of(struct load_generator *generator)
 {
-    if (draw->skew == LOAD_SKEW_UNIFORM) {
-        return prng_below(&draw->prng, draw->keys);
+    if (generator->skew == LOAD_SKEW_UNIFORM) {
+        return prng_below(&generator->prng, generator->keys);
     }
-    double unit = prng_unit(&draw->prng);
-    double part = unit * draw->zeta;
+    double unit = prng_unit(&generator->prng);
+    double part = unit * generator->zeta;
     if (part < 1) {
         return 0;
     }
     if (part < 1 + pow(0.5, THETA)) {
         return 1;
     }
-    double rank = (double)draw->keys * pow(draw->eta * unit - draw->eta + 1, 1 / (1 - THETA));
-    return rank < (double)draw->keys ? (uint64_t)rank : draw->keys - 1;
+    double rank =
+        (double)generator->keys * pow(generator->eta * unit - generator->eta + 1, 1 / (1 - THETA));
+    return rank < (double)generator->keys ? (uint64_t)rank : generator->keys - 1;
 }
 
-uint64_t load_draw_key(struct load_draw *draw, uint64_t keys)
+uint64_t load_next_key(struct load_generator *generator, uint64_t keys)
 {
-    ASSERT(keys >= draw->keys);
-    uint64_t rank = rank_of(draw);
-    return draw->mix->is_latest ? keys - 1 - rank : rank;
+    ASSERT(keys >= generator->keys);
+    uint64_t rank = rank_of(generator);
+    return generator->mix->is_latest ? keys - 1 - rank : rank;
 }
 
 void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES])

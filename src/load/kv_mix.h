@@ -4,7 +4,7 @@
  *
  * The mixes are YCSB's workloads A to F, plus "mixed". Keys are numbered from 0 and scrambled by a
  * bijection, so that hot keys are not adjacent in key order. Each thread has its own struct
- * load_draw.
+ * load_generator.
  *
  * References: B. Cooper et al., "Benchmarking cloud serving systems with YCSB", 2010; J. Gray et
  * al., "Quickly generating billion-record synthetic databases", 1994.
@@ -14,13 +14,13 @@
 
 #include "base/prng.h"
 
-enum load_act {
-    LOAD_ACT_GET,
-    LOAD_ACT_PUT,    /* Overwrite an existing key. */
-    LOAD_ACT_INSERT, /* Add a new key. */
-    LOAD_ACT_SCAN,   /* Up to LOAD_SCAN_MAX keys. */
-    LOAD_ACT_CHANGE, /* A read-modify-write transaction. */
-    LOAD_ACT_COUNT,
+enum load_op {
+    LOAD_OP_GET,
+    LOAD_OP_PUT,    /* Overwrite an existing key. */
+    LOAD_OP_INSERT, /* Add a new key. */
+    LOAD_OP_SCAN,   /* Up to LOAD_SCAN_MAX keys. */
+    LOAD_OP_MODIFY, /* A read-modify-write transaction. */
+    LOAD_OP_COUNT,
 };
 
 /* The key distribution. */
@@ -34,12 +34,12 @@ enum { LOAD_SCAN_MAX = 100, LOAD_KEY_BYTES = 16 };
 
 struct load_mix {
     const char *name;
-    uint8_t percent[LOAD_ACT_COUNT]; /* Sums to 100. */
-    bool is_latest;                  /* The newest keys are the hottest. */
+    uint8_t percent[LOAD_OP_COUNT]; /* Sums to 100. */
+    bool is_latest;                 /* The newest keys are the hottest. */
 };
 
 /* One thread's generator of operations and keys. */
-struct load_draw {
+struct load_generator {
     const struct load_mix *mix;
     struct prng prng;
     enum load_skew skew;
@@ -52,16 +52,16 @@ struct load_draw {
 extern const struct load_mix load_mixes[];
 
 /** Return a generator over @keys keys (at least 2). */
-struct load_draw load_draw_of(const struct load_mix *mix,
-                              enum load_skew skew,
-                              uint64_t keys,
-                              uint64_t seed);
+struct load_generator load_generator_of(const struct load_mix *mix,
+                                        enum load_skew skew,
+                                        uint64_t keys,
+                                        uint64_t seed);
 
 /** Return the next operation. */
-enum load_act load_draw_act(struct load_draw *draw);
+enum load_op load_next_op(struct load_generator *generator);
 
 /** Return the number of the next key to use, given that the table now has @keys keys. */
-uint64_t load_draw_key(struct load_draw *draw, uint64_t keys);
+uint64_t load_next_key(struct load_generator *generator, uint64_t keys);
 
 /** Write the key of @number to @out. */
 void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES]);

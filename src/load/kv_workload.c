@@ -21,11 +21,11 @@
 
 enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
 
-#define NS_A_SECOND UINT64_C(1000000000)
+#define NS_PER_SECOND UINT64_C(1000000000)
 
-static const char *const act_names[LOAD_ACT_COUNT] = {"get", "put", "insert", "scan", "change"};
+static const char *const op_names[LOAD_OP_COUNT] = {"get", "put", "insert", "scan", "change"};
 
-struct load_field {
+struct kv_workload {
     const struct load_options *options;
     struct pyr_store *store;
     struct pyr_kv *kv;
@@ -37,13 +37,13 @@ struct load_field {
 };
 
 struct worker {
-    struct load_field *field;
+    struct kv_workload *workload;
     struct pyr_kv_reader *reader;
-    struct load_draw draw;
+    struct load_generator draw;
     pthread_t thread;
     bool is_started;
     uint64_t scanned; /* Keys returned by scans. */
-    struct histogram latencies[LOAD_ACT_COUNT];
+    struct histogram latencies[LOAD_OP_COUNT];
     enum pyr_err err; /* The error that stopped the thread. */
     struct pyr_error error;
 };
@@ -53,54 +53,55 @@ static uint64_t now_ns(void)
     struct timespec now;
     int error = clock_gettime(CLOCK_MONOTONIC, &now);
     ASSERT(error == 0);
-    return (uint64_t)now.tv_sec * NS_A_SECOND + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * NS_PER_SECOND + (uint64_t)now.tv_nsec;
 }
 
 /* Return a write of a random value to key @number. The key's bytes are stored in @key. */
-static struct pyr_kv_write write_of(const struct load_field *field,
+static struct pyr_kv_write write_of(const struct kv_workload *workload,
                                     struct prng *prng,
                                     uint64_t number,
                                     char key[LOAD_KEY_BYTES])
 {
     load_key_put(number, key);
-    const struct load_sizes *sizes = &field->options->sizes;
+    const struct load_sizes *sizes = &workload->options->sizes;
     return (struct pyr_kv_write){.key = key,
                                  .key_bytes = LOAD_KEY_BYTES,
-                                 .value = field->filler + prng_below(prng, 256),
-                                 .value_bytes = (size_t)load_sizes_draw(sizes, prng)};
+                                 .value = workload->filler + prng_below(prng, 256),
+                                 .value_bytes = (size_t)load_sizes_sample(sizes, prng)};
 }
 
 /* -- Filling -- */
 
 /* One batch of the initial fill. */
-struct filling {
+struct fill_batch {
     char keys[FILL_BATCH][LOAD_KEY_BYTES];
     struct pyr_kv_write writes[FILL_BATCH];
 };
 
-static enum pyr_err fill(struct load_field *field, struct pyr_error *reterr)
+static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
 {
-    struct filling *filling = malloc(sizeof *filling);
-    if (!filling) {
+    struct fill_batch *fill_batch = malloc(sizeof *fill_batch);
+    if (!fill_batch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to fill the table");
     }
-    struct prng prng = prng_of((uint64_t)field->options->seed, 1);
-    uint64_t wanted = (uint64_t)field->options->keys;
+    struct prng prng = prng_of((uint64_t)workload->options->seed, 1);
+    uint64_t wanted = (uint64_t)workload->options->keys;
     struct pyr_kv_stat stat;
-    pyr_kv_stat(field->kv, &stat);
+    pyr_kv_stat(workload->kv, &stat);
     uint64_t number = stat.keys >= wanted ? wanted : 0;
     enum pyr_err err = PYR_OK;
     while (number < wanted && err == PYR_OK) {
         uint64_t count = wanted - number < FILL_BATCH ? wanted - number : FILL_BATCH;
         for (uint64_t index = 0; index < count; index++) {
-            filling->writes[index] = write_of(field, &prng, number + index, filling->keys[index]);
+            fill_batch->writes[index] =
+                write_of(workload, &prng, number + index, fill_batch->keys[index]);
         }
-        err = pyr_kv_write(field->kv, filling->writes, (size_t)count, NULL, reterr);
+        err = pyr_kv_write(workload->kv, fill_batch->writes, (size_t)count, NULL, reterr);
         number += count;
     }
-    free(filling);
-    pyr_kv_stat(field->kv, &stat);
-    atomic_store(&field->keys, stat.keys > wanted ? stat.keys : wanted);
+    free(fill_batch);
+    pyr_kv_stat(workload->kv, &stat);
+    atomic_store(&workload->keys, stat.keys > wanted ? stat.keys : wanted);
     return err;
 }
 
@@ -121,7 +122,7 @@ static void scan(struct worker *worker, uint64_t number)
 }
 
 /* Transaction body: increment the first byte of the value at key @arg. */
-static bool change(struct pyr_kv_txn *txn, void *arg)
+static bool increment_value(struct pyr_kv_txn *txn, void *arg)
 {
     struct pyr_kv_entry entry;
     if (!pyr_kv_txn_get(txn, arg, LOAD_KEY_BYTES, &entry)) {
@@ -138,33 +139,33 @@ static bool change(struct pyr_kv_txn *txn, void *arg)
     return true;
 }
 
-static enum pyr_err act_once(struct worker *worker, enum load_act act)
+static enum pyr_err run_op(struct worker *worker, enum load_op op)
 {
-    struct load_field *field = worker->field;
+    struct kv_workload *workload = worker->workload;
     char key[LOAD_KEY_BYTES];
-    uint64_t number = act == LOAD_ACT_INSERT
-                          ? atomic_fetch_add(&field->keys, 1)
-                          : load_draw_key(&worker->draw, atomic_load(&field->keys));
+    uint64_t number = op == LOAD_OP_INSERT
+                          ? atomic_fetch_add(&workload->keys, 1)
+                          : load_next_key(&worker->draw, atomic_load(&workload->keys));
     struct pyr_kv_write write;
-    switch (act) {
-    case LOAD_ACT_GET:
+    switch (op) {
+    case LOAD_OP_GET:
         load_key_put(number, key);
-        if (pyr_kv_get(worker->reader, key, sizeof key, NULL) || !field->is_cache) {
+        if (pyr_kv_get(worker->reader, key, sizeof key, NULL) || !workload->is_cache) {
             return PYR_OK;
         }
-        write = write_of(field, &worker->draw.prng, number, key);
-        return pyr_kv_write(field->kv, &write, 1, NULL, &worker->error);
-    case LOAD_ACT_PUT:
-    case LOAD_ACT_INSERT:
-        write = write_of(field, &worker->draw.prng, number, key);
-        return pyr_kv_write(field->kv, &write, 1, NULL, &worker->error);
-    case LOAD_ACT_SCAN:
+        write = write_of(workload, &worker->draw.prng, number, key);
+        return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
+    case LOAD_OP_PUT:
+    case LOAD_OP_INSERT:
+        write = write_of(workload, &worker->draw.prng, number, key);
+        return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
+    case LOAD_OP_SCAN:
         scan(worker, number);
         return PYR_OK;
-    case LOAD_ACT_CHANGE:
-    case LOAD_ACT_COUNT:
+    case LOAD_OP_MODIFY:
+    case LOAD_OP_COUNT:
         load_key_put(number, key);
-        return pyr_kv_transact(field->kv, change, key, &worker->error);
+        return pyr_kv_transact(workload->kv, increment_value, key, &worker->error);
     }
     return PYR_OK;
 }
@@ -172,38 +173,40 @@ static enum pyr_err act_once(struct worker *worker, enum load_act act)
 static void *work(void *arg)
 {
     struct worker *worker = arg;
-    struct load_field *field = worker->field;
+    struct kv_workload *workload = worker->workload;
     uint64_t begin_ns = now_ns();
-    while (begin_ns < field->stop_ns && !atomic_load(&field->has_failed)) {
-        enum load_act act = load_draw_act(&worker->draw);
-        worker->err = act_once(worker, act);
+    while (begin_ns < workload->stop_ns && !atomic_load(&workload->has_failed)) {
+        enum load_op op = load_next_op(&worker->draw);
+        worker->err = run_op(worker, op);
         if (worker->err != PYR_OK) {
-            atomic_store(&field->has_failed, true);
+            atomic_store(&workload->has_failed, true);
             return NULL;
         }
         uint64_t end_ns = now_ns();
-        histogram_record(&worker->latencies[act], end_ns - begin_ns, 1);
+        histogram_record(&worker->latencies[op], end_ns - begin_ns, 1);
         begin_ns = end_ns;
     }
-    pyr_kv_rest(worker->reader);
+    pyr_kv_release(worker->reader);
     return NULL;
 }
 
 /* Run all @workers for the configured duration. */
-static enum pyr_err run(struct load_field *field, struct worker *workers, struct pyr_error *reterr)
+static enum pyr_err run(struct kv_workload *workload,
+                        struct worker *workers,
+                        struct pyr_error *reterr)
 {
-    const struct load_options *options = field->options;
-    struct load_draw draw =
-        load_draw_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
-                     (uint64_t)options->keys, (uint64_t)options->seed);
-    field->stop_ns = now_ns() + (uint64_t)options->duration_ns;
+    const struct load_options *options = workload->options;
+    struct load_generator draw =
+        load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
+                          (uint64_t)options->keys, (uint64_t)options->seed);
+    workload->stop_ns = now_ns() + (uint64_t)options->duration_ns;
     enum pyr_err err = PYR_OK;
     for (int64_t index = 0; index < options->threads && err == PYR_OK; index++) {
         struct worker *worker = &workers[index];
-        worker->field = field;
+        worker->workload = workload;
         worker->draw = draw;
         worker->draw.prng = prng_of((uint64_t)options->seed, 2 + (uint64_t)index);
-        err = pyr_kv_reader_open(field->kv, &worker->reader, reterr);
+        err = pyr_kv_reader_open(workload->kv, &worker->reader, reterr);
         if (err == PYR_OK) {
             worker->is_started = pthread_create(&worker->thread, NULL, work, worker) == 0;
             err =
@@ -226,78 +229,78 @@ static enum pyr_err run(struct load_field *field, struct worker *workers, struct
 
 /* -- The results -- */
 
-static void print_act(const struct load_options *options,
-                      const char *name,
-                      const struct histogram *latency)
+static void print_op(const struct load_options *options,
+                     const char *name,
+                     const struct histogram *latency)
 {
-    double seconds = (double)options->duration_ns / (double)NS_A_SECOND;
+    double seconds = (double)options->duration_ns / (double)NS_PER_SECOND;
     double rate = (double)latency->count / seconds;
-    uint64_t middle = histogram_percentile(latency, 50);
-    uint64_t slow = histogram_percentile(latency, 99);
-    uint64_t slowest = histogram_percentile(latency, 99.9);
+    uint64_t p50 = histogram_percentile(latency, 50);
+    uint64_t p99 = histogram_percentile(latency, 99);
+    uint64_t p999 = histogram_percentile(latency, 99.9);
     if (options->is_json) {
         printf(",\"%s\":{\"operations\":%" PRIu64 ",\"operations_per_second\":%.1f,\"p50\":%" PRIu64
                ",\"p99\":%" PRIu64 ",\"p99.9\":%" PRIu64 ",\"max\":%" PRIu64 "}",
-               name, latency->count, rate, middle, slow, slowest, latency->max);
+               name, latency->count, rate, p50, p99, p999, latency->max);
     } else {
         printf("%-7s %13s %10s %10s %10s %10s\n", name, show_count((uint64_t)rate).text,
-               show_duration(middle).text, show_duration(slow).text, show_duration(slowest).text,
+               show_duration(p50).text, show_duration(p99).text, show_duration(p999).text,
                show_duration(latency->max).text);
     }
 }
 
 /* Print the hit rate if the table is a cache. */
-static void print_hits(const struct load_field *field)
+static void print_hits(const struct kv_workload *workload)
 {
-    ASSERT(field->kv);
+    ASSERT(workload->kv);
     struct pyr_kv_stat stat;
-    pyr_kv_stat(field->kv, &stat);
-    uint64_t asked = stat.hits + stat.misses;
-    double found = asked > 0 ? (double)stat.hits * 100 / (double)asked : 0;
-    if (field->is_cache && field->options->is_json) {
+    pyr_kv_stat(workload->kv, &stat);
+    uint64_t lookups = stat.hits + stat.misses;
+    double found = lookups > 0 ? (double)stat.hits * 100 / (double)lookups : 0;
+    if (workload->is_cache && workload->options->is_json) {
         printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"evicted\":%" PRIu64, stat.hits,
                stat.misses, stat.keys_evicted);
-    } else if (field->is_cache) {
+    } else if (workload->is_cache) {
         printf("\ncache hit rate %.1f %%, with %s keys\n", found, show_count(stat.keys).text);
     }
 }
 
-static void print(const struct load_field *field, struct worker *workers)
+static void print(const struct kv_workload *workload, struct worker *workers)
 {
-    const struct load_options *options = field->options;
+    const struct load_options *options = workload->options;
     static const char *const skews[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
     uint64_t operations = 0;
-    for (int act = 0; act < LOAD_ACT_COUNT; act++) {
+    for (int op = 0; op < LOAD_OP_COUNT; op++) {
         for (int64_t index = 1; index < options->threads; index++) {
-            histogram_merge(&workers[0].latencies[act], &workers[index].latencies[act]);
+            histogram_merge(&workers[0].latencies[op], &workers[index].latencies[op]);
         }
-        operations += workers[0].latencies[act].count;
+        operations += workers[0].latencies[op].count;
     }
-    double rate = (double)operations * (double)NS_A_SECOND / (double)options->duration_ns;
+    double rate = (double)operations * (double)NS_PER_SECOND / (double)options->duration_ns;
     if (options->is_json) {
         printf("{\"table\":\"%s\",\"skew\":\"%s\",\"threads\":%" PRId64 ",\"keys\":%" PRIu64
                ",\"operations_per_second\":%.1f",
                load_mixes[options->table - 1].name, skews[options->skew], options->threads,
-               (uint64_t)atomic_load(&field->keys), rate);
+               (uint64_t)atomic_load(&workload->keys), rate);
     } else {
         printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
-               load_mixes[options->table - 1].name, show_count(atomic_load(&field->keys)).text,
+               load_mixes[options->table - 1].name, show_count(atomic_load(&workload->keys)).text,
                skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
                show_count((uint64_t)rate).text);
         printf("%-7s %13s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
     }
-    for (int act = 0; act < LOAD_ACT_COUNT; act++) {
-        if (workers[0].latencies[act].count > 0) {
-            print_act(options, act_names[act], &workers[0].latencies[act]);
+    for (int op = 0; op < LOAD_OP_COUNT; op++) {
+        if (workers[0].latencies[op].count > 0) {
+            print_op(options, op_names[op], &workers[0].latencies[op]);
         }
     }
-    print_hits(field);
+    print_hits(workload);
     (void)fputs(options->is_json ? "}\n" : "", stdout);
 }
 
-static enum pyr_err open_table(struct load_field *field, struct pyr_error *reterr)
+static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *reterr)
 {
-    const struct load_options *options = field->options;
+    const struct load_options *options = workload->options;
     struct pyr_store_options store = load_store_options(options);
     struct pyr_kv_options table;
     pyr_kv_options_init(&table);
@@ -313,16 +316,17 @@ static enum pyr_err open_table(struct load_field *field, struct pyr_error *reter
     if (options->compression != 0) {
         table.compression = (enum pyr_compression)options->compression;
     }
-    field->is_cache = table.is_cache;
-    err = err == PYR_OK ? pyr_store_open(options->folder, &store, &field->store, reterr) : err;
-    return err == PYR_OK ? pyr_kv_open(field->store, options->topic, &table, &field->kv, reterr)
-                         : err;
+    workload->is_cache = table.is_cache;
+    err = err == PYR_OK ? pyr_store_open(options->dir, &store, &workload->store, reterr) : err;
+    return err == PYR_OK
+               ? pyr_kv_open(workload->store, options->topic, &table, &workload->kv, reterr)
+               : err;
 }
 
 int load_table(const struct load_options *options)
 {
     struct pyr_error error = {.code = PYR_OK};
-    struct load_field field = {.options = options};
+    struct kv_workload workload = {.options = options};
     size_t filler_bytes = (size_t)options->record_bytes + 256;
     uint8_t *filler = malloc(filler_bytes);
     struct worker *workers = calloc((size_t)options->threads, sizeof *workers);
@@ -332,20 +336,20 @@ int load_table(const struct load_options *options)
     if (err == PYR_OK) {
         struct prng prng = prng_of((uint64_t)options->seed, 0);
         prng_fill(&prng, (struct bytes_mut){filler, filler_bytes});
-        field.filler = filler;
-        err = open_table(&field, &error);
+        workload.filler = filler;
+        err = open_table(&workload, &error);
     }
     if (err == PYR_OK) {
-        err = fill(&field, &error);
+        err = fill(&workload, &error);
     }
     if (err == PYR_OK) {
-        err = run(&field, workers, &error);
+        err = run(&workload, workers, &error);
     }
     if (err == PYR_OK) {
-        print(&field, workers);
+        print(&workload, workers);
     }
-    pyr_kv_close(field.kv);
-    pyr_store_close(field.store);
+    pyr_kv_close(workload.kv);
+    pyr_store_close(workload.store);
     free(workers);
     free(filler);
     return err == PYR_OK ? 0 : args_fail(load_command(), &error);

@@ -12,19 +12,19 @@
 int main(int argc, char **argv)
 {
     const struct args_command *command = load_command();
-    struct load_options options = {.folder = NULL};
+    struct load_options options = {.dir = NULL};
     struct args_found found;
     struct pyr_error error;
     ASSERT(argc > 0);
 
     if (completion_print_if_requested(command, argc, argv)) {
-        return args_end(command, 0);
+        return args_finish(command, 0);
     }
-    int status = args_begin(command, argc - 1, argv + 1, &options, &found);
+    int status = args_parse_or_help(command, argc - 1, argv + 1, &options, &found);
     if (status >= 0) {
         return status;
     }
-    if (load_options_settle(&options, &found, &error) != PYR_OK) {
+    if (load_options_validate(&options, &found, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
     options.words = (const char *const *)argv;
@@ -34,5 +34,5 @@ int main(int argc, char **argv)
              : options.is_demo        ? load_demo(&options)
              : options.verify_against ? load_verify_against(&options)
                                       : load_run(&options);
-    return args_end(command, status);
+    return args_finish(command, status);
 }

@@ -43,7 +43,7 @@ static const char *const level_names[] = {"leader", "local", "quorum"};
 
 static const struct args_option load_table[] = {
     {"embedded", "DIR", NULL, "use an embedded store in this directory, creating it if needed",
-     ARGS_TEXT, FIELD(folder)},
+     ARGS_TEXT, FIELD(dir)},
     {"cluster", "ADDRESS", NULL,
      "use a cluster, given as comma-separated host:port addresses; the topic is created if needed",
      ARGS_TEXT, FIELD(cluster)},
@@ -230,7 +230,7 @@ const char *load_mode_name(const struct load_options *options)
 }
 
 /* Parse --sync: always, batch, batch:TIME, os or os-now. */
-static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *reterr)
+static enum pyr_err parse_sync(struct load_options *options, struct pyr_error *reterr)
 {
     const char *text = options->sync_text ? options->sync_text : "always";
     ASSERT(text[0] != '\0' || options->sync_text);
@@ -242,7 +242,7 @@ static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *
     }
     if (strcmp(text, "os") == 0 || strcmp(text, "os-now") == 0) {
         options->sync = PYR_SYNC_OS;
-        options->hand_over_at_once = text[2] != '\0';
+        options->write_through = text[2] != '\0';
         return PYR_OK;
     }
     if (strncmp(text, "batch", 5) != 0 || (text[5] != '\0' && text[5] != ':')) {
@@ -265,18 +265,18 @@ static enum pyr_err sync_settle(struct load_options *options, struct pyr_error *
 }
 
 /* Return whether @options include one that applies only to an embedded store. */
-static bool has_files(const struct load_options *options)
+static bool has_storage_options(const struct load_options *options)
 {
     int64_t sizes = options->segment_bytes | options->wal_file_bytes | options->wal_files |
                     options->shards | options->cache_bytes;
-    return options->folder || options->is_demo || options->backend != 0 || options->without_cache ||
+    return options->dir || options->is_demo || options->backend != 0 || options->without_cache ||
            options->use_mmap || sizes > 0;
 }
 
 /* Check that exactly one target is given, and that the other options apply to it. */
-static enum pyr_err place_agree(const struct load_options *options, struct pyr_error *reterr)
+static enum pyr_err check_target(const struct load_options *options, struct pyr_error *reterr)
 {
-    if (options->is_demo && options->folder) {
+    if (options->is_demo && options->dir) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--demo uses its own temporary directory; remove --embedded");
     }
@@ -287,12 +287,12 @@ static enum pyr_err place_agree(const struct load_options *options, struct pyr_e
             reterr, PYR_ERR_INVALID,
             "--demo cannot be combined with --mode, --count, --ack-file or --verify-against");
     }
-    if (!options->is_demo && !options->folder && !options->cluster) {
+    if (!options->is_demo && !options->dir && !options->cluster) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "no target given: use --cluster=ADDRESS, --embedded=DIR or --demo (see "
                        "pyralog-load --help)");
     }
-    if (options->cluster && has_files(options)) {
+    if (options->cluster && has_storage_options(options)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--cluster cannot be combined with --embedded, --demo or storage options "
                        "such as --backend; those are set in the nodes' configuration");
@@ -307,18 +307,21 @@ static enum pyr_err place_agree(const struct load_options *options, struct pyr_e
     return PYR_OK;
 }
 
-static enum pyr_err table_agree(const struct load_options *options, struct pyr_error *reterr)
+static enum pyr_err check_table_options(const struct load_options *options,
+                                        struct pyr_error *reterr)
 {
     if (options->table == 0) {
         return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset requires --table")
                                : PYR_OK;
     }
-    bool is_of_log = options->mode != LOAD_MODE_APPEND || options->order != LOAD_ORDER_SEQUENTIAL ||
-                     options->batch > 0 || options->async_max > 0 || options->rate > 0 ||
-                     options->count > 0 || options->warmup_ns > 0 || options->partitions > 0;
-    bool is_proof = options->must_verify || options->ack_file || options->verify_against ||
-                    options->reports.count > 0 || options->baseline;
-    if (!options->folder || is_of_log || is_proof) {
+    bool has_log_options = options->mode != LOAD_MODE_APPEND ||
+                           options->order != LOAD_ORDER_SEQUENTIAL || options->batch > 0 ||
+                           options->async_max > 0 || options->rate > 0 || options->count > 0 ||
+                           options->warmup_ns > 0 || options->partitions > 0;
+    bool has_verify_options = options->must_verify || options->ack_file ||
+                              options->verify_against || options->reports.count > 0 ||
+                              options->baseline;
+    if (!options->dir || has_log_options || has_verify_options) {
         return err_set(
             reterr, PYR_ERR_INVALID,
             "--table requires --embedded, and accepts only --keys, --skew, --size, --threads, "
@@ -328,10 +331,10 @@ static enum pyr_err table_agree(const struct load_options *options, struct pyr_e
 }
 
 /* Reject options that contradict each other. */
-static enum pyr_err options_agree(const struct load_options *options, struct pyr_error *reterr)
+static enum pyr_err check_combinations(const struct load_options *options, struct pyr_error *reterr)
 {
-    enum pyr_err err = place_agree(options, reterr);
-    err = err == PYR_OK ? table_agree(options, reterr) : err;
+    enum pyr_err err = check_target(options, reterr);
+    err = err == PYR_OK ? check_table_options(options, reterr) : err;
     if (err != PYR_OK) {
         return err;
     }
@@ -375,7 +378,7 @@ enum load_report_kind load_report_kind(const char *path)
 }
 
 /* Parse --fail-over: a number with an optional percent sign. */
-static enum pyr_err worse_settle(struct load_options *options, struct pyr_error *reterr)
+static enum pyr_err parse_fail_over(struct load_options *options, struct pyr_error *reterr)
 {
     if (!options->fail_over) {
         return PYR_OK;
@@ -396,9 +399,9 @@ static enum pyr_err worse_settle(struct load_options *options, struct pyr_error 
 }
 
 /* Validate the report and comparison options. */
-static enum pyr_err results_settle(struct load_options *options,
-                                   const struct args_found *found,
-                                   struct pyr_error *reterr)
+static enum pyr_err check_result_options(struct load_options *options,
+                                         const struct args_found *found,
+                                         struct pyr_error *reterr)
 {
     ASSERT(found->operand_count <= 2);
     if (!options->is_compare && found->operand_count > 0) {
@@ -408,7 +411,7 @@ static enum pyr_err results_settle(struct load_options *options,
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare takes two results: pyralog-load --compare A.json B.json");
     }
-    if (options->is_compare && (options->folder || options->cluster || options->is_demo ||
+    if (options->is_compare && (options->dir || options->cluster || options->is_demo ||
                                 options->baseline || options->is_json)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare can be combined only with --fail-over and --report");
@@ -427,11 +430,11 @@ static enum pyr_err results_settle(struct load_options *options,
     }
     options->compared[0] = found->operands[0];
     options->compared[1] = found->operands[1];
-    return worse_settle(options, reterr);
+    return parse_fail_over(options, reterr);
 }
 
 /* Fill in the defaults that depend on the mode. */
-static void defaults_settle(struct load_options *options)
+static void apply_defaults(struct load_options *options)
 {
     bool is_one_pass = options->mode == LOAD_MODE_READ && options->order == LOAD_ORDER_SEQUENTIAL;
     if (options->table > 0 && options->keys == 0) {
@@ -452,18 +455,18 @@ static void defaults_settle(struct load_options *options)
     }
 }
 
-enum pyr_err load_options_settle(struct load_options *options,
-                                 const struct args_found *found,
-                                 struct pyr_error *reterr)
+enum pyr_err load_options_validate(struct load_options *options,
+                                   const struct args_found *found,
+                                   struct pyr_error *reterr)
 {
     options->mode -= options->mode >= LOAD_MODE_COUNT ? LOAD_MODE_COUNT : 0;
-    enum pyr_err err = results_settle(options, found, reterr);
+    enum pyr_err err = check_result_options(options, found, reterr);
     if (err != PYR_OK || options->is_compare) {
         return err;
     }
-    err = options_agree(options, reterr);
+    err = check_combinations(options, reterr);
     if (err == PYR_OK) {
-        err = sync_settle(options, reterr);
+        err = parse_sync(options, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -475,7 +478,7 @@ enum pyr_err load_options_settle(struct load_options *options,
         return err;
     }
     options->record_bytes = options->sizes.bytes_max;
-    defaults_settle(options);
+    apply_defaults(options);
     ASSERT(options->record_bytes >= LOAD_RECORD_BYTES_MIN);
     /* This ignores the per-record overhead; the library checks the exact size. */
     bool is_appending = options->mode != LOAD_MODE_READ;
@@ -516,7 +519,7 @@ struct pyr_log_options load_log_options(const struct load_options *options)
 
     log.sync = options->sync;
     log.sync_interval_ms = options->sync_interval_ms;
-    log.hand_over_at_once = options->hand_over_at_once;
+    log.write_through = options->write_through;
     log.use_mmap = options->use_mmap;
     log.compression = (enum pyr_compression)options->compression;
     if (options->segment_bytes > 0) {

@@ -33,7 +33,7 @@ enum load_report_kind {
 /* Numbers are int64_t because the option parser fills them in. 0 means "not given" unless a comment
  * says otherwise. */
 struct load_options {
-    const char *folder;
+    const char *dir;
     const char *cluster; /* Node addresses; NULL for an embedded store. */
     const char *ack_file;
     const char *verify_against;
@@ -86,7 +86,7 @@ struct load_options {
     double worse_max;     /* From fail_over, in percent. */
     enum pyr_sync sync;
     uint32_t sync_interval_ms;
-    bool hand_over_at_once;
+    bool write_through;
 };
 
 /** Return the command-line definition of pyralog-load. */
@@ -94,9 +94,9 @@ const struct args_command *load_command(void);
 
 /** Validate @options and fill in the derived fields. The operands in @found must outlive
  * @options. */
-MUST_CHECK enum pyr_err load_options_settle(struct load_options *options,
-                                            const struct args_found *found,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err load_options_validate(struct load_options *options,
+                                              const struct args_found *found,
+                                              struct pyr_error *reterr);
 
 /** Return the name of the mode of @options. */
 const char *load_mode_name(const struct load_options *options);

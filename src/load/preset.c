@@ -48,7 +48,7 @@ static enum pyr_err put_text(enum kind kind,
                              struct pyr_error *reterr)
 {
     static const char *const syncs[] = {"always", "batch", "os"};
-    static const char *const packings[] = {"none", "lz4"};
+    static const char *const compressions[] = {"none", "lz4"};
     static const struct parse_range range = {0, INT64_MAX};
 
     ASSERT(kind != KIND_FLAG);
@@ -69,9 +69,9 @@ static enum pyr_err put_text(enum kind kind,
         enum pyr_sync sync = (enum pyr_sync)choice;
         memcpy(field, &sync, err == PYR_OK ? sizeof sync : 0);
     } else {
-        err = parse_choice(text, packings, 2, &choice, reterr);
-        enum pyr_compression packing = (enum pyr_compression)choice;
-        memcpy(field, &packing, err == PYR_OK ? sizeof packing : 0);
+        err = parse_choice(text, compressions, 2, &choice, reterr);
+        enum pyr_compression compression = (enum pyr_compression)choice;
+        memcpy(field, &compression, err == PYR_OK ? sizeof compression : 0);
     }
     return err;
 }
@@ -141,9 +141,9 @@ static enum pyr_err scan_file(const char *path, struct reading *reading, struct 
     }
     size_t count = fread(reading->text, 1, sizeof reading->text, file);
     (void)fclose(file);
-    char room[CONFIG_PROBLEM_BYTES_MAX];
-    struct text why = text_of(room, sizeof room);
-    struct config_spot spot = {0};
+    char buffer[CONFIG_PROBLEM_BYTES_MAX];
+    struct text why = text_of(buffer, sizeof buffer);
+    struct config_position spot = {0};
     return config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)
                ? PYR_OK
                : err_set(reterr, PYR_ERR_INVALID, "line %u, column %u: %s", spot.line, spot.column,

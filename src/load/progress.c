@@ -31,7 +31,7 @@ int watch_signals_block(void)
     return fd;
 }
 
-int watch_signal_take(int signal_fd)
+int watch_signal_read(int signal_fd)
 {
     struct signalfd_siginfo info;
     if (signal_fd < 0 || read(signal_fd, &info, sizeof info) != (ssize_t)sizeof info) {
@@ -53,13 +53,13 @@ void watch_signal_die(int number)
 
 /* -- The progress line -- */
 
-static void live_draw(const struct load_watch *watch, uint64_t now_ns)
+static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
 {
     bool is_reading = load_writer_count(watch->options) == 0;
-    const struct load_tally *tally =
+    const struct load_totals *tally =
         &watch->result->tallies[is_reading ? LANE_ROLE_READER : LANE_ROLE_WRITER];
     const struct load_sample *last = tally->latest.duration_ns > 0 ? &tally->latest : NULL;
-    double seconds = (double)(now_ns - watch->board->start_ns) / (double)NS_PER_S;
+    double seconds = (double)(now_ns - watch->stats->start_ns) / (double)NS_PER_S;
     ASSERT(seconds >= 0);
 
     if (!watch->result->is_warm) {
@@ -67,7 +67,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
         return;
     }
     /* During the first second, show the partial sample. */
-    const struct load_sample begun = {
+    const struct load_sample partial = {
         .duration_ns = now_ns - tally->second_begin_ns,
         .records = tally->second_records,
         .bytes = tally->second_bytes,
@@ -75,7 +75,7 @@ static void live_draw(const struct load_watch *watch, uint64_t now_ns)
         .p99_ns = histogram_percentile(&tally->second_latency, 99),
         .max_ns = tally->second_latency.max,
     };
-    last = last ? last : &begun;
+    last = last ? last : &partial;
     if (last->duration_ns == 0) {
         return;
     }
@@ -100,30 +100,30 @@ static bool pipe_read(const struct load_watch *watch, struct pyr_error *reterr)
     }
     if (count > 0 && watch->acks) {
         struct bytes lines = {data, (size_t)count};
-        return acks_feed(watch->acks, lines, reterr) == PYR_OK;
+        return acks_parse(watch->acks, lines, reterr) == PYR_OK;
     }
     return count > 0;
 }
 
 static void watch_collect(const struct load_watch *watch)
 {
-    if (!atomic_load(&watch->board->has_started)) {
+    if (!atomic_load(&watch->stats->has_started)) {
         return;
     }
     uint64_t now_ns = load_now_ns();
-    board_collect(watch->board, watch->result, now_ns,
-                  watch->board->start_ns + (uint64_t)watch->options->warmup_ns);
-    if (watch->is_live) {
-        live_draw(watch, now_ns);
+    load_stats_collect(watch->stats, watch->result, now_ns,
+                       watch->stats->start_ns + (uint64_t)watch->options->warmup_ns);
+    if (watch->shows_progress) {
+        draw_progress(watch, now_ns);
     }
 }
 
 static bool watch_is_late(const struct load_watch *watch)
 {
-    if (watch->deadline_ns == UINT64_MAX || !atomic_load(&watch->board->has_started)) {
+    if (watch->deadline_ns == UINT64_MAX || !atomic_load(&watch->stats->has_started)) {
         return false;
     }
-    return load_now_ns() >= watch->board->start_ns + watch->deadline_ns;
+    return load_now_ns() >= watch->stats->start_ns + watch->deadline_ns;
 }
 
 enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct pyr_error *reterr)
@@ -135,7 +135,7 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
     enum watch_end end = WATCH_END_DONE;
     for (;;) {
         int ready = poll(fds, 2, TICK_MS);
-        int number = ready > 0 ? watch_signal_take(watch->signal_fd) : 0;
+        int number = ready > 0 ? watch_signal_read(watch->signal_fd) : 0;
         if (number) {
             *ret_signal = number;
             end = WATCH_END_SIGNAL;
@@ -154,7 +154,7 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
             watch_collect(watch);
         }
     }
-    if (watch->is_live) {
+    if (watch->shows_progress) {
         (void)fprintf(stderr, "\r\033[K");
     }
     if (reterr && error.code != PYR_OK) {

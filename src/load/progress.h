@@ -21,13 +21,13 @@ enum watch_end {
 
 struct load_watch {
     const struct load_options *options;
-    struct load_board *board;
+    struct load_stats *stats;
     struct load_result *result;
     struct acks *acks;    /* Receives the lines read from `fd`; may be NULL. */
     int fd;               /* The workers close the other end when they finish. */
     int signal_fd;        /* From watch_signals_block. */
     uint64_t deadline_ns; /* Relative to the start of the run; UINT64_MAX: none. */
-    bool is_live;         /* Draw the progress line. */
+    bool shows_progress;  /* Draw the progress line. */
 };
 
 /** Block SIGINT, SIGTERM and SIGHUP in this thread and in threads started later. Return a signalfd
@@ -35,7 +35,7 @@ struct load_watch {
 int watch_signals_block(void);
 
 /** Return a pending signal, or 0 if there is none. */
-int watch_signal_take(int signal_fd);
+int watch_signal_read(int signal_fd);
 
 /** Unblock and raise signal @number, so that the shell sees the process die of it. */
 _Noreturn void watch_signal_die(int number);

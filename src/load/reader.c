@@ -45,7 +45,7 @@ static enum pyr_err read_some(const struct reading *reading,
 }
 
 /* Seek to a random offset. */
-static enum pyr_err read_seek(struct load_member *member,
+static enum pyr_err read_seek(struct load_worker *worker,
                               const struct reading *reading,
                               struct pyr_error *reterr)
 {
@@ -56,33 +56,33 @@ static enum pyr_err read_seek(struct load_member *member,
         return err;
     }
     ASSERT(bounds.first < bounds.committed);
-    int64_t offset = prng_between(&member->prng, bounds.first, bounds.committed - 1);
+    int64_t offset = prng_between(&worker->prng, bounds.first, bounds.committed - 1);
     return ops->reader_seek(reading->reader, offset, reterr);
 }
 
 /* Read existing records, for one pass or until the run ends. */
-static enum pyr_err read_stored(struct load_member *member,
+static enum pyr_err read_stored(struct load_worker *worker,
                                 const struct reading *reading,
                                 struct pyr_error *reterr)
 {
-    const struct load_options *options = member->crew->options;
+    const struct load_options *options = worker->workers->options;
     bool is_random = options->order == LOAD_ORDER_RANDOM;
     bool is_one_pass = options->duration_ns == 0 && options->count == 0;
     enum pyr_err err = PYR_OK;
-    uint64_t count = crew_take(member);
+    uint64_t count = worker_claim_records(worker);
     while (err == PYR_OK && count > 0) {
-        uint64_t due_ns = crew_due_ns(member);
-        crew_sleep_until(member, due_ns);
+        uint64_t due_ns = worker_due_ns(worker);
+        worker_sleep_until(worker, due_ns);
         uint64_t records = 0;
         uint64_t bytes = 0;
-        err = is_random ? read_seek(member, reading, reterr) : PYR_OK;
+        err = is_random ? read_seek(worker, reading, reterr) : PYR_OK;
         if (err == PYR_OK) {
             err = read_some(reading, count, &records, &bytes, reterr);
         }
         if (err == PYR_OK) {
-            board_note(member->lane, records, bytes, due_ns, load_now_ns());
-            member->round++;
-            count = crew_take(member);
+            load_stats_record(worker->lane, records, bytes, due_ns, load_now_ns());
+            worker->round++;
+            count = worker_claim_records(worker);
         } else if (err == PYR_ERR_TIMEOUT && !is_random) {
             /* At the end of the log, stop or start over. */
             err = is_one_pass
@@ -94,15 +94,15 @@ static enum pyr_err read_stored(struct load_member *member,
 }
 
 /* Follow the writers and record the end-to-end latency of each record. */
-static enum pyr_err read_tail(struct load_member *member,
+static enum pyr_err read_tail(struct load_worker *worker,
                               const struct reading *reading,
                               struct pyr_error *reterr)
 {
-    struct load_board *board = member->crew->board;
+    struct load_stats *stats = worker->workers->stats;
     enum pyr_err err = PYR_OK;
-    ASSERT(board->run != 0);
+    ASSERT(stats->run != 0);
     for (;;) {
-        bool is_last = atomic_load(&board->writers_left) == 0;
+        bool is_last = atomic_load(&stats->writers_left) == 0;
         struct pyr_record record;
         err = reading->target->ops->reader_next(reading->reader, is_last ? 0 : TAIL_WAIT_MS,
                                                 &record, reterr);
@@ -114,20 +114,20 @@ static enum pyr_err read_tail(struct load_member *member,
         }
         struct load_record view;
         struct bytes value = {record.value, record.value_bytes};
-        bool is_ours = load_record_get(value, &view) == LOAD_RECORD_GOOD && view.run == board->run;
+        bool is_ours = load_record_get(value, &view) == LOAD_RECORD_GOOD && view.run == stats->run;
         if (is_ours) {
-            board_note(member->lane, 1, record.key_bytes + record.value_bytes, view.sent_ns,
-                       load_now_ns());
+            load_stats_record(worker->lane, 1, record.key_bytes + record.value_bytes, view.sent_ns,
+                              load_now_ns());
         }
     }
 }
 
-void crew_read(struct load_member *member)
+void worker_run_reader(struct load_worker *worker)
 {
-    const struct load_options *options = member->crew->options;
-    uint32_t partition = member->number % (uint32_t)options->partitions;
+    const struct load_options *options = worker->workers->options;
+    uint32_t partition = worker->number % (uint32_t)options->partitions;
     bool is_tail = options->mode == LOAD_MODE_MIXED;
-    struct reading reading = {.target = member->crew->target, .partition = partition};
+    struct reading reading = {.target = worker->workers->target, .partition = partition};
     const struct target_ops *ops = reading.target->ops;
     struct target_bounds bounds = {.first = 0};
     struct pyr_error error;
@@ -143,10 +143,10 @@ void crew_read(struct load_member *member)
                                &reading.reader, &error);
     }
     if (err == PYR_OK) {
-        err = is_tail ? read_tail(member, &reading, &error) : read_stored(member, &reading, &error);
+        err = is_tail ? read_tail(worker, &reading, &error) : read_stored(worker, &reading, &error);
     }
     if (err != PYR_OK) {
-        crew_fail(member, "read", partition, &error);
+        worker_fail(worker, "read", partition, &error);
     }
     ops->reader_close(reading.reader);
 }

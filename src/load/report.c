@@ -27,7 +27,7 @@ static struct show sizes_show(const struct load_options *options)
                : show;
 }
 
-void report_work(const struct load_options *options, const struct target_words *words)
+void report_workload(const struct load_options *options, const struct target_description *words)
 {
     uint64_t threads = (uint64_t)options->threads;
     if (options->mode == LOAD_MODE_READ) {
@@ -55,13 +55,13 @@ void report_work(const struct load_options *options, const struct target_words *
     (void)printf("\n");
     (void)printf("  %s %s\n", options->cluster ? "cluster   " : "storage   ", words->place);
     if (options->mode != LOAD_MODE_READ) {
-        (void)printf("  acked      %s\n", words->answered);
+        (void)printf("  acked      %s\n", words->acknowledged);
     }
 }
 
 /* -- Results -- */
 
-void report_tally(const struct load_tally *tally, const char *indent)
+void report_tally(const struct load_totals *tally, const char *indent)
 {
     double seconds = tally_seconds(tally);
     double rate = seconds > 0 ? (double)tally->records / seconds : 0;
@@ -85,7 +85,9 @@ void report_tally(const struct load_tally *tally, const char *indent)
 }
 
 /* Merge the samples from @first up to @end. */
-static struct load_sample samples_join(const struct load_tally *tally, uint64_t first, uint64_t end)
+static struct load_sample samples_join(const struct load_totals *tally,
+                                       uint64_t first,
+                                       uint64_t end)
 {
     ASSERT(first < end);
 
@@ -100,7 +102,7 @@ static struct load_sample samples_join(const struct load_tally *tally, uint64_t 
     return joined;
 }
 
-void report_over_time(const struct load_tally *tally, const char *indent)
+void report_over_time(const struct load_totals *tally, const char *indent)
 {
     uint64_t count = tally_sample_count(tally);
     if (count < 3) {
@@ -142,12 +144,12 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
                  plural(recovery->segments, "segment").text,
                  show_bytes(recovery->bytes_scanned).text, plural(recovery->records, "record").text,
                  plural(recovery->batches, "batch").text);
-    if (recovery->bytes_cut > 0) {
+    if (recovery->bytes_truncated > 0) {
         (void)printf("%struncated %s of torn writes; none of it was acknowledged\n", indent,
-                     show_bytes(recovery->bytes_cut).text);
+                     show_bytes(recovery->bytes_truncated).text);
     }
-    if (recovery->cut_reason[0]) {
-        (void)printf("%s(%s)\n", indent, recovery->cut_reason);
+    if (recovery->truncate_reason[0]) {
+        (void)printf("%s(%s)\n", indent, recovery->truncate_reason);
     }
     if (recovery->indexes_rebuilt > 0) {
         (void)printf("%s%s index%s rebuilt\n", indent, show_count(recovery->indexes_rebuilt).text,
@@ -194,7 +196,7 @@ void report_verify(const struct verify_report *verify, const char *indent)
 
 static void report_interrupted(const struct load_report *report)
 {
-    long long unanswered = atomic_load(&report->board->unanswered);
+    long long unanswered = atomic_load(&report->stats->unacknowledged);
     ASSERT(unanswered >= 0);
     (void)printf("  interrupted");
     if (unanswered > 0) {
@@ -210,10 +212,10 @@ void report_text(const struct load_report *report)
 
     if (report->result) {
         const struct load_result *result = report->result;
-        const struct load_tally *writers = &result->tallies[LANE_ROLE_WRITER];
-        const struct load_tally *readers = &result->tallies[LANE_ROLE_READER];
+        const struct load_totals *writers = &result->tallies[LANE_ROLE_WRITER];
+        const struct load_totals *readers = &result->tallies[LANE_ROLE_READER];
         bool is_read = options->mode == LOAD_MODE_READ;
-        report_work(options, &report->board->words);
+        report_workload(options, &report->stats->description);
         report_tally(is_read ? readers : writers, "  ");
         report_over_time(is_read ? readers : writers, "  ");
         if (options->mode == LOAD_MODE_MIXED) {

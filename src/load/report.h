@@ -17,7 +17,7 @@
 struct load_report {
     const struct load_options *options;
     const struct load_result *result; /* NULL if no load was generated. */
-    const struct load_board *board;
+    const struct load_stats *stats;
     const struct pyr_recovery *recovery;
     const struct verify_report *verify;
 };
@@ -32,10 +32,10 @@ void report_json(const struct load_report *report, FILE *out);
 void report_csv(const struct load_report *report, FILE *out);
 
 /** Print the throughput and latency lines of one role, each prefixed with @indent. */
-void report_tally(const struct load_tally *tally, const char *indent);
+void report_tally(const struct load_totals *tally, const char *indent);
 
 /** Print a bar chart of the throughput over time. */
-void report_over_time(const struct load_tally *tally, const char *indent);
+void report_over_time(const struct load_totals *tally, const char *indent);
 
 /** Print what a recovery found, after @indent. */
 void report_recovery(const struct pyr_recovery *recovery, const char *indent);
@@ -44,6 +44,6 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent);
 void report_verify(const struct verify_report *verify, const char *indent);
 
 /** Print a description of the workload and its target. */
-void report_work(const struct load_options *options, const struct target_words *words);
+void report_workload(const struct load_options *options, const struct target_description *words);
 
 #endif /* LOAD_REPORT_H */

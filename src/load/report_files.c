@@ -33,7 +33,7 @@ static void page_put_json(const char *text, FILE *out)
 }
 
 /* Print the HTML report for one result, or the comparison of two. */
-static void page_put(const struct kept *results, size_t count, FILE *out)
+static void page_put(const struct saved_result *results, size_t count, FILE *out)
 {
     const char *page = (const char *)load_page;
     const char *mark = memmem(page, load_bytes, ">" PAGE_MARK, strlen(">" PAGE_MARK));
@@ -109,7 +109,7 @@ static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *r
 }
 
 static enum pyr_err page_write(const char *path,
-                               const struct kept *results,
+                               const struct saved_result *results,
                                size_t count,
                                struct pyr_error *reterr)
 {
@@ -129,7 +129,7 @@ static enum pyr_err report_write(const struct load_report *report,
     enum load_report_kind kind = load_report_kind(path);
     ASSERT(kind != LOAD_REPORT_UNKNOWN);
     if (kind == LOAD_REPORT_HTML) {
-        const struct kept result = {.name = "", .text = report_to_text(report)};
+        const struct saved_result result = {.name = "", .text = report_to_text(report)};
         enum pyr_err err = result.text
                                ? page_write(path, &result, 1, reterr)
                                : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for '%s'", path);
@@ -163,14 +163,14 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
     if (!options->baseline) {
         return PYR_OK;
     }
-    struct kept baseline = {.name = NULL};
-    enum pyr_err err = kept_read(options->baseline, &baseline, reterr);
+    struct saved_result baseline = {.name = NULL};
+    enum pyr_err err = saved_result_read(options->baseline, &baseline, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "--baseline");
         return err;
     }
     ASSERT(baseline.root != NULL);
-    kept_free(&baseline);
+    saved_result_free(&baseline);
     return PYR_OK;
 }
 
@@ -187,66 +187,66 @@ enum pyr_err results_write(const struct load_report *report, struct pyr_error *r
 /* -- Comparing -- */
 
 /* Print the regressions that exceed --fail-over, and return the exit status. */
-static int compare_judge(const struct load_options *options,
-                         const struct kept *before,
-                         const struct kept *now)
+static int report_regressions(const struct load_options *options,
+                              const struct saved_result *before,
+                              const struct saved_result *now)
 {
     char worse[WORSE_BYTES];
     if (!options->fail_over ||
-        kept_worse(before, now, options->worse_max, worse, sizeof worse) == 0) {
+        saved_result_count_regressions(before, now, options->worse_max, worse, sizeof worse) == 0) {
         return 0;
     }
     (void)fflush(stdout);
     (void)fprintf(stderr, "pyralog-load: worse than '%s' by more than %g%%: %s\n", before->name,
                   options->worse_max, worse);
-    return RESULTS_STATUS_WORSE;
+    return RESULTS_STATUS_REGRESSED;
 }
 
-enum pyr_err results_judge(const struct load_report *report,
-                           int *ret_status,
-                           struct pyr_error *reterr)
+enum pyr_err results_check_baseline(const struct load_report *report,
+                                    int *ret_status,
+                                    struct pyr_error *reterr)
 {
     const struct load_options *options = report->options;
-    struct kept before = {.name = NULL};
-    struct kept now = {.name = NULL};
+    struct saved_result before = {.name = NULL};
+    struct saved_result now = {.name = NULL};
 
-    enum pyr_err err = kept_read(options->baseline, &before, reterr);
+    enum pyr_err err = saved_result_read(options->baseline, &before, reterr);
     char *text = err == PYR_OK ? report_to_text(report) : NULL;
     if (err == PYR_OK) {
-        err = text ? kept_take("this run", text, &now, reterr)
+        err = text ? saved_result_parse("this run", text, &now, reterr)
                    : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a comparison");
     }
     if (err == PYR_OK) {
         if (!options->is_json) {
             (void)printf("compared:\n");
-            kept_compare(&before, &now, stdout);
+            saved_result_compare(&before, &now, stdout);
         }
-        *ret_status = compare_judge(options, &before, &now);
+        *ret_status = report_regressions(options, &before, &now);
     }
-    kept_free(&before);
-    kept_free(&now);
+    saved_result_free(&before);
+    saved_result_free(&now);
     return err;
 }
 
 int results_compare(const struct load_options *options)
 {
-    struct kept results[2] = {{.name = NULL}, {.name = NULL}};
+    struct saved_result results[2] = {{.name = NULL}, {.name = NULL}};
     struct pyr_error error = {.code = PYR_OK};
     int status = 0;
     ASSERT(options->is_compare);
 
-    enum pyr_err err = kept_read(options->compared[0], &results[0], &error);
+    enum pyr_err err = saved_result_read(options->compared[0], &results[0], &error);
     if (err == PYR_OK) {
-        err = kept_read(options->compared[1], &results[1], &error);
+        err = saved_result_read(options->compared[1], &results[1], &error);
     }
     for (size_t index = 0; index < options->reports.count && err == PYR_OK; index++) {
         err = page_write(options->reports.texts[index], results, 2, &error);
     }
     if (err == PYR_OK) {
-        kept_compare(&results[0], &results[1], stdout);
-        status = compare_judge(options, &results[0], &results[1]);
+        saved_result_compare(&results[0], &results[1], stdout);
+        status = report_regressions(options, &results[0], &results[1]);
     }
-    kept_free(&results[0]);
-    kept_free(&results[1]);
+    saved_result_free(&results[0]);
+    saved_result_free(&results[1]);
     return err == PYR_OK ? status : args_fail(load_command(), &error);
 }

@@ -18,8 +18,8 @@
 
 struct run {
     struct load_options options;
-    struct load_board *board;
-    struct load_crew crew;
+    struct load_stats *stats;
+    struct load_workers workers;
     struct load_result *result;
     struct acks acks;
     struct verify_report verify;
@@ -36,9 +36,9 @@ static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_erro
         return err_set_errno(reterr, errno, "--ack-file: open '%s'", path);
     }
     struct stat stat;
-    bool is_begun = fstat(fd, &stat) == 0 && S_ISREG(stat.st_mode) && stat.st_size > 0;
-    size_t bytes = strlen(acks_title());
-    if (!is_begun && write(fd, acks_title(), bytes) != (ssize_t)bytes) {
+    bool has_header = fstat(fd, &stat) == 0 && S_ISREG(stat.st_mode) && stat.st_size > 0;
+    size_t bytes = strlen(acks_header());
+    if (!has_header && write(fd, acks_header(), bytes) != (ssize_t)bytes) {
         enum pyr_err err = err_set_errno(reterr, errno, "--ack-file: write '%s'", path);
         (void)close(fd);
         return err;
@@ -48,45 +48,45 @@ static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_erro
 }
 
 /* Start the workers and monitor them until they finish. The first signal asks them to stop. */
-static enum pyr_err run_members(struct run *run, struct pyr_error *reterr)
+static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return err_set_errno(reterr, errno, "make a pipe");
     }
-    run->crew.done_fd = ends[1];
+    run->workers.done_fd = ends[1];
     const struct load_watch watch = {
         .options = &run->options,
-        .board = run->board,
+        .stats = run->stats,
         .result = run->result,
         .fd = ends[0],
         .signal_fd = run->signal_fd,
         .deadline_ns = UINT64_MAX,
-        .is_live = !run->options.is_quiet && show_is_terminal(stderr),
+        .shows_progress = !run->options.is_quiet && show_is_terminal(stderr),
     };
-    crew_start(&run->crew);
+    workers_start(&run->workers);
     int number = 0;
     enum watch_end end = watch_run(&watch, &number, NULL);
     if (end == WATCH_END_SIGNAL) {
         run->result->was_interrupted = true;
-        atomic_store(&run->board->must_stop, true);
+        atomic_store(&run->stats->must_stop, true);
         end = watch_run(&watch, &number, NULL);
     }
     if (end == WATCH_END_SIGNAL) {
         watch_signal_die(number); /* A second signal ends the process like a crash. */
     }
-    crew_join(&run->crew);
-    board_collect_end(run->board, run->result);
+    workers_join(&run->workers);
+    load_stats_finish(run->stats, run->result);
     (void)close(ends[0]);
-    return board_failure(run->board, reterr) ? reterr->code : PYR_OK;
+    return load_stats_failure(run->stats, reterr) ? reterr->code : PYR_OK;
 }
 
 /* Read back and verify the records of this run. */
 static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
 {
     const struct load_options *options = &run->options;
-    struct load_target *target = run->crew.target;
-    enum pyr_err err = crew_acks(&run->crew, &run->acks, reterr);
+    struct load_target *target = run->workers.target;
+    enum pyr_err err = workers_acks(&run->workers, &run->acks, reterr);
     /* Records that were acknowledged from memory may not be readable until they are synced. */
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = target->ops->sync(target, (uint32_t)index, reterr);
@@ -101,13 +101,13 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
 static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
 {
     struct load_options *options = &run->options;
-    enum pyr_err err = board_create(options, &run->board, reterr);
+    enum pyr_err err = load_stats_create(options, &run->stats, reterr);
     run->result = err == PYR_OK ? calloc(1, sizeof *run->result) : NULL;
     if (err == PYR_OK && !run->result) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the measurements");
     }
     if (err == PYR_OK) {
-        err = crew_open(options, run->board, &run->crew, reterr);
+        err = workers_open(options, run->stats, &run->workers, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -115,13 +115,13 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
     ASSERT(run->ack_fd == -1);
     if (options->ack_file) {
         err = ack_file_open(options->ack_file, &run->ack_fd, reterr);
-        run->crew.ack_fd = run->ack_fd;
+        run->workers.ack_fd = run->ack_fd;
     }
     if (err == PYR_OK) {
-        err = run_members(run, reterr);
+        err = run_workers(run, reterr);
     }
     /* If the user interrupted an unresponsive cluster, do not wait for it again to verify. */
-    bool is_stuck = run->result->was_interrupted && atomic_load(&run->board->unanswered) > 0;
+    bool is_stuck = run->result->was_interrupted && atomic_load(&run->stats->unacknowledged) > 0;
     return err == PYR_OK && options->must_verify && !is_stuck ? run_verify(run, reterr) : err;
 }
 
@@ -135,7 +135,7 @@ static bool result_has_records(const struct load_result *result)
 
 /* Print and write the results of @run, and set the exit status. */
 static enum pyr_err run_report(const struct run *run,
-                               bool is_whole,
+                               bool is_complete,
                                int *ret_status,
                                struct pyr_error *reterr)
 {
@@ -143,8 +143,8 @@ static enum pyr_err run_report(const struct run *run,
     const struct load_report report = {
         .options = options,
         .result = run->result,
-        .board = run->board,
-        .recovery = options->cluster ? NULL : &run->board->recovery,
+        .stats = run->stats,
+        .recovery = options->cluster ? NULL : &run->stats->recovery,
         .verify = run->has_verified ? &run->verify : NULL,
     };
     if (options->is_json) {
@@ -154,8 +154,8 @@ static enum pyr_err run_report(const struct run *run,
     }
     enum pyr_err err = results_write(&report, reterr);
     int status = run->result->was_interrupted ? 1 : 0;
-    if (err == PYR_OK && options->baseline && is_whole && status == 0) {
-        err = results_judge(&report, &status, reterr);
+    if (err == PYR_OK && options->baseline && is_complete && status == 0) {
+        err = results_check_baseline(&report, &status, reterr);
     }
     bool has_failed = report.verify && !verify_has_passed(report.verify);
     ASSERT(!has_failed || options->must_verify);
@@ -165,7 +165,7 @@ static enum pyr_err run_report(const struct run *run,
 
 int load_run(const struct load_options *options)
 {
-    struct run run = {.options = *options, .ack_fd = -1, .crew = {.ack_fd = -1}};
+    struct run run = {.options = *options, .ack_fd = -1, .workers = {.ack_fd = -1}};
     struct pyr_error error = {.code = PYR_OK};
     struct pyr_error report_error = {.code = PYR_OK};
     ASSERT(!options->is_demo);
@@ -180,7 +180,7 @@ int load_run(const struct load_options *options)
     if (run.result && (err == PYR_OK || result_has_records(run.result))) {
         report_err = run_report(&run, err == PYR_OK, &status, &report_error);
     }
-    crew_close(&run.crew);
+    workers_close(&run.workers);
     if (err != PYR_OK || report_err != PYR_OK) {
         status = args_fail(load_command(), err != PYR_OK ? &error : &report_error);
     }
@@ -189,7 +189,7 @@ int load_run(const struct load_options *options)
     }
     acks_deinit(&run.acks);
     free(run.result);
-    board_destroy(run.board);
+    load_stats_destroy(run.stats);
     return status;
 }
 

@@ -93,7 +93,7 @@ enum pyr_err load_sizes_parse(const char *text,
     return err;
 }
 
-int64_t load_sizes_draw(const struct load_sizes *sizes, struct prng *prng)
+int64_t load_sizes_sample(const struct load_sizes *sizes, struct prng *prng)
 {
     ASSERT(sizes->count > 0);
 

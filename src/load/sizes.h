@@ -35,6 +35,6 @@ MUST_CHECK enum pyr_err load_sizes_parse(const char *text,
                                          struct pyr_error *reterr);
 
 /** Return a random record size. */
-int64_t load_sizes_draw(const struct load_sizes *sizes, struct prng *prng);
+int64_t load_sizes_sample(const struct load_sizes *sizes, struct prng *prng);
 
 #endif /* LOAD_SIZES_H */

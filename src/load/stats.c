@@ -19,13 +19,13 @@ uint64_t load_now_ns(void)
 
 /* -- Shared memory -- */
 
-static size_t board_bytes(uint32_t lane_count)
+static size_t stats_bytes(uint32_t lane_count)
 {
-    return sizeof(struct load_board) + lane_count * sizeof(struct load_lane);
+    return sizeof(struct load_stats) + lane_count * sizeof(struct load_lane);
 }
 
 /* Acquire @lock. If its holder was killed, only that holder's last operation is lost. */
-static void lock_take(pthread_mutex_t *lock)
+static void lock_acquire(pthread_mutex_t *lock)
 {
     int error = pthread_mutex_lock(lock);
     if (error == EOWNERDEAD) {
@@ -34,97 +34,97 @@ static void lock_take(pthread_mutex_t *lock)
     ASSERT(error == 0);
 }
 
-static void lock_give(pthread_mutex_t *lock)
+static void lock_release(pthread_mutex_t *lock)
 {
     int error = pthread_mutex_unlock(lock);
     ASSERT(error == 0);
 }
 
-static void locks_init(struct load_board *board)
+static void locks_init(struct load_stats *stats)
 {
     pthread_mutexattr_t kind;
     int error = pthread_mutexattr_init(&kind);
     error = error ? error : pthread_mutexattr_setpshared(&kind, PTHREAD_PROCESS_SHARED);
     error = error ? error : pthread_mutexattr_setrobust(&kind, PTHREAD_MUTEX_ROBUST);
-    error = error ? error : pthread_mutex_init(&board->error_lock, &kind);
-    for (uint32_t index = 0; index < board->lane_count && !error; index++) {
-        error = pthread_mutex_init(&board->lanes[index].lock, &kind);
+    error = error ? error : pthread_mutex_init(&stats->error_lock, &kind);
+    for (uint32_t index = 0; index < stats->lane_count && !error; index++) {
+        error = pthread_mutex_init(&stats->lanes[index].lock, &kind);
     }
     ASSERT(error == 0);
     (void)pthread_mutexattr_destroy(&kind);
 }
 
-enum pyr_err board_create(const struct load_options *options,
-                          struct load_board **ret_board,
-                          struct pyr_error *reterr)
+enum pyr_err load_stats_create(const struct load_options *options,
+                               struct load_stats **ret_stats,
+                               struct pyr_error *reterr)
 {
     uint32_t writers = load_writer_count(options);
     uint32_t lane_count = writers + load_reader_count(options);
 
-    void *memory = mmap(NULL, board_bytes(lane_count), PROT_READ | PROT_WRITE,
+    void *memory = mmap(NULL, stats_bytes(lane_count), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
         return err_set_errno(reterr, errno, "allocate statistics for %u threads", lane_count);
     }
-    struct load_board *board = memory;
-    board->lane_count = lane_count;
-    atomic_init(&board->writers_left, (int)writers);
+    struct load_stats *stats = memory;
+    stats->lane_count = lane_count;
+    atomic_init(&stats->writers_left, (int)writers);
     for (uint32_t index = 0; index < lane_count; index++) {
-        board->lanes[index].role = index < writers ? LANE_ROLE_WRITER : LANE_ROLE_READER;
+        stats->lanes[index].role = index < writers ? LANE_ROLE_WRITER : LANE_ROLE_READER;
     }
-    locks_init(board);
-    *ret_board = board;
+    locks_init(stats);
+    *ret_stats = stats;
     return PYR_OK;
 }
 
-void board_destroy(struct load_board *board)
+void load_stats_destroy(struct load_stats *stats)
 {
-    if (!board) {
+    if (!stats) {
         return;
     }
-    int result = munmap(board, board_bytes(board->lane_count));
+    int result = munmap(stats, stats_bytes(stats->lane_count));
     ASSERT(result == 0);
 }
 
 /* -- Writing -- */
 
-void board_note(struct load_lane *lane,
-                uint64_t records,
-                uint64_t bytes,
-                uint64_t begin_ns,
-                uint64_t end_ns)
+void load_stats_record(struct load_lane *lane,
+                       uint64_t records,
+                       uint64_t bytes,
+                       uint64_t begin_ns,
+                       uint64_t end_ns)
 {
     ASSERT(end_ns > 0);
 
-    lock_take(&lane->lock);
+    lock_acquire(&lane->lock);
     lane->records += records;
     lane->bytes += bytes;
     lane->end_ns = end_ns;
     histogram_record(&lane->latency, end_ns > begin_ns ? end_ns - begin_ns : 0, 1);
-    lock_give(&lane->lock);
+    lock_release(&lane->lock);
 }
 
-void board_fail(struct load_board *board, const struct pyr_error *error)
+void load_stats_fail(struct load_stats *stats, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
 
-    lock_take(&board->error_lock);
-    if (!board->has_failed) {
-        board->error = *error;
-        board->has_failed = true;
+    lock_acquire(&stats->error_lock);
+    if (!stats->has_failed) {
+        stats->error = *error;
+        stats->has_failed = true;
     }
-    lock_give(&board->error_lock);
-    atomic_store(&board->must_stop, true);
+    lock_release(&stats->error_lock);
+    atomic_store(&stats->must_stop, true);
 }
 
-bool board_failure(struct load_board *board, struct pyr_error *ret_error)
+bool load_stats_failure(struct load_stats *stats, struct pyr_error *ret_error)
 {
-    lock_take(&board->error_lock);
-    bool has_failed = board->has_failed;
+    lock_acquire(&stats->error_lock);
+    bool has_failed = stats->has_failed;
     if (has_failed) {
-        *ret_error = board->error;
+        *ret_error = stats->error;
     }
-    lock_give(&board->error_lock);
+    lock_release(&stats->error_lock);
     ASSERT(!has_failed || ret_error->code != PYR_OK);
     return has_failed;
 }
@@ -133,7 +133,7 @@ bool board_failure(struct load_board *board, struct pyr_error *ret_error)
 
 /* Merge adjacent samples. Percentiles cannot be merged exactly: p50 becomes the mean weighted by
  * records, and p99 becomes the higher value, which is an upper bound. */
-static void samples_fold(struct load_tally *tally)
+static void merge_samples(struct load_totals *tally)
 {
     ASSERT(tally->sample_count == LOAD_SAMPLES_MAX);
 
@@ -158,12 +158,12 @@ static void samples_fold(struct load_tally *tally)
 }
 
 /* Finish the current sample of @tally, unless it is empty. */
-static void sample_close(struct load_tally *tally)
+static void sample_close(struct load_totals *tally)
 {
-    struct load_sample *sample = &tally->under_way;
-    const struct histogram *latency = &tally->under_way_latency;
+    struct load_sample *sample = &tally->current;
+    const struct histogram *latency = &tally->current_latency;
     ASSERT(tally->sample_count < LOAD_SAMPLES_MAX);
-    if (tally->under_way_seconds == 0) {
+    if (tally->current_seconds == 0) {
         return;
     }
     sample->p50_ns = histogram_percentile(latency, 50);
@@ -171,15 +171,15 @@ static void sample_close(struct load_tally *tally)
     sample->max_ns = latency->max;
     tally->samples[tally->sample_count++] = *sample;
     *sample = (struct load_sample){.end_ns = 0};
-    histogram_clear(&tally->under_way_latency);
-    tally->under_way_seconds = 0;
+    histogram_clear(&tally->current_latency);
+    tally->current_seconds = 0;
     if (tally->sample_count == LOAD_SAMPLES_MAX) {
-        samples_fold(tally);
+        merge_samples(tally);
     }
 }
 
 /* Finish the current second of @tally at @now_ns. */
-static void second_close(struct load_tally *tally, uint64_t now_ns)
+static void second_close(struct load_totals *tally, uint64_t now_ns)
 {
     ASSERT(now_ns >= tally->second_begin_ns);
 
@@ -193,12 +193,12 @@ static void second_close(struct load_tally *tally, uint64_t now_ns)
         .p99_ns = histogram_percentile(latency, 99),
         .max_ns = latency->max,
     };
-    tally->under_way.end_ns = tally->latest.end_ns;
-    tally->under_way.duration_ns += tally->latest.duration_ns;
-    tally->under_way.records += tally->latest.records;
-    tally->under_way.bytes += tally->latest.bytes;
-    tally->under_way_seconds++;
-    histogram_merge(&tally->under_way_latency, latency);
+    tally->current.end_ns = tally->latest.end_ns;
+    tally->current.duration_ns += tally->latest.duration_ns;
+    tally->current.records += tally->latest.records;
+    tally->current.bytes += tally->latest.bytes;
+    tally->current_seconds++;
+    histogram_merge(&tally->current_latency, latency);
     histogram_merge(&tally->latency, latency);
     tally->records += tally->second_records;
     tally->bytes += tally->second_bytes;
@@ -206,15 +206,15 @@ static void second_close(struct load_tally *tally, uint64_t now_ns)
     tally->second_records = 0;
     tally->second_bytes = 0;
     histogram_clear(&tally->second_latency);
-    if (tally->under_way_seconds >= tally->sample_seconds) {
+    if (tally->current_seconds >= tally->sample_seconds) {
         sample_close(tally);
     }
 }
 
 /* Move the measurements of @lane to @tally. */
-static void lane_collect(struct load_lane *lane, struct load_tally *tally)
+static void lane_collect(struct load_lane *lane, struct load_totals *tally)
 {
-    lock_take(&lane->lock);
+    lock_acquire(&lane->lock);
     tally->second_records += lane->records;
     tally->second_bytes += lane->bytes;
     tally->end_ns = lane->end_ns > tally->end_ns ? lane->end_ns : tally->end_ns;
@@ -224,12 +224,12 @@ static void lane_collect(struct load_lane *lane, struct load_tally *tally)
     }
     lane->records = 0;
     lane->bytes = 0;
-    lock_give(&lane->lock);
+    lock_release(&lane->lock);
     ASSERT(lane->role < LANE_ROLE_COUNT);
 }
 
 /* Start measuring. With a warm-up, start at @now_ns and discard earlier measurements. */
-static void tally_begin(struct load_tally *tally,
+static void tally_begin(struct load_totals *tally,
                         uint64_t start_ns,
                         bool has_warmup,
                         uint64_t now_ns)
@@ -245,20 +245,20 @@ static void tally_begin(struct load_tally *tally,
     }
 }
 
-void board_collect(struct load_board *board,
-                   struct load_result *result,
-                   uint64_t now_ns,
-                   uint64_t warm_until_ns)
+void load_stats_collect(struct load_stats *stats,
+                        struct load_result *result,
+                        uint64_t now_ns,
+                        uint64_t warm_until_ns)
 {
-    for (uint32_t index = 0; index < board->lane_count; index++) {
-        struct load_lane *lane = &board->lanes[index];
+    for (uint32_t index = 0; index < stats->lane_count; index++) {
+        struct load_lane *lane = &stats->lanes[index];
         lane_collect(lane, &result->tallies[lane->role]);
     }
     bool becomes_warm = !result->is_warm && now_ns >= warm_until_ns;
     for (int role = 0; role < LANE_ROLE_COUNT; role++) {
-        struct load_tally *tally = &result->tallies[role];
+        struct load_totals *tally = &result->tallies[role];
         if (!result->is_warm) {
-            tally_begin(tally, board->start_ns, warm_until_ns > board->start_ns, now_ns);
+            tally_begin(tally, stats->start_ns, warm_until_ns > stats->start_ns, now_ns);
         }
         if (now_ns >= tally->second_begin_ns + NS_PER_S) {
             second_close(tally, now_ns);
@@ -267,18 +267,18 @@ void board_collect(struct load_board *board,
     result->is_warm |= becomes_warm;
 }
 
-void board_collect_end(struct load_board *board, struct load_result *result)
+void load_stats_finish(struct load_stats *stats, struct load_result *result)
 {
-    for (uint32_t index = 0; index < board->lane_count; index++) {
-        struct load_lane *lane = &board->lanes[index];
+    for (uint32_t index = 0; index < stats->lane_count; index++) {
+        struct load_lane *lane = &stats->lanes[index];
         lane_collect(lane, &result->tallies[lane->role]);
     }
     for (int role = 0; role < LANE_ROLE_COUNT; role++) {
-        struct load_tally *tally = &result->tallies[role];
+        struct load_totals *tally = &result->tallies[role];
         if (tally->begin_ns == 0) {
             /* The run ended before the first collection. */
-            tally->begin_ns = board->start_ns;
-            tally->second_begin_ns = board->start_ns;
+            tally->begin_ns = stats->start_ns;
+            tally->second_begin_ns = stats->start_ns;
         }
         if (tally->second_records > 0) {
             bool is_later = tally->end_ns > tally->second_begin_ns;
@@ -290,19 +290,19 @@ void board_collect_end(struct load_board *board, struct load_result *result)
 
 /* -- Reading the tallies -- */
 
-uint64_t tally_sample_count(const struct load_tally *tally)
+uint64_t tally_sample_count(const struct load_totals *tally)
 {
     ASSERT(tally->sample_count == 0 || tally->begin_ns > 0);
     return tally->sample_count;
 }
 
-const struct load_sample *tally_sample(const struct load_tally *tally, uint64_t index)
+const struct load_sample *tally_sample(const struct load_totals *tally, uint64_t index)
 {
     ASSERT(index < tally_sample_count(tally));
     return &tally->samples[index];
 }
 
-double tally_seconds(const struct load_tally *tally)
+double tally_seconds(const struct load_totals *tally)
 {
     if (tally->end_ns <= tally->begin_ns) {
         return 0;

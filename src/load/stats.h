@@ -3,7 +3,7 @@
  * Statistics that the worker threads record and the reporting thread collects.
  *
  *   writer 0 --> lane 0 --\
- *   writer 1 --> lane 1 ----> board_collect, five times a second --> totals and per-second samples
+ *   writer 1 --> lane 1 ----> load_stats_collect, five times a second --> totals and per-second samples
  *   reader 0 --> lane 2 --/
  *
  * A lane holds one thread's counters, under a lock that only the reporter competes for. The
@@ -36,18 +36,18 @@ struct load_lane {
     struct histogram latency;
 };
 
-struct load_board {
+struct load_stats {
     atomic_bool must_stop;   /* Written by the reporter. */
     atomic_bool has_started; /* The store is open and start_ns is set. */
     uint64_t start_ns;
     atomic_llong records_taken; /* Records claimed toward --count. */
     atomic_int writers_left;
-    atomic_llong unanswered;    /* Appends that were abandoned after an interrupt. */
-    int64_t started_ms;         /* Wall-clock time. */
-    pthread_mutex_t error_lock; /* Guards the next two fields. */
+    atomic_llong unacknowledged; /* Appends that were abandoned after an interrupt. */
+    int64_t started_ms;          /* Wall-clock time. */
+    pthread_mutex_t error_lock;  /* Guards the next two fields. */
     bool has_failed;
     struct pyr_error error; /* The first error. */
-    struct target_words words;
+    struct target_description description;
     struct pyr_recovery recovery;
     uint32_t run;
     uint32_t lane_count;
@@ -70,7 +70,7 @@ struct load_sample {
 };
 
 /* The accumulated results of all writers, or of all readers. */
-struct load_tally {
+struct load_totals {
     uint64_t records;
     uint64_t bytes;
     uint64_t begin_ns; /* When measurement started. */
@@ -83,60 +83,60 @@ struct load_tally {
     struct histogram second_latency;
     struct load_sample latest; /* The last complete second. */
     /* The current sample. */
-    struct load_sample under_way;
-    struct histogram under_way_latency;
-    uint32_t under_way_seconds;
+    struct load_sample current;
+    struct histogram current_latency;
+    uint32_t current_seconds;
     uint32_t sample_seconds; /* The sample interval; 0 means 1. */
     struct load_sample samples[LOAD_SAMPLES_MAX];
     uint64_t sample_count;
 };
 
 struct load_result {
-    struct load_tally tallies[LANE_ROLE_COUNT];
+    struct load_totals tallies[LANE_ROLE_COUNT];
     bool is_warm; /* The warm-up is over. */
     bool was_interrupted;
 };
 
-/** Create the shared statistics for @options. The caller must call board_destroy(). */
-MUST_CHECK enum pyr_err board_create(const struct load_options *options,
-                                     struct load_board **ret_board,
-                                     struct pyr_error *reterr);
+/** Create the shared statistics for @options. The caller must call load_stats_destroy(). */
+MUST_CHECK enum pyr_err load_stats_create(const struct load_options *options,
+                                          struct load_stats **ret_stats,
+                                          struct pyr_error *reterr);
 
-/** Free @board (NULL does nothing). */
-void board_destroy(struct load_board *board);
+/** Free @stats (NULL does nothing). */
+void load_stats_destroy(struct load_stats *stats);
 
 /** Record in @lane an operation of @records records and @bytes bytes that ran from @begin_ns to
  * @end_ns. */
-void board_note(struct load_lane *lane,
-                uint64_t records,
-                uint64_t bytes,
-                uint64_t begin_ns,
-                uint64_t end_ns);
+void load_stats_record(struct load_lane *lane,
+                       uint64_t records,
+                       uint64_t bytes,
+                       uint64_t begin_ns,
+                       uint64_t end_ns);
 
 /** Record a failure and tell all workers to stop. Only the first error is kept. */
-void board_fail(struct load_board *board, const struct pyr_error *error);
+void load_stats_fail(struct load_stats *stats, const struct pyr_error *error);
 
 /** Return whether a failure was recorded, and if so, copy it to *@ret_error. */
-bool board_failure(struct load_board *board, struct pyr_error *ret_error);
+bool load_stats_failure(struct load_stats *stats, struct pyr_error *ret_error);
 
 /** Add the measurements since the last call to @result. Measurements before @warm_until_ns are
  * discarded. */
-void board_collect(struct load_board *board,
-                   struct load_result *result,
-                   uint64_t now_ns,
-                   uint64_t warm_until_ns);
+void load_stats_collect(struct load_stats *stats,
+                        struct load_result *result,
+                        uint64_t now_ns,
+                        uint64_t warm_until_ns);
 
 /** Collect the final measurements and close the last sample. */
-void board_collect_end(struct load_board *board, struct load_result *result);
+void load_stats_finish(struct load_stats *stats, struct load_result *result);
 
 /** Return sample @index of @tally, 0 being the oldest. */
-const struct load_sample *tally_sample(const struct load_tally *tally, uint64_t index);
+const struct load_sample *tally_sample(const struct load_totals *tally, uint64_t index);
 
 /** Return how many samples @tally has. */
-uint64_t tally_sample_count(const struct load_tally *tally);
+uint64_t tally_sample_count(const struct load_totals *tally);
 
 /** Return the measured duration of @tally in seconds. */
-double tally_seconds(const struct load_tally *tally);
+double tally_seconds(const struct load_totals *tally);
 
 /** Return the monotonic clock in nanoseconds. */
 uint64_t load_now_ns(void);

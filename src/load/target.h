@@ -14,10 +14,10 @@
 #include "load/options.h"
 
 /* A description of the target for the report. */
-struct target_words {
-    char place[256];    /* Its location and storage settings. */
-    char answered[160]; /* Completes "an append is acknowledged ...". */
-    char sync[24];      /* The policy, as --sync names it. */
+struct target_description {
+    char place[256];        /* Its location and storage settings. */
+    char acknowledged[160]; /* Completes "an append is acknowledged ...". */
+    char sync[24];          /* The policy, as --sync names it. */
 };
 
 /* Records that a writer appends together. */
@@ -102,7 +102,7 @@ struct target_ops {
 struct load_target {
     const struct target_ops *ops;
     struct pyr_recovery recovery; /* Embedded stores only. */
-    struct target_words words;
+    struct target_description description;
     const atomic_bool *must_stop; /* When it becomes true, waits end soon. May be NULL. */
 };
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The cluster target. Each writer has its own idempotent producer per partition and, up to
- * LINKS_MAX, its own connection. An append without a response is retried with the same sequence
+ * CONNECTIONS_PER_NODE_MAX, its own connection. An append without a response is retried with the same sequence
  * number, so verification still passes if nodes fail during the run.
  */
 #include <errno.h>
@@ -23,9 +23,9 @@
 #include "record/compress.h"
 
 enum {
-    LINKS_MAX = 64,
-    LOOK_MS = 100,     /* How often a waiting thread checks for a stop request. */
-    PARTING_LOOKS = 5, /* How many more such intervals it then waits. */
+    CONNECTIONS_PER_NODE_MAX = 64,
+    STOP_POLL_MS = 100,   /* How often a waiting thread checks for a stop request. */
+    STOP_GRACE_POLLS = 5, /* How many more such intervals it then waits. */
 };
 
 /* An append in flight. */
@@ -39,7 +39,7 @@ struct lane {
     struct client_producer **producers; /* One per partition, created on first use. */
     struct lane_append *appends;        /* A ring buffer. */
     uint64_t started;
-    uint64_t taken;             /* Appends whose result has been collected. */
+    uint64_t completed;         /* Appends whose result has been collected. */
     struct adaptive adaptive;   /* Tracks whether compression is worthwhile. */
     struct bytes_mut workspace; /* For compression; empty if that is off. */
 };
@@ -47,7 +47,7 @@ struct lane {
 struct cluster_target {
     struct load_target target; /* Must be the first field. */
     struct load_options *options;
-    struct reach reach;
+    struct cli_session reach;
     struct client_topic *topic;
     struct lane *lanes;
     uint32_t lane_count;
@@ -104,11 +104,11 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
 }
 
 /* Return the producer of @lane for @partition, creating it on first use. */
-static enum pyr_err producer_take(struct cluster_target *cluster,
-                                  uint32_t lane,
-                                  uint32_t partition,
-                                  struct client_producer **ret_producer,
-                                  struct pyr_error *reterr)
+static enum pyr_err get_producer(struct cluster_target *cluster,
+                                 uint32_t lane,
+                                 uint32_t partition,
+                                 struct client_producer **ret_producer,
+                                 struct pyr_error *reterr)
 {
     struct client_producer **producer = &cluster->lanes[lane].producers[partition];
     struct client *client = cluster->reach.client;
@@ -139,9 +139,9 @@ static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
 }
 
 /* Convert the client error @why into the error that the user sees. */
-static enum pyr_err failure_tell(struct cluster_target *cluster,
-                                 const struct pyr_error *why,
-                                 struct pyr_error *reterr)
+static enum pyr_err convert_error(struct cluster_target *cluster,
+                                  const struct pyr_error *why,
+                                  struct pyr_error *reterr)
 {
     bool is_late = why->code == PYR_ERR_TIMEOUT || why->code == PYR_ERR_NOT_LEADER;
     ASSERT(why->code != PYR_OK);
@@ -159,12 +159,12 @@ static enum pyr_err failure_tell(struct cluster_target *cluster,
 static void lane_append_end(struct cluster_target *cluster, struct lane_append *append)
 {
     const atomic_bool *must_stop = cluster->target.must_stop;
-    int looks = 0;
-    while (looks < PARTING_LOOKS && !lane_append_wait(append, LOOK_MS * NS_PER_MS)) {
-        looks += must_stop && atomic_load(must_stop) ? 1 : 0;
+    int polls = 0;
+    while (polls < STOP_GRACE_POLLS && !lane_append_wait(append, STOP_POLL_MS * NS_PER_MS)) {
+        polls += must_stop && atomic_load(must_stop) ? 1 : 0;
     }
-    if (looks == PARTING_LOOKS) {
-        client_call_hurry(cluster->reach.client, &append->append.call);
+    if (polls == STOP_GRACE_POLLS) {
+        client_call_cancel(cluster->reach.client, &append->append.call);
         bool has_ended = lane_append_wait(append, -1);
         ASSERT(has_ended);
     }
@@ -179,17 +179,17 @@ static enum pyr_err cluster_wait(struct load_target *target,
     struct lane *lane = &cluster->lanes[append->lane];
     struct lane_append *waited = append->state;
     const struct client_append *done = &waited->append;
-    ASSERT(lane->taken < lane->started);
+    ASSERT(lane->completed < lane->started);
 
     if (timeout_ns < 0) {
         lane_append_end(cluster, waited);
     } else if (!lane_append_wait(waited, timeout_ns)) {
         return PYR_ERR_TIMEOUT;
     }
-    lane->taken++;
+    lane->completed++;
     append->offset = done->receipt.offset;
     append->offset_end = done->receipt.offset_end;
-    return done->error.code == PYR_OK ? PYR_OK : failure_tell(cluster, &done->error, reterr);
+    return done->error.code == PYR_OK ? PYR_OK : convert_error(cluster, &done->error, reterr);
 }
 
 static enum pyr_err cluster_append(struct load_target *target,
@@ -204,7 +204,7 @@ static enum pyr_err cluster_append(struct load_target *target,
     struct client_batch made;
     ASSERT(batch->lane < cluster->lane_count);
 
-    enum pyr_err err = producer_take(cluster, batch->lane, batch->partition, &producer, reterr);
+    enum pyr_err err = get_producer(cluster, batch->lane, batch->partition, &producer, reterr);
     if (err == PYR_OK) {
         err = batch_make(cluster, batch, &made, reterr);
     }
@@ -212,7 +212,7 @@ static enum pyr_err cluster_append(struct load_target *target,
         return err;
     }
     if (lane->workspace.data) {
-        client_batch_pack(cluster->reach.client, &made, &lane->adaptive, lane->workspace);
+        client_batch_compress(cluster->reach.client, &made, &lane->adaptive, lane->workspace);
     }
     next->append = (struct client_append){.done = lane_append_done, .ctx = next};
     *ret_append = (struct target_append){.lane = batch->lane,
@@ -248,12 +248,13 @@ static enum pyr_err cluster_bounds(struct load_target *target,
     struct client_partition *asked = client_topic_partition(client, cluster->topic, partition);
     struct pyr_error error = {.code = PYR_OK};
     enum pyr_err err =
-        client_find(client, asked, CLIENT_PLACE_START, 0, &ret_bounds->first, &error);
+        client_find_offset(client, asked, CLIENT_POSITION_START, 0, &ret_bounds->first, &error);
     if (err == PYR_OK) {
-        err = client_find(client, asked, CLIENT_PLACE_END, 0, &ret_bounds->committed, &error);
+        err = client_find_offset(client, asked, CLIENT_POSITION_END, 0, &ret_bounds->committed,
+                                 &error);
     }
     ASSERT(err != PYR_OK || ret_bounds->first <= ret_bounds->committed);
-    return err == PYR_OK ? PYR_OK : failure_tell(cluster, &error, reterr);
+    return err == PYR_OK ? PYR_OK : convert_error(cluster, &error, reterr);
 }
 
 static enum pyr_err cluster_reader_seek(struct target_reader *reader,
@@ -355,11 +356,11 @@ static void cluster_reader_close(struct target_reader *reader)
 /* Cancel the appends of @lane that are still in flight after a failure. */
 static void lane_end(struct cluster_target *cluster, struct lane *lane)
 {
-    ASSERT(lane->taken <= lane->started);
-    for (; lane->taken < lane->started; lane->taken++) {
-        struct lane_append *append = &lane->appends[lane->taken % cluster->appends_max];
+    ASSERT(lane->completed <= lane->started);
+    for (; lane->completed < lane->started; lane->completed++) {
+        struct lane_append *append = &lane->appends[lane->completed % cluster->appends_max];
         if (!lane_append_wait(append, 0)) {
-            client_call_hurry(cluster->reach.client, &append->append.call);
+            client_call_cancel(cluster->reach.client, &append->append.call);
             bool has_ended = lane_append_wait(append, -1);
             ASSERT(has_ended);
         }
@@ -390,7 +391,7 @@ static void cluster_close(struct load_target *target)
     if (cluster->reach.client) {
         client_topic_close(cluster->reach.client, cluster->topic);
     }
-    reach_close(&cluster->reach);
+    connect_close(&cluster->reach);
     free(cluster->lanes);
     free(cluster);
 }
@@ -398,7 +399,7 @@ static void cluster_close(struct load_target *target)
 /* Allocate the compression workspace of @lane if needed. Return false if out of memory. */
 static bool workspace_make(struct lane *lane, const struct load_options *options)
 {
-    size_t bytes = compress_pack_workspace_bytes() + COMPRESS_WORKSPACE_ALIGNMENT;
+    size_t bytes = compress_encode_workspace_bytes() + COMPRESS_WORKSPACE_ALIGNMENT;
     ASSERT(!lane->workspace.data);
     if (options->compression != PYR_COMPRESSION_LZ4) {
         return true;
@@ -433,10 +434,10 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
 static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = reach_uuid(&cluster->reach),
+        .as.topic_create = {.request = connect_request_id(&cluster->reach),
                             .name = bytes_of_text(options->topic),
                             .partition_count =
                                 options->partitions > 0 ? (uint32_t)options->partitions : 1,
@@ -444,13 +445,13 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                                          .sync_interval_ms = options->sync_interval_ms},
                             .timeout_ms = cluster->reach.timeout_ms}};
     ASSERT(options->mode != LOAD_MODE_READ);
-    enum pyr_err err = client_ask(cluster->reach.client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(cluster->reach.client, &call, &message, NULL, reterr);
     client_call_release(cluster->reach.client, &call);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 
 /* Describe @topic and its acknowledgement guarantee for the report. */
-static void topic_words(struct cluster_target *cluster, const struct wire_topic *topic)
+static void describe_guarantees(struct cluster_target *cluster, const struct wire_topic *topic)
 {
     static const char *const early[] = {
         [CLIENT_ACKS_LEADER] = "when the leader has it in memory",
@@ -458,8 +459,8 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
     };
     const struct load_options *options = cluster->options;
     const struct wire_settings *settings = &topic->settings;
-    struct target_words *words = &cluster->target.words;
-    const char *copies = settings->write_quorum == 1 ? "has it" : "have it";
+    struct target_description *words = &cluster->target.description;
+    const char *verb = settings->write_quorum == 1 ? "has it" : "have it";
 
     (void)snprintf(words->place, sizeof words->place,
                    "topic %s of %s: %" PRIu32 " partition%s, %" PRIu32 " replica%s", options->topic,
@@ -467,16 +468,16 @@ static void topic_words(struct cluster_target *cluster, const struct wire_topic 
                    settings->replication_factor, settings->replication_factor == 1 ? "" : "s");
     (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
     if (options->acks != CLIENT_ACKS_ALL) {
-        (void)snprintf(words->answered, sizeof words->answered, "%s", early[options->acks]);
+        (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", early[options->acks]);
         return;
     }
-    int bytes = snprintf(words->answered, sizeof words->answered,
+    int bytes = snprintf(words->acknowledged, sizeof words->acknowledged,
                          "when %" PRIu32 " of %" PRIu32 " replicas %s %s", settings->write_quorum,
-                         settings->replication_factor, copies,
+                         settings->replication_factor, verb,
                          settings->sync == PYR_SYNC_ALWAYS ? "on stable storage" : "in memory");
     if (settings->sync != PYR_SYNC_ALWAYS) {
         uint32_t most_ms = (uint32_t)(REPLICA_SYNC_NS_MAX / NS_PER_MS);
-        (void)snprintf(words->answered + bytes, sizeof words->answered - (size_t)bytes,
+        (void)snprintf(words->acknowledged + bytes, sizeof words->acknowledged - (size_t)bytes,
                        ", synced within %" PRIu32 " ms",
                        settings->sync_interval_ms < most_ms ? settings->sync_interval_ms : most_ms);
     }
@@ -487,10 +488,10 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
 {
     struct load_options *options = cluster->options;
     struct client_call call;
-    enum pyr_err err = reach_metadata(&cluster->reach, options->topic, &call, reterr);
+    enum pyr_err err = connect_get_metadata(&cluster->reach, options->topic, &call, reterr);
     if (err == PYR_OK) {
-        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
-        topic_words(cluster, topic);
+        const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
+        describe_guarantees(cluster, topic);
         if (options->partitions == 0) {
             options->partitions = topic->partition_count;
         }
@@ -509,14 +510,15 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
 }
 
 /* Connect to the cluster and create the topic if needed. */
-static enum pyr_err cluster_begin(struct cluster_target *cluster, struct pyr_error *reterr)
+static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
-    const struct reach_options reach = {.addresses = options->cluster,
-                                        .timeout_ns = options->timeout_ns};
+    const struct connect_options reach = {.addresses = options->cluster,
+                                          .timeout_ns = options->timeout_ns};
     enum pyr_err err =
-        reach_begin(&reach, threads < LINKS_MAX ? threads : LINKS_MAX, &cluster->reach, reterr);
+        connect_try(&reach, threads < CONNECTIONS_PER_NODE_MAX ? threads : CONNECTIONS_PER_NODE_MAX,
+                    &cluster->reach, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -554,7 +556,7 @@ enum pyr_err target_cluster_open(struct load_options *options,
     }
     cluster->target.ops = &ops;
     cluster->options = options;
-    enum pyr_err err = cluster_begin(cluster, reterr);
+    enum pyr_err err = cluster_connect(cluster, reterr);
     if (err == PYR_OK) {
         err = lanes_make(cluster, reterr);
     }

@@ -180,24 +180,23 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
 static void store_describe(struct store_target *store)
 {
     const struct load_options *options = store->options;
-    struct target_words *words = &store->target.words;
+    struct target_description *words = &store->target.description;
     const char *answered = "when it is on stable storage";
 
     (void)snprintf(words->place, sizeof words->place, "%s", pyr_store_describe(store->store));
     (void)snprintf(words->sync, sizeof words->sync, "%s",
                    options->sync_text ? options->sync_text : "always");
     if (options->sync == PYR_SYNC_BATCH) {
-        (void)snprintf(words->answered, sizeof words->answered,
+        (void)snprintf(words->acknowledged, sizeof words->acknowledged,
                        "when it is in memory; it is fsynced within %" PRIu32 " ms",
                        options->sync_interval_ms);
         return;
     }
     if (options->sync == PYR_SYNC_OS) {
-        answered = options->hand_over_at_once
-                       ? "when the kernel has it"
-                       : "when it is in memory; the kernel has it within 1 ms";
+        answered = options->write_through ? "when the kernel has it"
+                                          : "when it is in memory; the kernel has it within 1 ms";
     }
-    (void)snprintf(words->answered, sizeof words->answered, "%s", answered);
+    (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", answered);
 }
 
 enum pyr_err target_store_open(const struct load_options *options,
@@ -225,7 +224,7 @@ enum pyr_err target_store_open(const struct load_options *options,
     store->options = options;
     store->logs = calloc((size_t)options->partitions, sizeof(struct pyr_log *));
     enum pyr_err err = store->logs
-                           ? pyr_store_open(options->folder, &store_options, &store->store, reterr)
+                           ? pyr_store_open(options->dir, &store_options, &store->store, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for logs");
     if (err == PYR_OK) {
         err = logs_open(store, reterr);
@@ -244,7 +243,7 @@ enum pyr_err target_open(struct load_options *options,
                          struct load_target **ret_target,
                          struct pyr_error *reterr)
 {
-    ASSERT(!options->folder != !options->cluster);
+    ASSERT(!options->dir != !options->cluster);
     return options->cluster ? target_cluster_open(options, ret_target, reterr)
                             : target_store_open(options, ret_target, reterr);
 }

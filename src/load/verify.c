@@ -11,11 +11,11 @@
 enum { SIGNAL_RECORDS = 4096 };
 
 /* Record the description of a problem, if it is the first. */
-static void problem_note(struct verify_report *report,
-                         const struct load_options *options,
-                         uint32_t partition,
-                         int64_t offset,
-                         const char *what)
+static void record_problem(struct verify_report *report,
+                           const struct load_options *options,
+                           uint32_t partition,
+                           int64_t offset,
+                           const char *what)
 {
     if (report->first_problem[0] == '\0') {
         (void)snprintf(report->first_problem, sizeof report->first_problem,
@@ -25,16 +25,16 @@ static void problem_note(struct verify_report *report,
 }
 
 /* Count the result of acks_check(). */
-static void verdict_note(struct verify_report *report,
-                         const struct load_options *options,
-                         uint32_t partition,
-                         int64_t offset,
-                         enum acks_verdict verdict,
-                         int64_t detail)
+static void count_verdict(struct verify_report *report,
+                          const struct load_options *options,
+                          uint32_t partition,
+                          int64_t offset,
+                          enum acks_verdict verdict,
+                          int64_t detail)
 {
     char what[96] = "";
     switch (verdict) {
-    case ACKS_FINE:
+    case ACKS_OK:
         return;
     case ACKS_GAP:
         report->gaps++;
@@ -50,11 +50,11 @@ static void verdict_note(struct verify_report *report,
         (void)snprintf(what, sizeof what, "the record was acknowledged at offset %" PRId64, detail);
         break;
     }
-    problem_note(report, options, partition, offset, what);
+    record_problem(report, options, partition, offset, what);
 }
 
 /* Check one record. Return PYR_OK or PYR_ERR_NO_MEMORY. */
-static enum pyr_err record_judge(const struct load_options *options,
+static enum pyr_err check_record(const struct load_options *options,
                                  uint32_t partition,
                                  const struct pyr_record *record,
                                  int64_t offset_start,
@@ -65,7 +65,7 @@ static enum pyr_err record_judge(const struct load_options *options,
 
     struct load_record view;
     struct bytes value = {record->value, record->value_bytes};
-    enum acks_verdict verdict = ACKS_FINE;
+    enum acks_verdict verdict = ACKS_OK;
     int64_t detail = 0;
     enum pyr_err err = PYR_OK;
     report->records++;
@@ -73,17 +73,17 @@ static enum pyr_err record_judge(const struct load_options *options,
     switch (load_record_get(value, &view)) {
     case LOAD_RECORD_FOREIGN:
         report->foreign++;
-        problem_note(report, options, partition, record->offset,
-                     "the record was not written by pyralog-load");
+        record_problem(report, options, partition, record->offset,
+                       "the record was not written by pyralog-load");
         break;
     case LOAD_RECORD_DAMAGED:
         report->damaged++;
-        problem_note(report, options, partition, record->offset,
-                     "the record's value is not the one that was appended");
+        record_problem(report, options, partition, record->offset,
+                       "the record's value is not the one that was appended");
         break;
     case LOAD_RECORD_GOOD:
         err = acks_check(acks, &view, record->offset, offset_start, &verdict, &detail);
-        verdict_note(report, options, partition, record->offset, verdict, detail);
+        count_verdict(report, options, partition, record->offset, verdict, detail);
         break;
     }
     return err;
@@ -110,7 +110,7 @@ static void missing_count(const struct load_options *options,
                            "the log ends, but %" PRIu64 " acknowledged records of stream %" PRIu32
                            " (run %" PRIu32 ") are missing",
                            missing, stream->stream, stream->run);
-            problem_note(report, options, partition, bounds->committed, what);
+            record_problem(report, options, partition, bounds->committed, what);
         }
         report->missing += missing;
         report->streams++;
@@ -122,7 +122,7 @@ static void missing_count(const struct load_options *options,
     }
 }
 
-struct verify_walk {
+struct verify_scan {
     const struct load_options *options;
     struct load_target *target;
     struct acks *acks;
@@ -132,16 +132,16 @@ struct verify_walk {
 
 /* Read and check all records of @partition, and set *@ret_next to the next offset. Return
  * PYR_ERR_TIMEOUT at the end of the log, or PYR_OK if a signal arrived. */
-static enum pyr_err log_walk(const struct verify_walk *walk,
-                             uint32_t partition,
-                             int64_t offset_start,
-                             int64_t *ret_next,
-                             struct pyr_error *reterr)
+static enum pyr_err scan_partition(const struct verify_scan *scan,
+                                   uint32_t partition,
+                                   int64_t offset_start,
+                                   int64_t *ret_next,
+                                   struct pyr_error *reterr)
 {
-    const struct target_ops *ops = walk->target->ops;
-    struct verify_report *report = walk->report;
+    const struct target_ops *ops = scan->target->ops;
+    struct verify_report *report = scan->report;
     struct target_reader *reader = NULL;
-    enum pyr_err err = ops->reader_open(walk->target, partition, PYR_READ_FIRST, &reader, reterr);
+    enum pyr_err err = ops->reader_open(scan->target, partition, PYR_READ_FIRST, &reader, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -152,9 +152,9 @@ static enum pyr_err log_walk(const struct verify_walk *walk,
         if (err != PYR_OK) {
             break;
         }
-        err = record_judge(walk->options, partition, &record, offset_start, walk->acks, report);
-        bool must_look = report->records % SIGNAL_RECORDS == 0;
-        report->signal = must_look ? watch_signal_take(walk->signal_fd) : 0;
+        err = check_record(scan->options, partition, &record, offset_start, scan->acks, report);
+        bool must_poll = report->records % SIGNAL_RECORDS == 0;
+        report->signal = must_poll ? watch_signal_read(scan->signal_fd) : 0;
     }
     int64_t next = ops->reader_offset(reader);
     *ret_next = next > offset_start ? next : offset_start;
@@ -162,18 +162,18 @@ static enum pyr_err log_walk(const struct verify_walk *walk,
     return err;
 }
 
-static enum pyr_err verify_log(const struct verify_walk *walk,
+static enum pyr_err verify_log(const struct verify_scan *scan,
                                uint32_t partition,
                                struct pyr_error *reterr)
 {
     struct target_bounds bounds = {.first = 0};
     int64_t next = 0;
-    enum pyr_err err = walk->target->ops->bounds(walk->target, partition, &bounds, reterr);
+    enum pyr_err err = scan->target->ops->bounds(scan->target, partition, &bounds, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(bounds.first <= bounds.committed);
-    err = log_walk(walk, partition, bounds.first, &next, reterr);
+    err = scan_partition(scan, partition, bounds.first, &next, reterr);
     if (err == PYR_ERR_NO_MEMORY) {
         return err_set(reterr, err, "no memory for another stream");
     }
@@ -184,9 +184,9 @@ static enum pyr_err verify_log(const struct verify_walk *walk,
         /* LDV-1 */
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s-%u' was read to offset %" PRId64 ", but ends at %" PRId64,
-                       walk->options->topic, partition, next, bounds.committed);
+                       scan->options->topic, partition, next, bounds.committed);
     }
-    missing_count(walk->options, partition, &bounds, walk->acks, walk->report);
+    missing_count(scan->options, partition, &bounds, scan->acks, scan->report);
     return PYR_OK;
 }
 
@@ -201,13 +201,13 @@ enum pyr_err verify_logs(const struct load_options *options,
     uint64_t begin_ns = load_now_ns();
 
     enum pyr_err err = PYR_OK;
-    const struct verify_walk walk = {.options = options,
+    const struct verify_scan scan = {.options = options,
                                      .target = target,
                                      .acks = acks,
                                      .signal_fd = signal_fd,
                                      .report = ret_report};
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
-        err = ret_report->signal == 0 ? verify_log(&walk, (uint32_t)index, reterr) : PYR_OK;
+        err = ret_report->signal == 0 ? verify_log(&scan, (uint32_t)index, reterr) : PYR_OK;
     }
     ret_report->duration_ns = load_now_ns() - begin_ns;
     return err;

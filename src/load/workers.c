@@ -20,45 +20,45 @@ enum {
 
 /* -- Rate limiting -- */
 
-bool crew_is_over(const struct load_member *member)
+bool worker_should_stop(const struct load_worker *worker)
 {
-    const struct load_crew *crew = member->crew;
-    return atomic_load_explicit(&crew->board->must_stop, memory_order_relaxed) ||
-           (crew->stop_ns != UINT64_MAX && load_now_ns() >= crew->stop_ns);
+    const struct load_workers *workers = worker->workers;
+    return atomic_load_explicit(&workers->stats->must_stop, memory_order_relaxed) ||
+           (workers->stop_ns != UINT64_MAX && load_now_ns() >= workers->stop_ns);
 }
 
-uint64_t crew_take(struct load_member *member)
+uint64_t worker_claim_records(struct load_worker *worker)
 {
-    const struct load_options *options = member->crew->options;
+    const struct load_options *options = worker->workers->options;
 
-    if (crew_is_over(member)) {
+    if (worker_should_stop(worker)) {
         return 0;
     }
     if (options->count == 0) {
         return (uint64_t)options->batch;
     }
-    long long taken = atomic_fetch_add(&member->crew->board->records_taken, options->batch);
+    long long taken = atomic_fetch_add(&worker->workers->stats->records_taken, options->batch);
     long long left = options->count - taken;
     return left <= 0 ? 0 : (uint64_t)(left < options->batch ? left : options->batch);
 }
 
-uint64_t crew_due_ns(const struct load_member *member)
+uint64_t worker_due_ns(const struct load_worker *worker)
 {
-    const struct load_crew *crew = member->crew;
-    const struct load_options *options = crew->options;
+    const struct load_workers *workers = worker->workers;
+    const struct load_options *options = workers->options;
     if (options->rate == 0) {
         return load_now_ns();
     }
-    uint64_t turn = member->round * (uint64_t)options->threads + member->number;
+    uint64_t turn = worker->round * (uint64_t)options->threads + worker->number;
     double pace_ns = (double)options->batch * (double)NS_PER_S / (double)options->rate;
-    return crew->board->start_ns + (uint64_t)((double)turn * pace_ns);
+    return workers->stats->start_ns + (uint64_t)((double)turn * pace_ns);
 }
 
-void crew_sleep_until(const struct load_member *member, uint64_t due_ns)
+void worker_sleep_until(const struct load_worker *worker, uint64_t due_ns)
 {
     uint64_t now_ns = load_now_ns();
     ASSERT(now_ns > 0);
-    while (now_ns < due_ns && !crew_is_over(member)) {
+    while (now_ns < due_ns && !worker_should_stop(worker)) {
         uint64_t until_ns = due_ns - now_ns > SLEEP_NS_MAX ? now_ns + SLEEP_NS_MAX : due_ns;
         const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                                        .tv_nsec = (long)(until_ns % NS_PER_S)};
@@ -67,82 +67,82 @@ void crew_sleep_until(const struct load_member *member, uint64_t due_ns)
     }
 }
 
-void crew_fail(struct load_member *member,
-               const char *what,
-               uint32_t partition,
-               struct pyr_error *error)
+void worker_fail(struct load_worker *worker,
+                 const char *what,
+                 uint32_t partition,
+                 struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
 
-    if (atomic_load(&member->crew->board->must_stop)) {
+    if (atomic_load(&worker->workers->stats->must_stop)) {
         return; /* The error is a consequence of an interrupt or an earlier failure. */
     }
     /* Otherwise the message already names the partition. */
     if (strncmp(error->message, "log '", 5) != 0) {
-        err_wrap(error, "%s log '%s-%u'", what, member->crew->options->topic, partition);
+        err_wrap(error, "%s log '%s-%u'", what, worker->workers->options->topic, partition);
     }
-    board_fail(member->crew->board, error);
+    load_stats_fail(worker->workers->stats, error);
 }
 
 /* -- Opening -- */
 
 /* Allocate the buffers of a writer. */
-static bool member_equip(struct load_member *member)
+static bool worker_allocate(struct load_worker *worker)
 {
-    const struct load_options *options = member->crew->options;
+    const struct load_options *options = worker->workers->options;
     size_t batch = (size_t)options->batch;
 
-    member->sequences = calloc((size_t)options->partitions, sizeof *member->sequences);
-    member->acked = calloc((size_t)options->partitions, sizeof *member->acked);
-    member->values = malloc(batch * (size_t)options->record_bytes);
-    member->records = calloc(batch, sizeof *member->records);
-    member->keys = options->keys > 0 ? malloc(batch * KEY_BYTES) : NULL;
-    size_t places = options->async_max > 0 ? (size_t)options->async_max : 1;
-    member->pending = calloc(places, sizeof *member->pending);
-    return member->sequences && member->acked && member->values && member->records &&
-           member->pending && (options->keys == 0 || member->keys);
+    worker->sequences = calloc((size_t)options->partitions, sizeof *worker->sequences);
+    worker->acked = calloc((size_t)options->partitions, sizeof *worker->acked);
+    worker->values = malloc(batch * (size_t)options->record_bytes);
+    worker->records = calloc(batch, sizeof *worker->records);
+    worker->keys = options->keys > 0 ? malloc(batch * KEY_BYTES) : NULL;
+    size_t slots = options->async_max > 0 ? (size_t)options->async_max : 1;
+    worker->pending = calloc(slots, sizeof *worker->pending);
+    return worker->sequences && worker->acked && worker->values && worker->records &&
+           worker->pending && (options->keys == 0 || worker->keys);
 }
 
-static enum pyr_err members_make(struct load_crew *crew, struct pyr_error *reterr)
+static enum pyr_err workers_create(struct load_workers *workers, struct pyr_error *reterr)
 {
-    const struct load_options *options = crew->options;
+    const struct load_options *options = workers->options;
     uint32_t writers = load_writer_count(options);
-    ASSERT(crew->board->lane_count >= writers);
+    ASSERT(workers->stats->lane_count >= writers);
 
-    crew->members = calloc(crew->board->lane_count, sizeof *crew->members);
-    bool has_memory = crew->members != NULL;
-    crew->member_count = has_memory ? crew->board->lane_count : 0;
-    for (uint32_t index = 0; index < crew->member_count && has_memory; index++) {
-        struct load_member *member = &crew->members[index];
-        member->crew = crew;
-        member->lane = &crew->board->lanes[index];
-        member->number = index < writers ? index : index - writers;
-        member->prng = prng_of((uint64_t)options->seed, index);
-        has_memory = index >= writers || member_equip(member);
+    workers->threads = calloc(workers->stats->lane_count, sizeof *workers->threads);
+    bool has_memory = workers->threads != NULL;
+    workers->thread_count = has_memory ? workers->stats->lane_count : 0;
+    for (uint32_t index = 0; index < workers->thread_count && has_memory; index++) {
+        struct load_worker *worker = &workers->threads[index];
+        worker->workers = workers;
+        worker->lane = &workers->stats->lanes[index];
+        worker->number = index < writers ? index : index - writers;
+        worker->prng = prng_of((uint64_t)options->seed, index);
+        has_memory = index >= writers || worker_allocate(worker);
     }
     if (!has_memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %u threads",
-                       crew->board->lane_count);
+                       workers->stats->lane_count);
     }
     return PYR_OK;
 }
 
-static enum pyr_err filler_make(struct load_crew *crew, struct pyr_error *reterr)
+static enum pyr_err filler_make(struct load_workers *workers, struct pyr_error *reterr)
 {
-    size_t bytes = CREW_FILLER_BYTES(crew->options->record_bytes);
-    ASSERT(bytes > (size_t)crew->options->record_bytes);
+    size_t bytes = WORKERS_FILLER_BYTES(workers->options->record_bytes);
+    ASSERT(bytes > (size_t)workers->options->record_bytes);
 
-    crew->filler = malloc(bytes);
-    if (!crew->filler) {
+    workers->filler = malloc(bytes);
+    if (!workers->filler) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for records");
     }
-    struct prng prng = prng_of((uint64_t)crew->options->seed, STREAM_FILLER);
-    prng_fill(&prng, (struct bytes_mut){crew->filler, bytes});
+    struct prng prng = prng_of((uint64_t)workers->options->seed, STREAM_FILLER);
+    prng_fill(&prng, (struct bytes_mut){workers->filler, bytes});
     return PYR_OK;
 }
 
 /* Choose the random ID that distinguishes this run's records. */
-static uint32_t run_draw(void)
+static uint32_t choose_run_id(void)
 {
     struct prng prng = prng_of(load_now_ns(), (uint64_t)getpid());
     uint64_t drawn = prng_below(&prng, UINT32_MAX);
@@ -150,138 +150,140 @@ static uint32_t run_draw(void)
     return (uint32_t)drawn + 1;
 }
 
-enum pyr_err crew_open(struct load_options *options,
-                       struct load_board *board,
-                       struct load_crew *ret_crew,
-                       struct pyr_error *reterr)
+enum pyr_err workers_open(struct load_options *options,
+                          struct load_stats *stats,
+                          struct load_workers *ret_workers,
+                          struct pyr_error *reterr)
 {
-    struct load_crew *crew = ret_crew;
-    *crew = (struct load_crew){.options = options,
-                               .board = board,
-                               .ack_fd = -1,
-                               .done_fd = -1,
-                               .stop_ns = UINT64_MAX};
-    ASSERT(board->run == 0);
+    struct load_workers *workers = ret_workers;
+    *workers = (struct load_workers){.options = options,
+                                     .stats = stats,
+                                     .ack_fd = -1,
+                                     .done_fd = -1,
+                                     .stop_ns = UINT64_MAX};
+    ASSERT(stats->run == 0);
 
-    board->run = run_draw();
-    enum pyr_err err = target_open(options, &crew->target, reterr);
+    stats->run = choose_run_id();
+    enum pyr_err err = target_open(options, &workers->target, reterr);
     if (err == PYR_OK) {
-        err = members_make(crew, reterr);
+        err = workers_create(workers, reterr);
     }
     if (err == PYR_OK) {
-        err = filler_make(crew, reterr);
+        err = filler_make(workers, reterr);
     }
     if (err != PYR_OK) {
-        crew_close(crew);
+        workers_close(workers);
         return err;
     }
-    board->recovery = crew->target->recovery;
-    board->words = crew->target->words;
-    crew->target->must_stop = &board->must_stop;
+    stats->recovery = workers->target->recovery;
+    stats->description = workers->target->description;
+    workers->target->must_stop = &stats->must_stop;
     return PYR_OK;
 }
 
-void crew_close(struct load_crew *crew)
+void workers_close(struct load_workers *workers)
 {
-    ASSERT(crew->member_started == 0);
+    ASSERT(workers->threads_started == 0);
 
-    if (crew->target) {
-        crew->target->ops->close(crew->target);
+    if (workers->target) {
+        workers->target->ops->close(workers->target);
     }
-    for (uint32_t index = 0; index < crew->member_count; index++) {
-        struct load_member *member = &crew->members[index];
-        free(member->sequences);
-        free(member->acked);
-        free(member->values);
-        free(member->records);
-        free(member->keys);
-        free(member->pending);
+    for (uint32_t index = 0; index < workers->thread_count; index++) {
+        struct load_worker *worker = &workers->threads[index];
+        free(worker->sequences);
+        free(worker->acked);
+        free(worker->values);
+        free(worker->records);
+        free(worker->keys);
+        free(worker->pending);
     }
-    free(crew->members);
-    free(crew->filler);
-    *crew = (struct load_crew){.ack_fd = -1};
+    free(workers->threads);
+    free(workers->filler);
+    *workers = (struct load_workers){.ack_fd = -1};
 }
 
 /* -- Threads -- */
 
 /* Count @ended workers as exited, and close done_fd after the last. */
-static void members_end(struct load_crew *crew, int ended)
+static void workers_exited(struct load_workers *workers, int ended)
 {
-    int left = atomic_fetch_sub(&crew->members_left, ended) - ended;
+    int left = atomic_fetch_sub(&workers->threads_running, ended) - ended;
     ASSERT(left >= 0);
-    if (left == 0 && crew->done_fd >= 0) {
-        (void)close(crew->done_fd);
+    if (left == 0 && workers->done_fd >= 0) {
+        (void)close(workers->done_fd);
     }
 }
 
-static void *member_main(void *arg)
+static void *worker_main(void *arg)
 {
-    struct load_member *member = arg;
-    struct load_crew *crew = member->crew;
+    struct load_worker *worker = arg;
+    struct load_workers *workers = worker->workers;
     /* The default timer slack of 50 us would be counted as latency. */
     (void)prctl(PR_SET_TIMERSLACK, 1);
-    if (member->lane->role == LANE_ROLE_WRITER) {
-        crew_write(member);
-        (void)atomic_fetch_sub(&crew->board->writers_left, 1);
+    if (worker->lane->role == LANE_ROLE_WRITER) {
+        worker_run_writer(worker);
+        (void)atomic_fetch_sub(&workers->stats->writers_left, 1);
     } else {
-        crew_read(member);
+        worker_run_reader(worker);
     }
-    members_end(crew, 1);
+    workers_exited(workers, 1);
     return NULL;
 }
 
-void crew_start(struct load_crew *crew)
+void workers_start(struct load_workers *workers)
 {
-    const struct load_options *options = crew->options;
-    ASSERT(crew->member_started == 0);
+    const struct load_options *options = workers->options;
+    ASSERT(workers->threads_started == 0);
 
     struct timespec wall;
     (void)clock_gettime(CLOCK_REALTIME, &wall);
-    crew->board->started_ms = (int64_t)wall.tv_sec * 1000 + wall.tv_nsec / 1000000;
-    crew->board->start_ns = load_now_ns();
+    workers->stats->started_ms = (int64_t)wall.tv_sec * 1000 + wall.tv_nsec / 1000000;
+    workers->stats->start_ns = load_now_ns();
     if (options->duration_ns > 0) {
-        crew->stop_ns =
-            crew->board->start_ns + (uint64_t)(options->warmup_ns + options->duration_ns);
+        workers->stop_ns =
+            workers->stats->start_ns + (uint64_t)(options->warmup_ns + options->duration_ns);
     }
-    atomic_store(&crew->members_left, (int)crew->member_count);
-    atomic_store(&crew->board->has_started, true);
-    for (uint32_t index = 0; index < crew->member_count; index++) {
-        struct load_member *member = &crew->members[index];
-        int error = pthread_create(&member->thread, NULL, member_main, member);
+    atomic_store(&workers->threads_running, (int)workers->thread_count);
+    atomic_store(&workers->stats->has_started, true);
+    for (uint32_t index = 0; index < workers->thread_count; index++) {
+        struct load_worker *worker = &workers->threads[index];
+        int error = pthread_create(&worker->thread, NULL, worker_main, worker);
         if (error) {
             struct pyr_error failure;
             (void)err_set_errno(&failure, error, "start thread %u of %u", index + 1,
-                                crew->member_count);
-            board_fail(crew->board, &failure);
+                                workers->thread_count);
+            load_stats_fail(workers->stats, &failure);
             /* Count the workers that never started as exited. */
-            members_end(crew, (int)(crew->member_count - index));
+            workers_exited(workers, (int)(workers->thread_count - index));
             return;
         }
-        crew->member_started++;
+        workers->threads_started++;
     }
 }
 
-void crew_join(struct load_crew *crew)
+void workers_join(struct load_workers *workers)
 {
-    for (uint32_t index = 0; index < crew->member_started; index++) {
-        int error = pthread_join(crew->members[index].thread, NULL);
+    for (uint32_t index = 0; index < workers->threads_started; index++) {
+        int error = pthread_join(workers->threads[index].thread, NULL);
         ASSERT(error == 0);
     }
-    crew->member_started = 0;
+    workers->threads_started = 0;
 }
 
-enum pyr_err crew_acks(const struct load_crew *crew, struct acks *acks, struct pyr_error *reterr)
+enum pyr_err workers_acks(const struct load_workers *workers,
+                          struct acks *acks,
+                          struct pyr_error *reterr)
 {
-    int64_t partitions = crew->options->partitions;
+    int64_t partitions = workers->options->partitions;
     enum pyr_err err = PYR_OK;
-    ASSERT(crew->member_started == 0);
+    ASSERT(workers->threads_started == 0);
 
-    for (uint32_t index = 0; index < load_writer_count(crew->options); index++) {
-        const struct load_member *member = &crew->members[index];
+    for (uint32_t index = 0; index < load_writer_count(workers->options); index++) {
+        const struct load_worker *worker = &workers->threads[index];
         for (int64_t partition = 0; partition < partitions; partition++) {
-            const struct ack ack = {.run = crew->board->run,
-                                    .stream = (uint32_t)(member->number * partitions + partition),
-                                    .count = member->acked[partition],
+            const struct ack ack = {.run = workers->stats->run,
+                                    .stream = (uint32_t)(worker->number * partitions + partition),
+                                    .count = worker->acked[partition],
                                     .offset = -1};
             bool must_add = ack.count > 0 && err == PYR_OK;
             err = must_add ? acks_add(acks, &ack, reterr) : err;

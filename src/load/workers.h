@@ -21,7 +21,7 @@
 #include "load/target.h"
 
 /* An append in flight. */
-struct crew_pending {
+struct pending_append {
     struct ack ack;
     uint64_t begin_ns;
     uint64_t bytes; /* Total size of the values. */
@@ -29,23 +29,23 @@ struct crew_pending {
 };
 
 /* The state that all workers share. */
-struct load_crew {
+struct load_workers {
     const struct load_options *options;
-    struct load_board *board;
+    struct load_stats *stats;
     struct load_target *target;
     uint8_t *filler;  /* Random bytes that values are copied from. */
     int ack_fd;       /* -1: none. */
     int done_fd;      /* Closed when the last worker exits; -1: none. */
     uint64_t stop_ns; /* Monotonic time; UINT64_MAX: never. */
-    atomic_int members_left;
-    struct load_member *members;
-    uint32_t member_count;
-    uint32_t member_started;
+    atomic_int threads_running;
+    struct load_worker *threads;
+    uint32_t thread_count;
+    uint32_t threads_started;
 };
 
 /* One worker thread. */
-struct load_member {
-    struct load_crew *crew;
+struct load_worker {
+    struct load_workers *workers;
     struct load_lane *lane;
     uint32_t number; /* Its index among the writers, or among the readers. */
     struct prng prng;
@@ -57,60 +57,60 @@ struct load_member {
     uint8_t *values;
     char *keys;
     struct pyr_record *records;
-    struct crew_pending *pending; /* A ring with --async slots. */
+    struct pending_append *pending; /* A ring with --async slots. */
     uint64_t pending_first;
     uint64_t pending_end;
 };
 
 /** Open the target and create the workers. @options is completed from the target and must outlive
- * them. The caller must call crew_close(). */
-MUST_CHECK enum pyr_err crew_open(struct load_options *options,
-                                  struct load_board *board,
-                                  struct load_crew *ret_crew,
-                                  struct pyr_error *reterr);
+ * them. The caller must call workers_close(). */
+MUST_CHECK enum pyr_err workers_open(struct load_options *options,
+                                     struct load_stats *stats,
+                                     struct load_workers *ret_workers,
+                                     struct pyr_error *reterr);
 
 /** Start the worker threads. Errors are recorded in the shared statistics. */
-void crew_start(struct load_crew *crew);
+void workers_start(struct load_workers *workers);
 
 /** Wait until all workers have exited. */
-void crew_join(struct load_crew *crew);
+void workers_join(struct load_workers *workers);
 
 /** Add the workers' counts of acknowledged records to @acks, without offsets. */
-MUST_CHECK enum pyr_err crew_acks(const struct load_crew *crew,
-                                  struct acks *acks,
-                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err workers_acks(const struct load_workers *workers,
+                                     struct acks *acks,
+                                     struct pyr_error *reterr);
 
-/** Close the target and free the workers. @crew may be zeroed. */
-void crew_close(struct load_crew *crew);
+/** Close the target and free the workers. @workers may be zeroed. */
+void workers_close(struct load_workers *workers);
 
 /* -- Shared by workers.c, writer.c and reader.c -- */
 
 /** Run a writer until the run ends. */
-void crew_write(struct load_member *member);
+void worker_run_writer(struct load_worker *worker);
 
 /** Run a reader until the run ends. */
-void crew_read(struct load_member *member);
+void worker_run_reader(struct load_worker *worker);
 
-/** Claim the records for the next operation of @member. Return their number, or 0 if the run is
+/** Claim the records for the next operation of @worker. Return their number, or 0 if the run is
  * over. */
-uint64_t crew_take(struct load_member *member);
+uint64_t worker_claim_records(struct load_worker *worker);
 
-/** Return whether @member should stop. */
-bool crew_is_over(const struct load_member *member);
+/** Return whether @worker should stop. */
+bool worker_should_stop(const struct load_worker *worker);
 
-/** Return the scheduled time of the next operation of @member. */
-uint64_t crew_due_ns(const struct load_member *member);
+/** Return the scheduled time of the next operation of @worker. */
+uint64_t worker_due_ns(const struct load_worker *worker);
 
 /** Sleep until @due_ns or the end of the run. */
-void crew_sleep_until(const struct load_member *member, uint64_t due_ns);
+void worker_sleep_until(const struct load_worker *worker, uint64_t due_ns);
 
 /** Record @error, prefixed with @what and the partition, unless the run is already stopping. */
-void crew_fail(struct load_member *member,
-               const char *what,
-               uint32_t partition,
-               struct pyr_error *error);
+void worker_fail(struct load_worker *worker,
+                 const char *what,
+                 uint32_t partition,
+                 struct pyr_error *error);
 
 /* The size of the filler. Values are copied from varying positions in it. */
-#define CREW_FILLER_BYTES(record_bytes) ((size_t)(record_bytes) + 65536)
+#define WORKERS_FILLER_BYTES(record_bytes) ((size_t)(record_bytes) + 65536)
 
 #endif /* LOAD_WORKERS_H */

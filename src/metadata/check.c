@@ -9,20 +9,20 @@
 #include "metadata/index.h"
 
 /* Check that @topic has the expected partitions and, if it is active, that its name is unique. */
-static enum pyr_err check_topic(const struct cluster_meta *meta,
+static enum pyr_err check_topic(const struct metadata_image *meta,
                                 const struct cluster_topic *topic,
                                 struct pyr_error *reterr)
 {
     ASSERT(topic->partition_count >= 1);
     struct cluster_topic named;
-    if (topic->state == CLUSTER_TOPIC_ALIVE &&
-        (!cluster_meta_topic_named(meta, topic->name, &named) ||
+    if (topic->state == CLUSTER_TOPIC_ACTIVE &&
+        (!metadata_image_topic_by_name(meta, topic->name, &named) ||
          !topic_id_equal(&named.id, &topic->id))) {
         return err_set(reterr, PYR_ERR_CORRUPT, "two active topics are named '%s'", topic->name);
     }
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
     int32_t count = 0;
-    while (cluster_meta_partition_next(meta, &partition)) {
+    while (metadata_image_next_partition(meta, &partition)) {
         count++;
         if (partition.replica_count != topic->rules.voter_count) {
             return err_set(
@@ -31,7 +31,7 @@ static enum pyr_err check_topic(const struct cluster_meta *meta,
                 topic->name, partition.number, partition.replica_count, topic->rules.voter_count);
         }
     }
-    int32_t expected = topic->state == CLUSTER_TOPIC_GONE ? 0 : topic->partition_count;
+    int32_t expected = topic->state == CLUSTER_TOPIC_PURGED ? 0 : topic->partition_count;
     if (count != expected) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "topic '%s' has %" PRId32 " partitions, expected %" PRId32, topic->name,
@@ -41,27 +41,27 @@ static enum pyr_err check_topic(const struct cluster_meta *meta,
 }
 
 /* Check the record in @entry and add its rows to @index. */
-static enum pyr_err check_fact(const struct cluster_meta *meta,
-                               const struct kv_entry *entry,
-                               struct kv_map *index,
-                               struct pyr_error *reterr)
+static enum pyr_err check_record(const struct metadata_image *meta,
+                                 const struct kv_entry *entry,
+                                 struct kv_map *index,
+                                 struct pyr_error *reterr)
 {
     ASSERT(kv_entry_version(entry) < meta->offset_end);
-    struct cluster_fact fact = fold_fact(entry);
+    struct metadata_record record = metadata_image_decode_entry(entry);
     struct cluster_topic topic;
     enum pyr_err err = PYR_OK;
-    if (fact.kind == CLUSTER_KIND_TOPIC) {
-        err = check_topic(meta, &fact.as.topic, reterr);
-    } else if (fact.kind == CLUSTER_KIND_PARTITION &&
-               !cluster_meta_topic(meta, &fact.as.partition.topic, &topic)) {
+    if (record.kind == METADATA_RECORD_TOPIC) {
+        err = check_topic(meta, &record.as.topic, reterr);
+    } else if (record.kind == METADATA_RECORD_PARTITION &&
+               !metadata_image_topic(meta, &record.as.partition.topic, &topic)) {
         err = err_set(reterr, PYR_ERR_CORRUPT, "a partition record refers to an unknown topic");
     }
-    return err == PYR_OK ? index_put(index, &fact, reterr) : err;
+    return err == PYR_OK ? index_put(index, &record, reterr) : err;
 }
 
-static enum pyr_err check_alike(const struct kv_map *left,
-                                const struct kv_map *right,
-                                struct pyr_error *reterr)
+static enum pyr_err check_maps_equal(const struct kv_map *left,
+                                     const struct kv_map *right,
+                                     struct pyr_error *reterr)
 {
     ASSERT(left != right);
     struct kv_view one;
@@ -82,18 +82,18 @@ static enum pyr_err check_alike(const struct kv_map *left,
     return PYR_OK;
 }
 
-enum pyr_err cluster_meta_check(const struct cluster_meta *meta, struct pyr_error *reterr)
+enum pyr_err metadata_image_check(const struct metadata_image *meta, struct pyr_error *reterr)
 {
     struct kv_map index;
     kv_map_init(&index, meta->io, meta->index.seed, meta->index.bytes_max);
     enum pyr_err err = PYR_OK;
-    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
+    const struct kv_entry *entry = kv_local_table_after(&meta->records, (struct bytes){0});
     while (entry && err == PYR_OK) {
-        err = check_fact(meta, entry, &index, reterr);
-        entry = kv_rows_after(&meta->facts, kv_entry_key(entry));
+        err = check_record(meta, entry, &index, reterr);
+        entry = kv_local_table_after(&meta->records, kv_entry_key(entry));
     }
     if (err == PYR_OK) {
-        err = check_alike(&index, &meta->index, reterr); /* META-2 */
+        err = check_maps_equal(&index, &meta->index, reterr); /* META-2 */
     }
     kv_map_clear(&index);
     return err;

@@ -9,27 +9,27 @@
 /* No reassignment is started for decommissioning while this many are in progress. */
 enum { DRAINING_MAX = 16 };
 
-uint32_t cluster_nodes_staying(const struct cluster_meta *meta)
+uint32_t cluster_active_node_count(const struct metadata_image *meta)
 {
     struct cluster_node node = {0};
     uint32_t count = 0;
-    while (cluster_meta_node_next(meta, &node)) {
-        count += !node.is_leaving;
+    while (metadata_image_next_node(meta, &node)) {
+        count += !node.is_decommissioning;
     }
-    ASSERT(count <= cluster_meta_counts(meta).nodes);
+    ASSERT(count <= metadata_image_counts(meta).nodes);
     return count;
 }
 
 /* -- Node state -- */
 
 /* Check that @count nodes satisfy the replication factor of every topic. */
-static enum pyr_err check_copies(const struct cluster_meta *meta,
-                                 uint32_t count,
-                                 struct pyr_error *reterr)
+static enum pyr_err check_replication_factors(const struct metadata_image *meta,
+                                              uint32_t count,
+                                              struct pyr_error *reterr)
 {
     struct cluster_topic topic = {0};
 
-    while (cluster_meta_topic_next(meta, &topic)) {
+    while (metadata_image_next_topic(meta, &topic)) {
         if ((uint32_t)topic.rules.voter_count > count) {
             return err_set(reterr, PYR_ERR_CONDITION, "%s would remain, but topic '%s' needs %s",
                            plural(count, "node").text, topic.name,
@@ -39,64 +39,65 @@ static enum pyr_err check_copies(const struct cluster_meta *meta,
     return count > 0 ? PYR_OK : err_set(reterr, PYR_ERR_CONDITION, "it is the last active node");
 }
 
-enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
-                                struct node_id node,
-                                bool is_back,
-                                struct cluster_decision *ret_decision,
-                                struct pyr_error *reterr)
+enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
+                                       struct node_id node,
+                                       bool cancel,
+                                       struct controller_result *ret_result,
+                                       struct pyr_error *reterr)
 {
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_NODE};
-    struct cluster_decision decision;
+    struct metadata_record record = {.kind = METADATA_RECORD_NODE};
+    struct controller_result result;
     enum pyr_err err = PYR_OK;
-    ASSERT(desk->meta);
+    ASSERT(ctx->meta);
 
-    if (!cluster_meta_node(desk->meta, node, &fact.as.node)) {
+    if (!metadata_image_node(ctx->meta, node, &record.as.node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, node.value);
     }
-    bool is_same = fact.as.node.is_leaving == !is_back;
-    if (!is_same && !is_back) {
-        err = check_copies(desk->meta, cluster_nodes_staying(desk->meta) - 1, reterr); /* DRN-1 */
+    bool is_same = record.as.node.is_decommissioning == !cancel;
+    if (!is_same && !cancel) {
+        err = check_replication_factors(ctx->meta, cluster_active_node_count(ctx->meta) - 1,
+                                        reterr); /* DRN-1 */
     }
-    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
+    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     if (err == PYR_OK && !is_same) {
-        fact.as.node.is_leaving = !is_back;
-        err = cluster_decision_add(&decision, &fact, reterr);
+        record.as.node.is_decommissioning = !cancel;
+        err = controller_result_add(&result, &record, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "node %" PRId32 " cannot be decommissioned", node.value);
         return err;
     }
-    cluster_decision_end(&decision);
-    *ret_decision = decision;
+    controller_result_finish(&result);
+    *ret_result = result;
     return PYR_OK;
 }
 
-enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
-                                 const struct node_id *seats,
-                                 uint32_t count,
-                                 struct cluster_decision *ret_decision,
-                                 struct pyr_error *reterr)
+enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
+                                          const struct node_id *seed_nodes,
+                                          uint32_t count,
+                                          struct controller_result *ret_result,
+                                          struct pyr_error *reterr)
 {
-    struct cluster_decision decision;
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_NODE};
+    struct controller_result result;
+    struct metadata_record record = {.kind = METADATA_RECORD_NODE};
     enum pyr_err err = PYR_OK;
 
-    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
-    while (err == PYR_OK && cluster_meta_node_next(desk->meta, &fact.as.node)) {
-        bool is_over =
-            fact.as.node.is_leaving && cluster_meta_load(desk->meta, fact.as.node.id).held == 0;
-        for (uint32_t seat = 0; seat < count; seat++) {
-            is_over = is_over && !node_id_equal(seats[seat], fact.as.node.id);
+    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
+    while (err == PYR_OK && metadata_image_next_node(ctx->meta, &record.as.node)) {
+        bool is_removable = record.as.node.is_decommissioning &&
+                            metadata_image_node_load(ctx->meta, record.as.node.id).hosted == 0;
+        for (uint32_t seed = 0; seed < count; seed++) {
+            is_removable = is_removable && !node_id_equal(seed_nodes[seed], record.as.node.id);
         }
-        if (is_over) {
-            fact.is_retracted = true;
-            err = cluster_decision_add(&decision, &fact, reterr);
-            fact.is_retracted = false;
+        if (is_removable) {
+            record.is_tombstone = true;
+            err = controller_result_add(&result, &record, reterr);
+            record.is_tombstone = false;
         }
     }
     if (err == PYR_OK) {
-        cluster_decision_end(&decision);
-        *ret_decision = decision;
+        controller_result_finish(&result);
+        *ret_result = result;
     }
     return err;
 }
@@ -105,24 +106,24 @@ enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
 
 /* State while planning reassignments. */
 struct drain {
-    const struct cluster_desk *desk;
+    const struct controller_ctx *ctx;
     const bool *is_lost; /* NULL if no node is lost. */
-    struct cluster_decision decision;
-    uint32_t given[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
+    struct controller_result result;
+    uint32_t assigned[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
 };
 
 /* Return how many replicas of @partition, other than the one on @from, are in the rack of @node. */
-static int32_t in_rack(const struct cluster_meta *meta,
-                       const struct cluster_partition *partition,
-                       struct node_id from,
-                       const struct cluster_node *node)
+static int32_t count_in_rack(const struct metadata_image *meta,
+                             const struct cluster_partition *partition,
+                             struct node_id from,
+                             const struct cluster_node *node)
 {
     int32_t count = 0;
 
     for (int32_t index = 0; index < partition->replica_count && node->rack[0] != 0; index++) {
         struct cluster_node other;
         count += !node_id_equal(partition->replicas[index].node, from) &&
-                 cluster_meta_node(meta, partition->replicas[index].node, &other) &&
+                 metadata_image_node(meta, partition->replicas[index].node, &other) &&
                  strcmp(other.rack, node->rack) == 0;
     }
     return count;
@@ -130,29 +131,29 @@ static int32_t in_rack(const struct cluster_meta *meta,
 
 /* Return the node that should replace @from in @partition, or node 0 if none can. @from is 0 when
  * adding a replica. */
-static struct node_id successor_of(const struct drain *drain,
-                                   const struct cluster_partition *partition,
-                                   struct node_id from)
+static struct node_id choose_replacement(const struct drain *drain,
+                                         const struct cluster_partition *partition,
+                                         struct node_id from)
 {
-    const struct cluster_desk *desk = drain->desk;
+    const struct controller_ctx *ctx = drain->ctx;
     struct cluster_node node = {0};
     struct node_id best = {0};
     int32_t best_racks = 0;
     uint32_t best_load = 0;
 
-    while (cluster_meta_node_next(desk->meta, &node)) {
-        bool is_held = false;
+    while (metadata_image_next_node(ctx->meta, &node)) {
+        bool is_hosting = false;
         for (int32_t index = 0; index < partition->replica_count; index++) {
-            is_held |= node_id_equal(partition->replicas[index].node, node.id);
+            is_hosting |= node_id_equal(partition->replicas[index].node, node.id);
         }
-        bool is_silent = (desk->is_silent && desk->is_silent[node.id.value]) ||
-                         (drain->is_lost && drain->is_lost[node.id.value]);
-        if (is_held || is_silent || node.is_leaving) {
+        bool is_unresponsive = (ctx->is_unresponsive && ctx->is_unresponsive[node.id.value]) ||
+                               (drain->is_lost && drain->is_lost[node.id.value]);
+        if (is_hosting || is_unresponsive || node.is_decommissioning) {
             continue;
         }
-        int32_t racks = in_rack(desk->meta, partition, from, &node);
+        int32_t racks = count_in_rack(ctx->meta, partition, from, &node);
         uint32_t load =
-            cluster_meta_load(desk->meta, node.id).replicas + drain->given[node.id.value];
+            metadata_image_node_load(ctx->meta, node.id).replicas + drain->assigned[node.id.value];
         if (best.value == 0 || racks < best_racks || (racks == best_racks && load < best_load)) {
             best = node.id;
             best_racks = racks;
@@ -167,95 +168,97 @@ static bool add_move(struct drain *drain,
                      const struct cluster_partition *partition,
                      struct node_id from)
 {
-    const struct cluster_desk *desk = drain->desk;
-    struct cluster_move move = {.log = partition->log, .node_count = partition->replica_count};
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION, .as.partition = *partition};
+    const struct controller_ctx *ctx = drain->ctx;
+    struct cluster_reassignment move = {.log = partition->log,
+                                        .node_count = partition->replica_count};
+    struct metadata_record record = {.kind = METADATA_RECORD_PARTITION, .as.partition = *partition};
     struct cluster_topic topic;
-    struct node_id to = successor_of(drain, partition, from);
+    struct node_id to = choose_replacement(drain, partition, from);
 
-    if (to.value == 0 || cluster_partition_is_moving(partition) ||
-        !cluster_meta_topic(desk->meta, &partition->topic, &topic) ||
-        topic.state != CLUSTER_TOPIC_ALIVE) {
+    if (to.value == 0 || cluster_partition_is_reassigning(partition) ||
+        !metadata_image_topic(ctx->meta, &partition->topic, &topic) ||
+        topic.state != CLUSTER_TOPIC_ACTIVE) {
         return false;
     }
     for (int32_t index = 0; index < partition->replica_count; index++) {
         struct node_id node = partition->replicas[index].node;
         move.nodes[index] = node_id_equal(node, from) ? to : node;
     }
-    bool is_decided = cluster_partition_may_move(desk, &topic, partition, &move, NULL) == PYR_OK &&
-                      cluster_partition_assign(desk->meta, move.nodes, move.node_count,
-                                               &fact.as.partition, NULL) == PYR_OK &&
-                      cluster_decision_add(&drain->decision, &fact, NULL) == PYR_OK;
-    drain->given[to.value] += is_decided;
-    return is_decided;
+    bool is_added =
+        cluster_partition_check_reassignment(ctx, &topic, partition, &move, NULL) == PYR_OK &&
+        cluster_partition_assign(ctx->meta, move.nodes, move.node_count, &record.as.partition,
+                                 NULL) == PYR_OK &&
+        controller_result_add(&drain->result, &record, NULL) == PYR_OK;
+    drain->assigned[to.value] += is_added;
+    return is_added;
 }
 
 /* Return the number of reassignments in progress. If the total reaches the limit, recount without
  * deleted topics, whose reassignments are stalled until the topic is restored. */
-static uint32_t moving_count(const struct cluster_meta *meta)
+static uint32_t moving_count(const struct metadata_image *meta)
 {
-    uint32_t count = cluster_meta_counts(meta).partitions_moving;
+    uint32_t count = metadata_image_counts(meta).partitions_moving;
     struct cluster_topic topic = {0};
 
     if (count < DRAINING_MAX) {
         return count;
     }
     count = 0;
-    while (count < DRAINING_MAX && cluster_meta_topic_next(meta, &topic)) {
+    while (count < DRAINING_MAX && metadata_image_next_topic(meta, &topic)) {
         struct cluster_partition partition = {.topic = topic.id, .number = -1};
-        while (cluster_meta_partition_next(meta, &partition)) {
-            count += cluster_partition_is_moving(&partition);
+        while (metadata_image_next_partition(meta, &partition)) {
+            count += cluster_partition_is_reassigning(&partition);
         }
     }
     return count;
 }
 
-static bool has_due(const struct cluster_meta *meta, const bool *is_lost)
+static bool has_nodes_to_drain(const struct metadata_image *meta, const bool *is_lost)
 {
     struct cluster_node node = {0};
-    bool is_due = false;
+    bool must_drain = false;
 
-    while (!is_due && cluster_meta_node_next(meta, &node)) {
-        is_due = node.is_leaving || is_lost[node.id.value];
+    while (!must_drain && metadata_image_next_node(meta, &node)) {
+        must_drain = node.is_decommissioning || is_lost[node.id.value];
     }
-    return is_due;
+    return must_drain;
 }
 
-void cluster_drain(const struct cluster_desk *desk,
-                   const bool *is_lost,
-                   struct cluster_decision *ret_decision)
+void cluster_drain_nodes(const struct controller_ctx *ctx,
+                         const bool *is_lost,
+                         struct controller_result *ret_result)
 {
-    struct drain drain = {.desk = desk, .is_lost = is_lost};
+    struct drain drain = {.ctx = ctx, .is_lost = is_lost};
     struct cluster_node node = {0};
-    uint32_t moving = has_due(desk->meta, is_lost) ? moving_count(desk->meta) : 0;
+    uint32_t moving = has_nodes_to_drain(ctx->meta, is_lost) ? moving_count(ctx->meta) : 0;
 
-    cluster_decision_begin(&drain.decision, desk->meta, desk->now_ms, desk->memory);
+    controller_result_init(&drain.result, ctx->meta, ctx->now_ms, ctx->memory);
     /* One node per batch: two nodes may share a partition. */
-    while (drain.decision.builder.record_count == 0 && moving < DRAINING_MAX &&
-           cluster_meta_node_next(desk->meta, &node)) {
-        struct cluster_partition held = {0};
-        bool is_due = node.is_leaving || is_lost[node.id.value];
-        while (is_due && moving < DRAINING_MAX &&
-               cluster_meta_held_next(desk->meta, node.id, &held)) {
-            moving += add_move(&drain, &held, node.id);
+    while (drain.result.builder.record_count == 0 && moving < DRAINING_MAX &&
+           metadata_image_next_node(ctx->meta, &node)) {
+        struct cluster_partition hosted = {0};
+        bool must_drain = node.is_decommissioning || is_lost[node.id.value];
+        while (must_drain && moving < DRAINING_MAX &&
+               metadata_image_next_hosted(ctx->meta, node.id, &hosted)) {
+            moving += add_move(&drain, &hosted, node.id);
         }
     }
-    cluster_decision_end(&drain.decision);
-    *ret_decision = drain.decision;
+    controller_result_finish(&drain.result);
+    *ret_result = drain.result;
 }
 
 /* -- Changing the replication factor -- */
 
 /* Return the index of the replica of @partition to remove first. */
-static int32_t place_least(const struct cluster_desk *desk,
-                           const struct cluster_partition *partition)
+static int32_t choose_replica_to_remove(const struct controller_ctx *ctx,
+                                        const struct cluster_partition *partition)
 {
-    int32_t place = partition->replica_count - 1;
+    int32_t position = partition->replica_count - 1;
 
-    for (int32_t index = 0; desk->is_silent && index < partition->replica_count; index++) {
-        place = desk->is_silent[partition->replicas[index].node.value] ? index : place;
+    for (int32_t index = 0; ctx->is_unresponsive && index < partition->replica_count; index++) {
+        position = ctx->is_unresponsive[partition->replicas[index].node.value] ? index : position;
     }
-    return place;
+    return position;
 }
 
 static enum pyr_err partition_resize(struct drain *drain,
@@ -268,42 +271,42 @@ static enum pyr_err partition_resize(struct drain *drain,
     ASSERT(count >= 1);
 
     while (next.replica_count > count) {
-        int32_t place = place_least(drain->desk, &next);
+        int32_t position = choose_replica_to_remove(drain->ctx, &next);
         next.replica_count--;
-        memmove(&next.replicas[place], &next.replicas[place + 1],
-                (size_t)(next.replica_count - place) * sizeof next.replicas[0]);
+        memmove(&next.replicas[position], &next.replicas[position + 1],
+                (size_t)(next.replica_count - position) * sizeof next.replicas[0]);
     }
     while (next.replica_count < count) {
-        struct node_id to = successor_of(drain, &next, (struct node_id){0});
+        struct node_id to = choose_replacement(drain, &next, (struct node_id){0});
         if (to.value == 0) {
             return err_set(reterr, PYR_ERR_INVALID, "not enough live nodes for %s: found %" PRId32,
                            plural((uint64_t)count, "replica").text, next.replica_count);
         }
-        drain->given[to.value]++;
+        drain->assigned[to.value]++;
         next.replicas[next.replica_count++].node = to;
     }
-    for (int32_t place = 0; place < count; place++) {
-        nodes[place] = next.replicas[place].node;
+    for (int32_t position = 0; position < count; position++) {
+        nodes[position] = next.replicas[position].node;
     }
-    return cluster_partition_assign(drain->desk->meta, nodes, count, partition, reterr);
+    return cluster_partition_assign(drain->ctx->meta, nodes, count, partition, reterr);
 }
 
-enum pyr_err cluster_topic_resize(const struct cluster_desk *desk,
-                                  const struct cluster_topic *topic,
-                                  struct cluster_decision *decision,
-                                  struct pyr_error *reterr)
+enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx *ctx,
+                                                    const struct cluster_topic *topic,
+                                                    struct controller_result *result,
+                                                    struct pyr_error *reterr)
 {
-    struct drain drain = {.desk = desk};
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_PARTITION,
-                                .as.partition = {.topic = topic->id, .number = -1}};
+    struct drain drain = {.ctx = ctx};
+    struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
+                                     .as.partition = {.topic = topic->id, .number = -1}};
     enum pyr_err err = PYR_OK;
     ASSERT(topic->rules.voter_count > 0);
 
-    while (err == PYR_OK && cluster_meta_partition_next(desk->meta, &fact.as.partition) &&
-           fact.as.partition.replica_count != topic->rules.voter_count) {
-        err = partition_resize(&drain, &fact.as.partition, topic->rules.voter_count, reterr);
+    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &record.as.partition) &&
+           record.as.partition.replica_count != topic->rules.voter_count) {
+        err = partition_resize(&drain, &record.as.partition, topic->rules.voter_count, reterr);
         if (err == PYR_OK) {
-            err = cluster_decision_add(decision, &fact, reterr);
+            err = controller_result_add(result, &record, reterr);
         }
     }
     if (err != PYR_OK) {

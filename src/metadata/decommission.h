@@ -25,46 +25,46 @@
 #include "metadata/reassignment.h"
 
 /** Return the number of nodes in @meta that are not being decommissioned. */
-uint32_t cluster_nodes_staying(const struct cluster_meta *meta);
+uint32_t cluster_active_node_count(const struct metadata_image *meta);
 
 /**
- * Mark @node as decommissioning or, with @is_back, cancel that. The result has no batch if nothing
+ * Mark @node as decommissioning or, with @cancel, cancel that. The result has no batch if nothing
  * changes.
  *
  * PYR_ERR_NOT_FOUND: no such node. PYR_ERR_CONDITION: too few nodes would remain (DRN-1).
  */
-MUST_CHECK enum pyr_err cluster_node_leave(const struct cluster_desk *desk,
-                                           struct node_id node,
-                                           bool is_back,
-                                           struct cluster_decision *ret_decision,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
+                                                  struct node_id node,
+                                                  bool cancel,
+                                                  struct controller_result *ret_result,
+                                                  struct pyr_error *reterr);
 
 /** Plan the next reassignments away from decommissioning nodes and from the nodes flagged in
  * @is_lost (EPOCH_NODES elements, indexed by node id). The result has no batch if there is nothing
  * to do at present. */
-void cluster_drain(const struct cluster_desk *desk,
-                   const bool *is_lost,
-                   struct cluster_decision *ret_decision);
+void cluster_drain_nodes(const struct controller_ctx *ctx,
+                         const bool *is_lost,
+                         struct controller_result *ret_result);
 
 /**
- * Add to @decision the reassignments that bring the partitions of @topic to its replication factor.
+ * Add to @result the reassignments that bring the partitions of @topic to its replication factor.
  * New replicas are placed as described above. Replicas on unresponsive nodes are removed first,
  * then those at the end of the list.
  *
  * PYR_ERR_INVALID: not enough nodes. PYR_ERR_BUSY: a partition already has too many replicas being
  * removed.
  */
-MUST_CHECK enum pyr_err cluster_topic_resize(const struct cluster_desk *desk,
-                                             const struct cluster_topic *topic,
-                                             struct cluster_decision *decision,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx *ctx,
+                                                               const struct cluster_topic *topic,
+                                                               struct controller_result *result,
+                                                               struct pyr_error *reterr);
 
 /** Remove the records of decommissioned nodes that host no replicas and are not among the @count
- * seed nodes at @seats. */
-MUST_CHECK enum pyr_err cluster_node_forget(const struct cluster_desk *desk,
-                                            const struct node_id *seats,
-                                            uint32_t count,
-                                            struct cluster_decision *ret_decision,
-                                            struct pyr_error *reterr);
+ * seed nodes at @seed_nodes. */
+MUST_CHECK enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
+                                                     const struct node_id *seed_nodes,
+                                                     uint32_t count,
+                                                     struct controller_result *ret_result,
+                                                     struct pyr_error *reterr);
 
 #endif /* METADATA_DECOMMISSION_H */

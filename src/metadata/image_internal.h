@@ -9,9 +9,9 @@
 #include "kv/skiplist.h"
 #include "metadata/image.h"
 
-struct cluster_meta {
+struct metadata_image {
     struct io *io;
-    struct kv_rows facts; /* The latest record for each key, still encoded. */
+    struct kv_local_table records; /* The latest record for each key, still encoded. */
     struct kv_map index;
     int64_t offset_end;
     int64_t time_ms;
@@ -24,6 +24,6 @@ struct cluster_meta {
 
 /** Decode a stored record. This cannot fail, because the record was validated when it was
  * applied. */
-struct cluster_fact fold_fact(const struct kv_entry *entry);
+struct metadata_record metadata_image_decode_entry(const struct kv_entry *entry);
 
 #endif /* METADATA_IMAGE_INTERNAL_H */

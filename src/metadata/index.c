@@ -4,9 +4,9 @@
 #include "base/assert.h"
 #include "base/endian.h"
 
-struct index_key index_key(enum index_letter letter)
+struct index_key index_key(enum index_prefix prefix)
 {
-    return (struct index_key){.count = 1, .data = {(uint8_t)letter}};
+    return (struct index_key){.count = 1, .data = {(uint8_t)prefix}};
 }
 
 void index_key_add(struct index_key *key, const void *data, size_t count)
@@ -31,26 +31,27 @@ struct bytes index_key_bytes(const struct index_key *key)
 }
 
 /* Return how many nodes host @partition: its replicas, plus removed ones that are still needed. */
-static int32_t held_count(const struct cluster_partition *partition)
+static int32_t host_count(const struct cluster_partition *partition)
 {
-    return partition->replica_count + (partition->is_settled ? 0 : partition->left_count);
+    return partition->replica_count +
+           (partition->is_reassignment_done ? 0 : partition->removed_count);
 }
 
 /* Return the key of the row for host number @index of @partition. */
-static struct index_key held_key(const struct cluster_partition *partition, int32_t index)
+static struct index_key hosted_key(const struct cluster_partition *partition, int32_t index)
 {
-    ASSERT(index < held_count(partition));
-    const struct quorum_member *holder = index < partition->replica_count
-                                             ? &partition->replicas[index]
-                                             : &partition->left[index - partition->replica_count];
-    struct index_key key = index_key(INDEX_HELD);
-    index_key_add_number(&key, (uint64_t)holder->node.value, sizeof(uint16_t));
+    ASSERT(index < host_count(partition));
+    const struct replica_id *host = index < partition->replica_count
+                                        ? &partition->replicas[index]
+                                        : &partition->removed[index - partition->replica_count];
+    struct index_key key = index_key(INDEX_HOSTED);
+    index_key_add_number(&key, (uint64_t)host->node.value, sizeof(uint16_t));
     index_key_add(&key, partition->topic.value, TOPIC_ID_BYTES);
     index_key_add_number(&key, (uint64_t)partition->number, sizeof(uint32_t));
     return key;
 }
 
-struct index_key index_group_key(const struct cluster_partition *partition)
+struct index_key index_copyset_key(const struct cluster_partition *partition)
 {
     ASSERT(partition->replica_count >= 1);
     ASSERT(partition->replica_count <= REPLICATION_FACTOR_MAX);
@@ -58,13 +59,13 @@ struct index_key index_group_key(const struct cluster_partition *partition)
     int32_t count = partition->replica_count;
     for (int32_t index = 0; index < count; index++) {
         int32_t node = partition->replicas[index].node.value;
-        int32_t place = index;
-        for (; place > 0 && nodes[place - 1] > node; place--) {
-            nodes[place] = nodes[place - 1];
+        int32_t position = index;
+        for (; position > 0 && nodes[position - 1] > node; position--) {
+            nodes[position] = nodes[position - 1];
         }
-        nodes[place] = node;
+        nodes[position] = node;
     }
-    struct index_key key = index_key(INDEX_GROUP);
+    struct index_key key = index_key(INDEX_COPYSET);
     index_key_add_number(&key, (uint64_t)count, 1);
     for (int32_t index = 0; index < count; index++) {
         index_key_add_number(&key, (uint64_t)nodes[index], sizeof(uint16_t));
@@ -74,7 +75,7 @@ struct index_key index_group_key(const struct cluster_partition *partition)
 
 static struct index_key deleted_key(const struct cluster_topic *topic)
 {
-    ASSERT(topic->state != CLUSTER_TOPIC_ALIVE);
+    ASSERT(topic->state != CLUSTER_TOPIC_ACTIVE);
     struct index_key key = index_key(INDEX_DELETED);
     index_key_add(&key, topic->name, strlen(topic->name) + 1);
     index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
@@ -82,10 +83,10 @@ static struct index_key deleted_key(const struct cluster_topic *topic)
     return key;
 }
 
-static struct index_key waiting_key(const struct cluster_topic *topic)
+static struct index_key inactive_key(const struct cluster_topic *topic)
 {
     ASSERT(topic->since_ms >= 0);
-    struct index_key key = index_key(INDEX_WAITING);
+    struct index_key key = index_key(INDEX_INACTIVE);
     index_key_add_number(&key, (uint64_t)topic->state, 1);
     index_key_add_number(&key, (uint64_t)topic->since_ms, sizeof(uint64_t));
     index_key_add(&key, topic->id.value, TOPIC_ID_BYTES);
@@ -110,15 +111,15 @@ static struct index_key request_key(const struct cluster_request *request)
 }
 
 /* Add @change to the partition count of the copyset of @partition, and delete the row at 0. */
-static enum pyr_err count_group(struct kv_map *index,
-                                const struct cluster_partition *partition,
-                                int32_t change,
-                                struct pyr_error *reterr)
+static enum pyr_err count_copyset(struct kv_map *index,
+                                  const struct cluster_partition *partition,
+                                  int32_t change,
+                                  struct pyr_error *reterr)
 {
-    struct index_key key = index_group_key(partition);
+    struct index_key key = index_copyset_key(partition);
     struct kv_view view;
-    bool is_there = kv_map_get(index, index_key_bytes(&key), &view);
-    uint32_t count = is_there ? get_le32(view.value.data) : 0;
+    bool is_found = kv_map_get(index, index_key_bytes(&key), &view);
+    uint32_t count = is_found ? get_le32(view.value.data) : 0;
     ASSERT(change > 0 || count > 0);
     count += (uint32_t)change;
     if (count == 0) {
@@ -139,12 +140,12 @@ static enum pyr_err put_topic(struct kv_map *index,
                               const struct cluster_topic *topic,
                               struct pyr_error *reterr)
 {
-    if (topic->state == CLUSTER_TOPIC_ALIVE) {
+    if (topic->state == CLUSTER_TOPIC_ACTIVE) {
         struct index_key key = name_key(topic);
         return kv_map_put(index, index_key_bytes(&key),
                           (struct bytes){topic->id.value, TOPIC_ID_BYTES}, 0, reterr);
     }
-    enum pyr_err err = put_row(index, waiting_key(topic), reterr);
+    enum pyr_err err = put_row(index, inactive_key(topic), reterr);
     if (err == PYR_OK && topic->state == CLUSTER_TOPIC_DELETED) {
         err = put_row(index, deleted_key(topic), reterr);
     }
@@ -155,28 +156,28 @@ static enum pyr_err put_partition(struct kv_map *index,
                                   const struct cluster_partition *partition,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = count_group(index, partition, 1, reterr);
-    for (int32_t place = 0; place < held_count(partition) && err == PYR_OK; place++) {
-        err = put_row(index, held_key(partition, place), reterr);
+    enum pyr_err err = count_copyset(index, partition, 1, reterr);
+    for (int32_t position = 0; position < host_count(partition) && err == PYR_OK; position++) {
+        err = put_row(index, hosted_key(partition, position), reterr);
     }
     return err;
 }
 
 enum pyr_err index_put(struct kv_map *index,
-                       const struct cluster_fact *fact,
+                       const struct metadata_record *record,
                        struct pyr_error *reterr)
 {
-    ASSERT(!fact->is_retracted);
-    switch (fact->kind) {
-    case CLUSTER_KIND_TOPIC:
-        return put_topic(index, &fact->as.topic, reterr);
-    case CLUSTER_KIND_PARTITION:
-        return put_partition(index, &fact->as.partition, reterr);
-    case CLUSTER_KIND_REQUEST:
-        return put_row(index, request_key(&fact->as.request), reterr);
-    case CLUSTER_KIND_NONE:
-    case CLUSTER_KIND_CLUSTER:
-    case CLUSTER_KIND_NODE:
+    ASSERT(!record->is_tombstone);
+    switch (record->kind) {
+    case METADATA_RECORD_TOPIC:
+        return put_topic(index, &record->as.topic, reterr);
+    case METADATA_RECORD_PARTITION:
+        return put_partition(index, &record->as.partition, reterr);
+    case METADATA_RECORD_REQUEST:
+        return put_row(index, request_key(&record->as.request), reterr);
+    case METADATA_RECORD_UNKNOWN:
+    case METADATA_RECORD_CLUSTER:
+    case METADATA_RECORD_NODE:
         break;
     }
     return PYR_OK;
@@ -191,35 +192,35 @@ static void delete_topic(struct kv_map *index, const struct cluster_topic *topic
 {
     struct index_key name = name_key(topic);
     struct kv_view view;
-    if (topic->state != CLUSTER_TOPIC_ALIVE) {
+    if (topic->state != CLUSTER_TOPIC_ACTIVE) {
         delete_row(index, deleted_key(topic));
-        delete_row(index, waiting_key(topic));
+        delete_row(index, inactive_key(topic));
     } else if (kv_map_get(index, index_key_bytes(&name), &view) &&
                memcmp(view.value.data, topic->id.value, TOPIC_ID_BYTES) == 0) {
         delete_row(index, name);
     }
 }
 
-void index_delete(struct kv_map *index, const struct cluster_fact *fact)
+void index_delete(struct kv_map *index, const struct metadata_record *record)
 {
-    ASSERT(!fact->is_retracted);
-    switch (fact->kind) {
-    case CLUSTER_KIND_TOPIC:
-        delete_topic(index, &fact->as.topic);
+    ASSERT(!record->is_tombstone);
+    switch (record->kind) {
+    case METADATA_RECORD_TOPIC:
+        delete_topic(index, &record->as.topic);
         break;
-    case CLUSTER_KIND_PARTITION:
+    case METADATA_RECORD_PARTITION:
         /* Cannot fail: the value keeps its size. */
-        (void)count_group(index, &fact->as.partition, -1, NULL);
-        for (int32_t place = 0; place < held_count(&fact->as.partition); place++) {
-            delete_row(index, held_key(&fact->as.partition, place));
+        (void)count_copyset(index, &record->as.partition, -1, NULL);
+        for (int32_t position = 0; position < host_count(&record->as.partition); position++) {
+            delete_row(index, hosted_key(&record->as.partition, position));
         }
         break;
-    case CLUSTER_KIND_REQUEST:
-        delete_row(index, request_key(&fact->as.request));
+    case METADATA_RECORD_REQUEST:
+        delete_row(index, request_key(&record->as.request));
         break;
-    case CLUSTER_KIND_NONE:
-    case CLUSTER_KIND_CLUSTER:
-    case CLUSTER_KIND_NODE:
+    case METADATA_RECORD_UNKNOWN:
+    case METADATA_RECORD_CLUSTER:
+    case METADATA_RECORD_NODE:
         break;
     }
 }

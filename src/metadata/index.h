@@ -22,12 +22,12 @@
 #include "kv/skiplist.h"
 #include "metadata/records.h"
 
-enum index_letter {
+enum index_prefix {
     INDEX_NAME = 'n',
     INDEX_DELETED = 'd',
-    INDEX_WAITING = 'w',
-    INDEX_HELD = 'h',
-    INDEX_GROUP = 'g',
+    INDEX_INACTIVE = 'w',
+    INDEX_HOSTED = 'h',
+    INDEX_COPYSET = 'g',
     INDEX_REQUEST = 'r',
 };
 
@@ -40,8 +40,8 @@ struct index_key {
     uint8_t data[INDEX_KEY_BYTES_MAX];
 };
 
-/** Start a key with the prefix @letter. */
-struct index_key index_key(enum index_letter letter);
+/** Start a key with the prefix @prefix. */
+struct index_key index_key(enum index_prefix prefix);
 
 /** Append @count bytes of @data to @key. */
 void index_key_add(struct index_key *key, const void *data, size_t count);
@@ -53,14 +53,14 @@ void index_key_add_number(struct index_key *key, uint64_t value, size_t count);
 struct bytes index_key_bytes(const struct index_key *key);
 
 /** Return the key of the copyset of @partition. */
-struct index_key index_group_key(const struct cluster_partition *partition);
+struct index_key index_copyset_key(const struct cluster_partition *partition);
 
-/** Add the rows of @fact to @index. Fails like kv_map_put. */
+/** Add the rows of @record to @index. Fails like kv_map_put. */
 MUST_CHECK enum pyr_err index_put(struct kv_map *index,
-                                  const struct cluster_fact *fact,
+                                  const struct metadata_record *record,
                                   struct pyr_error *reterr);
 
-/** Remove the rows of @fact from @index. */
-void index_delete(struct kv_map *index, const struct cluster_fact *fact);
+/** Remove the rows of @record from @index. */
+void index_delete(struct kv_map *index, const struct metadata_record *record);
 
 #endif /* METADATA_INDEX_H */

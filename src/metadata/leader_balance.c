@@ -6,18 +6,21 @@
 /* The pause after failures doubles at most this many times. */
 #define DOUBLINGS_MAX 6U
 
-void balance_init(struct balance *balance, const struct balance_pace *pace)
+void balance_init(struct balance *balance, const struct balance_timing *timing)
 {
-    ASSERT(pace->timeout_ns > 0);
-    *balance = (struct balance){.pace = *pace};
+    ASSERT(timing->timeout_ns > 0);
+    *balance = (struct balance){.timing = *timing};
 }
 
-void balance_node(struct balance *balance, struct node_id node, bool is_alive, uint64_t now_ns)
+void balance_set_node_alive(struct balance *balance,
+                            struct node_id node,
+                            bool is_alive,
+                            uint64_t now_ns)
 {
     ASSERT(node.value >= 1);
     ASSERT(node.value < EPOCH_NODES);
     ASSERT(now_ns > 0);
-    uint64_t *alive_ns = &balance->alive_ns[node.value];
+    uint64_t *alive_ns = &balance->up_since_ns[node.value];
     if (!is_alive) {
         *alive_ns = 0;
     } else if (*alive_ns == 0) {
@@ -27,7 +30,7 @@ void balance_node(struct balance *balance, struct node_id node, bool is_alive, u
 
 /* Return the index in @rows of the most recently transferred log, or @row_count if it is absent. */
 static size_t find_last(const struct balance *balance,
-                        const struct balance_row *rows,
+                        const struct balance_candidate *rows,
                         size_t row_count)
 {
     ASSERT(rows || row_count == 0);
@@ -39,10 +42,10 @@ static size_t find_last(const struct balance *balance,
 }
 
 /* Finish the current transfer if it has succeeded (@is_done) or timed out. */
-static void follow_up(struct balance *balance, bool is_done, uint64_t now_ns)
+static void check_transfer(struct balance *balance, bool is_done, uint64_t now_ns)
 {
     ASSERT(balance->is_moving);
-    bool is_late = now_ns > balance->began_ns + balance->pace.timeout_ns;
+    bool is_late = now_ns > balance->started_ns + balance->timing.timeout_ns;
     if (!is_done && !is_late) {
         return;
     }
@@ -51,27 +54,29 @@ static void follow_up(struct balance *balance, bool is_done, uint64_t now_ns)
     balance->moves_failed += !is_done;
     balance->failures = is_done ? 0 : balance->failures + 1;
     uint32_t doublings = balance->failures < DOUBLINGS_MAX ? balance->failures : DOUBLINGS_MAX;
-    balance->next_ns = now_ns + (balance->pace.rest_ns << doublings);
+    balance->next_ns = now_ns + (balance->timing.pause_ns << doublings);
 }
 
-static bool may_move(const struct balance *balance, const struct balance_row *row, uint64_t now_ns)
+static bool may_move(const struct balance *balance,
+                     const struct balance_candidate *row,
+                     uint64_t now_ns)
 {
     ASSERT(row->preferred.value >= 1);
     ASSERT(row->preferred.value < EPOCH_NODES);
-    uint64_t alive_ns = balance->alive_ns[row->preferred.value];
-    return row->is_level && alive_ns != 0 &&
-           now_ns >= alive_ns + balance->pace.settle_ns; /* BAL-2 */
+    uint64_t alive_ns = balance->up_since_ns[row->preferred.value];
+    return row->is_caught_up && alive_ns != 0 &&
+           now_ns >= alive_ns + balance->timing.min_uptime_ns; /* BAL-2 */
 }
 
 bool balance_choose(struct balance *balance,
-                    const struct balance_row *rows,
+                    const struct balance_candidate *rows,
                     size_t row_count,
                     uint64_t now_ns,
                     size_t *ret_index)
 {
     size_t last = find_last(balance, rows, row_count);
     if (balance->is_moving) {
-        follow_up(balance, last == row_count, now_ns);
+        check_transfer(balance, last == row_count, now_ns);
     }
     last = last == row_count ? row_count - 1 : last;
     if (balance->is_moving || now_ns < balance->next_ns) { /* BAL-1 */
@@ -82,7 +87,7 @@ bool balance_choose(struct balance *balance,
         if (may_move(balance, &rows[index], now_ns)) {
             balance->is_moving = true;
             balance->log = rows[index].log;
-            balance->began_ns = now_ns;
+            balance->started_ns = now_ns;
             *ret_index = index;
             return true;
         }

@@ -29,27 +29,27 @@
 #include "base/log_id.h"
 #include "base/node_id.h"
 
-struct balance_pace {
-    uint64_t settle_ns;  /* How long a node must be up before it receives leadership. */
-    uint64_t rest_ns;    /* Pause between two transfers. */
-    uint64_t timeout_ns; /* Time after which a transfer counts as failed. */
+struct balance_timing {
+    uint64_t min_uptime_ns; /* How long a node must be up before it receives leadership. */
+    uint64_t pause_ns;      /* Pause between two transfers. */
+    uint64_t timeout_ns;    /* Time after which a transfer counts as failed. */
 };
 
 /* A log that this node leads although another node is its preferred leader. */
-struct balance_row {
+struct balance_candidate {
     struct log_id log;
     struct node_id preferred;
-    bool is_level; /* The preferred leader's replica is caught up, or nearly so. */
+    bool is_caught_up; /* The preferred leader's replica is caught up, or nearly so. */
 };
 
 /* All fields are private except `moves` and `moves_failed`. */
 struct balance {
-    struct balance_pace pace;
+    struct balance_timing timing;
     /* Indexed by node id: when the node came up, or 0 if it is down. */
-    uint64_t alive_ns[EPOCH_NODES];
+    uint64_t up_since_ns[EPOCH_NODES];
     bool is_moving;
     struct log_id log; /* The log of the current or last transfer. */
-    uint64_t began_ns;
+    uint64_t started_ns;
     uint64_t next_ns;  /* Earliest time of the next transfer. */
     uint32_t failures; /* Consecutive failures. */
     uint64_t moves;
@@ -57,10 +57,13 @@ struct balance {
 };
 
 /** Initialize @balance with all nodes considered down. */
-void balance_init(struct balance *balance, const struct balance_pace *pace);
+void balance_init(struct balance *balance, const struct balance_timing *timing);
 
 /** Report whether @node is up at @now_ns. Repeating the same state has no effect. */
-void balance_node(struct balance *balance, struct node_id node, bool is_alive, uint64_t now_ns);
+void balance_set_node_alive(struct balance *balance,
+                            struct node_id node,
+                            bool is_alive,
+                            uint64_t now_ns);
 
 /**
  * Choose which of the @row_count @rows to transfer at @now_ns. Returns false if no transfer should
@@ -69,7 +72,7 @@ void balance_node(struct balance *balance, struct node_id node, bool is_alive, u
  * The transfer counts as in progress until its log no longer appears in @rows or it times out.
  */
 bool balance_choose(struct balance *balance,
-                    const struct balance_row *rows,
+                    const struct balance_candidate *rows,
                     size_t row_count,
                     uint64_t now_ns,
                     size_t *ret_index);

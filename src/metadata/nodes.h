@@ -23,16 +23,16 @@
  * PYR_ERR_FOREIGN: the log belongs to a different cluster. PYR_ERR_INVALID: the id is missing, or
  * the name is empty or too long.
  */
-MUST_CHECK enum pyr_err cluster_form(const struct cluster_desk *desk,
-                                     const struct cluster_self *self,
-                                     struct cluster_decision *ret_decision,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
+                                          const struct cluster_identity *self,
+                                          struct controller_result *ret_result,
+                                          struct pyr_error *reterr);
 
 /** Register @node. The result has no batch if its record is up to date. Fails with PYR_ERR_INVALID
  * if a field is out of range. */
-MUST_CHECK enum pyr_err cluster_node_join(const struct cluster_desk *desk,
-                                          const struct cluster_node *node,
-                                          struct cluster_decision *ret_decision,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
+                                              const struct cluster_node *node,
+                                              struct controller_result *ret_result,
+                                              struct pyr_error *reterr);
 
 #endif /* METADATA_NODES_H */

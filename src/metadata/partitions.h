@@ -14,14 +14,14 @@
 #include "metadata/topics.h"
 
 /**
- * Place the partitions of @topic numbered @first and up, and add their records to @decision.
+ * Place the partitions of @topic numbered @first and up, and add their records to @result.
  *
  * PYR_ERR_INVALID: the cluster has too few nodes. PYR_ERR_NO_MEMORY: out of memory.
  */
-MUST_CHECK enum pyr_err cluster_partitions_add(const struct cluster_desk *desk,
+MUST_CHECK enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
                                                const struct cluster_topic *topic,
                                                int32_t first,
-                                               struct cluster_decision *decision,
+                                               struct controller_result *result,
                                                struct pyr_error *reterr);
 
 #endif /* METADATA_PARTITIONS_H */

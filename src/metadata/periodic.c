@@ -7,76 +7,77 @@
 #include "metadata/topics.h"
 
 /* Requests expired per batch. A batch adds only one, so any excess shrinks. */
-enum { FORGOTTEN_MAX = 4 };
+enum { EXPIRED_PER_BATCH_MAX = 4 };
 
-enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
-                                     struct cluster_decision *decision,
+enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
+                                     struct controller_result *result,
                                      struct pyr_error *reterr)
 {
-    uint32_t count = cluster_meta_counts(desk->meta).requests;
-    uint32_t count_max = desk->requests_max > 0 ? desk->requests_max : CLUSTER_REQUESTS_MAX;
+    uint32_t count = metadata_image_counts(ctx->meta).requests;
+    uint32_t count_max = ctx->requests_max > 0 ? ctx->requests_max : CLUSTER_REQUESTS_MAX;
     struct cluster_request request = {0};
     enum pyr_err err = PYR_OK;
-    ASSERT(decision->time_ms >= 0);
-    for (int turn = 0; err == PYR_OK && turn < FORGOTTEN_MAX && count >= count_max; turn++) {
-        bool is_there = cluster_meta_request_next(desk->meta, &request);
-        ASSERT(is_there);
-        struct cluster_fact fact = {.kind = CLUSTER_KIND_REQUEST,
-                                    .is_retracted = true,
-                                    .as.request = request};
-        err = cluster_decision_add(decision, &fact, reterr);
+    ASSERT(result->time_ms >= 0);
+    for (int expired = 0; err == PYR_OK && expired < EXPIRED_PER_BATCH_MAX && count >= count_max;
+         expired++) {
+        bool is_found = metadata_image_next_request(ctx->meta, &request);
+        ASSERT(is_found);
+        struct metadata_record record = {.kind = METADATA_RECORD_REQUEST,
+                                         .is_tombstone = true,
+                                         .as.request = request};
+        err = controller_result_add(result, &record, reterr);
         count--;
     }
     return err;
 }
 
-/* Add records to @decision that mark its topic as purged and delete the topic's partitions. */
-static enum pyr_err add_gone(const struct cluster_desk *desk,
-                             struct cluster_decision *decision,
-                             struct pyr_error *reterr)
+/* Add records to @result that mark its topic as purged and delete the topic's partitions. */
+static enum pyr_err add_purge_records(const struct controller_ctx *ctx,
+                                      struct controller_result *result,
+                                      struct pyr_error *reterr)
 {
-    ASSERT(decision->topic.state == CLUSTER_TOPIC_DELETED);
-    struct cluster_topic *topic = &decision->topic;
-    topic->state = CLUSTER_TOPIC_GONE;
-    topic->since_ms = decision->time_ms;
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC, .as.topic = *topic};
-    enum pyr_err err = cluster_decision_add(decision, &fact, reterr);
+    ASSERT(result->topic.state == CLUSTER_TOPIC_DELETED);
+    struct cluster_topic *topic = &result->topic;
+    topic->state = CLUSTER_TOPIC_PURGED;
+    topic->since_ms = result->time_ms;
+    struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
+    enum pyr_err err = controller_result_add(result, &record, reterr);
 
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
-    while (err == PYR_OK && cluster_meta_partition_next(desk->meta, &partition)) {
-        fact = (struct cluster_fact){.kind = CLUSTER_KIND_PARTITION,
-                                     .is_retracted = true,
-                                     .as.partition = partition};
-        err = cluster_decision_add(decision, &fact, reterr); /* TOP-3 */
+    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &partition)) {
+        record = (struct metadata_record){.kind = METADATA_RECORD_PARTITION,
+                                          .is_tombstone = true,
+                                          .as.partition = partition};
+        err = controller_result_add(result, &record, reterr); /* TOP-3 */
     }
     return err;
 }
 
-enum pyr_err cluster_topics_sweep(const struct cluster_desk *desk,
-                                  int64_t grace_ms,
-                                  struct cluster_decision *ret_decision,
-                                  struct pyr_error *reterr)
+enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
+                                          int64_t grace_ms,
+                                          struct controller_result *ret_result,
+                                          struct pyr_error *reterr)
 {
     ASSERT(grace_ms >= 0);
 
-    struct cluster_decision decision;
-    cluster_decision_begin(&decision, desk->meta, desk->now_ms, desk->memory);
+    struct controller_result result;
+    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     enum pyr_err err = PYR_OK;
-    struct cluster_topic *topic = &decision.topic;
-    if (cluster_meta_topic_waiting(desk->meta, CLUSTER_TOPIC_DELETED, topic) &&
-        topic->since_ms <= desk->now_ms - grace_ms) {
-        err = add_gone(desk, &decision, reterr);
-    } else if (cluster_meta_topic_waiting(desk->meta, CLUSTER_TOPIC_GONE, topic) &&
-               (topic->since_ms <= desk->now_ms - CLUSTER_GONE_MS ||
-                cluster_meta_counts(desk->meta).topics_gone > CLUSTER_GONE_MAX)) {
-        struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC,
-                                    .is_retracted = true,
-                                    .as.topic = *topic};
-        err = cluster_decision_add(&decision, &fact, reterr);
+    struct cluster_topic *topic = &result.topic;
+    if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, topic) &&
+        topic->since_ms <= ctx->now_ms - grace_ms) {
+        err = add_purge_records(ctx, &result, reterr);
+    } else if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_PURGED, topic) &&
+               (topic->since_ms <= ctx->now_ms - CLUSTER_TOMBSTONE_MS ||
+                metadata_image_counts(ctx->meta).topics_purged > CLUSTER_TOMBSTONES_MAX)) {
+        struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
+                                         .is_tombstone = true,
+                                         .as.topic = *topic};
+        err = controller_result_add(&result, &record, reterr);
     }
     if (err == PYR_OK) {
-        cluster_decision_end(&decision);
-        *ret_decision = decision;
+        controller_result_finish(&result);
+        *ret_result = result;
     }
     return err;
 }

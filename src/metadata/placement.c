@@ -10,18 +10,18 @@
 #define SLACK_REPLICAS 8
 
 /* Ends a list of copysets. */
-#define NO_GROUP UINT32_MAX
+#define NO_COPYSET UINT32_MAX
 
 struct placed_node {
     struct node_id id;
     int32_t rack;     /* Index of the first node of the same rack. */
     int32_t partners; /* Number of other nodes with which it shares a copyset. */
     struct cluster_load load;
-    uint32_t group_first; /* Head of the list of its copysets. */
+    uint32_t copyset_first; /* Head of the list of its copysets. */
 };
 
 /* A copyset: its node indexes and, for each node, the link to that node's next copyset. */
-struct placed_group {
+struct placed_copyset {
     int32_t nodes[REPLICATION_FACTOR_MAX];
     uint32_t next[REPLICATION_FACTOR_MAX];
 };
@@ -32,10 +32,10 @@ struct placement {
     int32_t scatter_width;
     int32_t rack_nodes_max; /* Maximum nodes of a copyset in one rack; 0 until computed. */
     int32_t node_count;
-    uint32_t group_count;
+    uint32_t copyset_count;
     struct placed_node nodes[EPOCH_NODES];
     char racks[EPOCH_NODES][CLUSTER_NAME_BYTES_MAX + 1]; /* The rack name of each node. */
-    struct placed_group groups[PLACEMENT_GROUPS_MAX];
+    struct placed_copyset copysets[PLACEMENT_GROUPS_MAX];
     /* One bit for each pair of nodes that share a copyset. */
     uint64_t partners[EPOCH_NODES][EPOCH_NODES / 64];
 };
@@ -80,12 +80,13 @@ void placement_add_node(struct placement *placement,
                         struct cluster_load load)
 {
     ASSERT(placement->node_count < EPOCH_NODES - 1);
-    ASSERT(placement->group_count == 0);
+    ASSERT(placement->copyset_count == 0);
     ASSERT(strlen(rack) <= CLUSTER_NAME_BYTES_MAX);
 
     int32_t index = placement->node_count++;
     struct placed_node *node = &placement->nodes[index];
-    *node = (struct placed_node){.id = id, .rack = index, .load = load, .group_first = NO_GROUP};
+    *node =
+        (struct placed_node){.id = id, .rack = index, .load = load, .copyset_first = NO_COPYSET};
     memcpy(placement->racks[index], rack, strlen(rack) + 1);
     for (int32_t other = 0; other < index && rack[0] != 0; other++) {
         if (strcmp(placement->racks[other], rack) == 0) {
@@ -126,8 +127,8 @@ static bool are_partners(const struct placement *placement, int32_t left, int32_
 /* Record the other nodes of @choice as partners of node @index. */
 static void make_partners(struct placement *placement, const struct choice *choice, int32_t index)
 {
-    for (int32_t place = 0; place < choice->count; place++) {
-        int32_t other = choice->nodes[place];
+    for (int32_t position = 0; position < choice->count; position++) {
+        int32_t other = choice->nodes[position];
         if (other != index && !are_partners(placement, index, other)) {
             placement->partners[index][other / 64] |= UINT64_C(1) << (other % 64);
             placement->nodes[index].partners++;
@@ -136,20 +137,20 @@ static void make_partners(struct placement *placement, const struct choice *choi
 }
 
 /* Remember @choice as a copyset. If the table is full, it is used for one partition only. */
-static void keep_group(struct placement *placement, const struct choice *choice)
+static void keep_copyset(struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
-    if (placement->group_count == PLACEMENT_GROUPS_MAX) {
+    if (placement->copyset_count == PLACEMENT_GROUPS_MAX) {
         return;
     }
-    uint32_t number = placement->group_count++;
-    struct placed_group *group = &placement->groups[number];
-    for (int32_t place = 0; place < choice->count; place++) {
-        struct placed_node *node = &placement->nodes[choice->nodes[place]];
-        group->nodes[place] = choice->nodes[place];
-        group->next[place] = node->group_first;
-        node->group_first = number;
-        make_partners(placement, choice, choice->nodes[place]);
+    uint32_t number = placement->copyset_count++;
+    struct placed_copyset *copyset = &placement->copysets[number];
+    for (int32_t position = 0; position < choice->count; position++) {
+        struct placed_node *node = &placement->nodes[choice->nodes[position]];
+        copyset->nodes[position] = choice->nodes[position];
+        copyset->next[position] = node->copyset_first;
+        node->copyset_first = number;
+        make_partners(placement, choice, choice->nodes[position]);
     }
 }
 
@@ -159,52 +160,52 @@ static int32_t count_in_rack(const struct placement *placement,
 {
     ASSERT(choice->count <= placement->replica_count);
     int32_t count = 0;
-    for (int32_t place = 0; place < choice->count; place++) {
-        count += placement->nodes[choice->nodes[place]].rack == rack;
+    for (int32_t position = 0; position < choice->count; position++) {
+        count += placement->nodes[choice->nodes[position]].rack == rack;
     }
     return count;
 }
 
-void placement_add_group(struct placement *placement, const struct cluster_group *group)
+void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset)
 {
-    ASSERT(group->node_count >= 1);
-    if (group->node_count != placement->replica_count) {
+    ASSERT(copyset->node_count >= 1);
+    if (copyset->node_count != placement->replica_count) {
         return;
     }
     if (placement->rack_nodes_max == 0) {
         placement->rack_nodes_max = rack_nodes_max(placement);
     }
     struct choice choice = {0};
-    for (int32_t index = 0; index < placement->node_count && choice.count < group->node_count;
+    for (int32_t index = 0; index < placement->node_count && choice.count < copyset->node_count;
          index++) {
-        if (node_id_equal(placement->nodes[index].id, group->nodes[choice.count]) &&
+        if (node_id_equal(placement->nodes[index].id, copyset->nodes[choice.count]) &&
             count_in_rack(placement, &choice, placement->nodes[index].rack) <
                 placement->rack_nodes_max) {
             choice.nodes[choice.count++] = index; /* Both lists are sorted by node id. */
         }
     }
-    if (choice.count == group->node_count) {
-        keep_group(placement, &choice);
+    if (choice.count == copyset->node_count) {
+        keep_copyset(placement, &choice);
     }
 }
 
 /* Return the cost of adding node @index to @choice, or UINT64_MAX if it is not allowed. In order of
  * priority, the cost prefers a less used rack, a node that needs partners, a node new to the other
  * members, and a lower load. Ties are broken at random. */
-static uint64_t unfitness(const struct placement *placement,
-                          const struct choice *choice,
-                          int32_t index,
-                          bool wants_partners,
-                          struct prng *prng)
+static uint64_t member_cost(const struct placement *placement,
+                            const struct choice *choice,
+                            int32_t index,
+                            bool wants_partners,
+                            struct prng *prng)
 {
     const struct placed_node *node = &placement->nodes[index];
     uint64_t in_rack = (uint64_t)count_in_rack(placement, choice, node->rack);
     uint64_t known = 0;
-    for (int32_t place = 0; place < choice->count; place++) {
-        if (choice->nodes[place] == index) {
+    for (int32_t position = 0; position < choice->count; position++) {
+        if (choice->nodes[position] == index) {
             return UINT64_MAX;
         }
-        known += are_partners(placement, choice->nodes[place], index);
+        known += are_partners(placement, choice->nodes[position], index);
     }
     if (in_rack >= (uint64_t)placement->rack_nodes_max) {
         return UINT64_MAX;
@@ -223,7 +224,7 @@ static int32_t best_member(const struct placement *placement,
     uint64_t least = UINT64_MAX;
     int32_t best = -1;
     for (int32_t index = 0; index < placement->node_count; index++) {
-        uint64_t value = unfitness(placement, choice, index, wants_partners, prng);
+        uint64_t value = member_cost(placement, choice, index, wants_partners, prng);
         if (value < least) {
             least = value;
             best = index;
@@ -235,10 +236,10 @@ static int32_t best_member(const struct placement *placement,
 
 /* Return a new copyset that contains node @first, preferring new partners if @wants_partners and
  * otherwise lightly loaded nodes. */
-static struct choice make_group(const struct placement *placement,
-                                struct prng *prng,
-                                int32_t first,
-                                bool wants_partners)
+static struct choice make_copyset(const struct placement *placement,
+                                  struct prng *prng,
+                                  int32_t first,
+                                  bool wants_partners)
 {
     ASSERT(first < placement->node_count);
     struct choice choice = {.count = 1, .nodes = {first}};
@@ -254,69 +255,72 @@ static bool has_new_partner(const struct placement *placement, const struct choi
 {
     ASSERT(choice->count >= 1);
     bool has_new = false;
-    for (int32_t place = 1; place < choice->count; place++) {
-        has_new = has_new || !are_partners(placement, choice->nodes[0], choice->nodes[place]);
+    for (int32_t position = 1; position < choice->count; position++) {
+        has_new = has_new || !are_partners(placement, choice->nodes[0], choice->nodes[position]);
     }
     return has_new;
 }
 
-static uint64_t sum_of(const struct placement *placement, const struct choice *choice)
+static uint64_t total_replicas(const struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
     uint64_t sum = 0;
-    for (int32_t place = 0; place < choice->count; place++) {
-        sum += placement->nodes[choice->nodes[place]].load.replicas;
+    for (int32_t position = 0; position < choice->count; position++) {
+        sum += placement->nodes[choice->nodes[position]].load.replicas;
     }
     return sum;
 }
 
 /* Store the least loaded copyset of node @first in @ret_choice. Returns false if the node has
  * none. */
-static bool find_group(const struct placement *placement, int32_t first, struct choice *ret_choice)
+static bool find_copyset(const struct placement *placement,
+                         int32_t first,
+                         struct choice *ret_choice)
 {
     ASSERT(first < placement->node_count);
     uint64_t least = UINT64_MAX;
-    uint32_t number = placement->nodes[first].group_first;
-    while (number != NO_GROUP) {
-        const struct placed_group *group = &placement->groups[number];
+    uint32_t number = placement->nodes[first].copyset_first;
+    while (number != NO_COPYSET) {
+        const struct placed_copyset *copyset = &placement->copysets[number];
         struct choice choice = {.count = placement->replica_count};
-        memcpy(choice.nodes, group->nodes, sizeof group->nodes);
-        uint64_t sum = sum_of(placement, &choice);
+        memcpy(choice.nodes, copyset->nodes, sizeof copyset->nodes);
+        uint64_t sum = total_replicas(placement, &choice);
         if (sum < least) {
             least = sum;
             *ret_choice = choice;
         }
-        int32_t place = 0;
-        while (group->nodes[place] != first) {
-            place++;
+        int32_t position = 0;
+        while (copyset->nodes[position] != first) {
+            position++;
         }
-        number = group->next[place];
+        number = copyset->next[position];
     }
     return least < UINT64_MAX;
 }
 
 /* Return the copyset for the next partition, which includes @first, the least loaded node. */
-static struct choice choose_group(struct placement *placement, struct prng *prng, int32_t first)
+static struct choice choose_copyset(struct placement *placement, struct prng *prng, int32_t first)
 {
     if (placement->nodes[first].partners < placement->scatter_width) {
-        struct choice wider = make_group(placement, prng, first, true);
+        struct choice wider = make_copyset(placement, prng, first, true);
         if (has_new_partner(placement, &wider)) {
-            keep_group(placement, &wider); /* PLC-2 */
+            keep_copyset(placement, &wider); /* PLC-2 */
             return wider;
         }
     }
     struct choice old;
-    bool has_old = find_group(placement, first, &old);
+    bool has_old = find_copyset(placement, first, &old);
     uint64_t least =
         (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
-    if (has_old && sum_of(placement, &old) <= least + SLACK_REPLICAS) {
+    if (has_old && total_replicas(placement, &old) <= least + SLACK_REPLICAS) {
         return old; /* No other copyset could be much less loaded. */
     }
-    struct choice new = make_group(placement, prng, first, false);
-    if (has_old && sum_of(placement, &old) <= sum_of(placement, &new) + SLACK_REPLICAS) {
+    struct choice new = make_copyset(placement, prng, first, false);
+    if (has_old &&
+        total_replicas(placement, &old) <= total_replicas(placement, &new) + SLACK_REPLICAS) {
         return old;
     }
-    keep_group(placement, &new);
+    keep_copyset(placement, &new);
     return new;
 }
 
@@ -337,20 +341,22 @@ static int32_t least_loaded(const struct placement *placement, struct prng *prng
 }
 
 /* Shuffle @choice, then move the node with the fewest preferred leaderships to the front. */
-static void order(const struct placement *placement, struct prng *prng, struct choice *choice)
+static void order_replicas(const struct placement *placement,
+                           struct prng *prng,
+                           struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
-    for (int32_t place = choice->count - 1; place > 0; place--) {
-        int32_t other = (int32_t)prng_below(prng, (uint64_t)place + 1);
-        int32_t node = choice->nodes[place];
-        choice->nodes[place] = choice->nodes[other];
+    for (int32_t position = choice->count - 1; position > 0; position--) {
+        int32_t other = (int32_t)prng_below(prng, (uint64_t)position + 1);
+        int32_t node = choice->nodes[position];
+        choice->nodes[position] = choice->nodes[other];
         choice->nodes[other] = node;
     }
-    for (int32_t place = 1; place < choice->count; place++) {
-        int32_t node = choice->nodes[place];
+    for (int32_t position = 1; position < choice->count; position++) {
+        int32_t node = choice->nodes[position];
         if (placement->nodes[node].load.preferred <
             placement->nodes[choice->nodes[0]].load.preferred) {
-            choice->nodes[place] = choice->nodes[0];
+            choice->nodes[position] = choice->nodes[0];
             choice->nodes[0] = node;
         }
     }
@@ -370,19 +376,19 @@ enum pyr_err placement_choose(struct placement *placement,
         placement->rack_nodes_max = rack_nodes_max(placement);
     }
     int32_t first = least_loaded(placement, prng);
-    struct choice choice = choose_group(placement, prng, first);
-    order(placement, prng, &choice);
-    for (int32_t place = 0; place < choice.count; place++) {
-        struct placed_node *node = &placement->nodes[choice.nodes[place]];
+    struct choice choice = choose_copyset(placement, prng, first);
+    order_replicas(placement, prng, &choice);
+    for (int32_t position = 0; position < choice.count; position++) {
+        struct placed_node *node = &placement->nodes[choice.nodes[position]];
         node->load.replicas++;
-        node->load.preferred += place == 0;
-        ret_nodes[place] = node->id;
+        node->load.preferred += position == 0;
+        ret_nodes[position] = node->id;
     }
     return PYR_OK;
 }
 
-uint32_t placement_groups(const struct placement *placement)
+uint32_t placement_copyset_count(const struct placement *placement)
 {
-    ASSERT(placement->group_count <= PLACEMENT_GROUPS_MAX);
-    return placement->group_count;
+    ASSERT(placement->copyset_count <= PLACEMENT_GROUPS_MAX);
+    return placement->copyset_count;
 }

@@ -54,7 +54,7 @@ void placement_add_node(struct placement *placement,
                         struct cluster_load load);
 
 /** Add an existing copyset. It is ignored if it does not fit the current nodes and racks. */
-void placement_add_group(struct placement *placement, const struct cluster_group *group);
+void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset);
 
 /**
  * Choose the nodes of the next partition and add it to their load. @ret_nodes receives one node per
@@ -68,6 +68,6 @@ MUST_CHECK enum pyr_err placement_choose(struct placement *placement,
                                          struct pyr_error *reterr);
 
 /** Return the number of copysets. */
-uint32_t placement_groups(const struct placement *placement);
+uint32_t placement_copyset_count(const struct placement *placement);
 
 #endif /* METADATA_PLACEMENT_H */

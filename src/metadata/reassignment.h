@@ -32,7 +32,7 @@
 #include "metadata/topics.h"
 
 /* The target replicas of a partition. */
-struct cluster_move {
+struct cluster_reassignment {
     struct log_id log;
     int32_t node_count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
@@ -44,7 +44,7 @@ struct cluster_move {
  * PYR_ERR_INVALID: a node is unknown or listed twice. PYR_ERR_BUSY: too many replicas are already
  * being removed.
  */
-MUST_CHECK enum pyr_err cluster_partition_assign(const struct cluster_meta *meta,
+MUST_CHECK enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
                                                  const struct node_id *nodes,
                                                  int32_t count,
                                                  struct cluster_partition *partition,
@@ -52,11 +52,12 @@ MUST_CHECK enum pyr_err cluster_partition_assign(const struct cluster_meta *meta
 
 /** Check that enough replicas of @partition are responding for a membership change, and that all
  * nodes added by @move are responding. Fails with PYR_ERR_BUSY otherwise. */
-MUST_CHECK enum pyr_err cluster_partition_may_move(const struct cluster_desk *desk,
-                                                   const struct cluster_topic *topic,
-                                                   const struct cluster_partition *partition,
-                                                   const struct cluster_move *move,
-                                                   struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_partition_check_reassignment(
+    const struct controller_ctx *ctx,
+    const struct cluster_topic *topic,
+    const struct cluster_partition *partition,
+    const struct cluster_reassignment *move,
+    struct pyr_error *reterr);
 
 /**
  * Start the reassignment @move, provided that the partition's reassignment count is still @moves.
@@ -64,32 +65,33 @@ MUST_CHECK enum pyr_err cluster_partition_may_move(const struct cluster_desk *de
  *
  * PYR_ERR_NOT_FOUND: no active topic has that log. PYR_ERR_INVALID: the node list is invalid.
  * PYR_ERR_CONDITION: the partition was reassigned concurrently. PYR_ERR_BUSY: too many nodes are
- * unresponsive (see struct cluster_desk).
+ * unresponsive (see struct controller_ctx).
  */
-MUST_CHECK enum pyr_err cluster_partition_move(const struct cluster_desk *desk,
-                                               const struct cluster_move *move,
-                                               uint32_t moves,
-                                               struct cluster_decision *ret_decision,
-                                               struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
+                                                   const struct cluster_reassignment *move,
+                                                   uint32_t moves,
+                                                   struct controller_result *ret_result,
+                                                   struct pyr_error *reterr);
 
 /* A leader's report that a reassignment's configuration is committed. */
-struct cluster_arrival {
+struct cluster_reassignment_done {
     struct log_id log;
     uint32_t move; /* The number of the reassignment. */
 };
 
-/** Mark the @count reassignments at @arrivals as complete. Stale reports are ignored. */
-MUST_CHECK enum pyr_err cluster_partitions_settle(const struct cluster_desk *desk,
-                                                  const struct cluster_arrival *arrivals,
-                                                  uint32_t count,
-                                                  struct cluster_decision *ret_decision,
-                                                  struct pyr_error *reterr);
+/** Mark the @count reassignments at @reports as complete. Stale reports are ignored. */
+MUST_CHECK enum pyr_err cluster_complete_reassignments(
+    const struct controller_ctx *ctx,
+    const struct cluster_reassignment_done *reports,
+    uint32_t count,
+    struct controller_result *ret_result,
+    struct pyr_error *reterr);
 
 /** Return the identity under which node @self hosts @partition, or did until the last reassignment;
- * NULL if neither. The result points into @partition. Sets *@ret_is_over if the node's replica is
+ * NULL if neither. The result points into @partition. Sets *@ret_is_obsolete if the node's replica is
  * no longer needed. */
-const struct quorum_member *cluster_partition_holder(const struct cluster_partition *partition,
-                                                     struct node_id self,
-                                                     bool *ret_is_over);
+const struct replica_id *cluster_partition_replica_on(const struct cluster_partition *partition,
+                                                      struct node_id self,
+                                                      bool *ret_is_obsolete);
 
 #endif /* METADATA_REASSIGNMENT_H */

@@ -5,16 +5,16 @@
 #include "base/endian.h"
 
 /* The base version. A value uses a later one only if it needs to. */
-#define FACT_VERSION 1
+#define RECORD_VERSION 1
 
 /* Adds the initial replicas of a partition and the initial quorums of a topic. */
-#define FACT_VERSION_MOVED 2
+#define RECORD_VERSION_INITIAL_CONFIG 2
 
 /* Marks a node as being decommissioned. */
-#define FACT_VERSION_LEAVING 2
+#define RECORD_VERSION_DECOMMISSIONING 2
 
 /* Adds the reassignment state of a partition. */
-#define FACT_VERSION_LEFT 3
+#define RECORD_VERSION_REASSIGNMENT 3
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12
@@ -127,13 +127,13 @@ static void take_text(struct reader *reader, char *ret_text, size_t count_max)
 
 /* -- Values -- */
 
-static void put_self(struct writer *writer, const struct cluster_self *self)
+static void put_cluster(struct writer *writer, const struct cluster_identity *self)
 {
     put_bytes(writer, self->id.value, CLUSTER_ID_BYTES);
     put_text(writer, self->name, CLUSTER_NAME_BYTES_MAX);
 }
 
-static bool take_self(struct reader *reader, struct cluster_self *ret_self)
+static bool take_cluster(struct reader *reader, struct cluster_identity *ret_self)
 {
     take_bytes(reader, ret_self->id.value, CLUSTER_ID_BYTES);
     take_text(reader, ret_self->name, CLUSTER_NAME_BYTES_MAX);
@@ -158,9 +158,9 @@ static bool take_node(struct reader *reader, uint8_t version, struct cluster_nod
     take_text(reader, ret_node->peer_address, ADDRESS_BYTES_MAX);
     take_text(reader, ret_node->client_address, ADDRESS_BYTES_MAX);
     take_text(reader, ret_node->rack, CLUSTER_NAME_BYTES_MAX);
-    ret_node->is_leaving = version >= FACT_VERSION_LEAVING;
+    ret_node->is_decommissioning = version >= RECORD_VERSION_DECOMMISSIONING;
     return storage_id_is_set(&ret_node->storage) && ret_node->shard_count >= 1 &&
-           ret_node->shard_count <= FOLDER_SHARDS_MAX;
+           ret_node->shard_count <= DIR_SHARDS_MAX;
 }
 
 static void put_settings(struct writer *writer, const struct cluster_settings *settings)
@@ -168,7 +168,7 @@ static void put_settings(struct writer *writer, const struct cluster_settings *s
     ASSERT(settings->policy <= PARTITION_POLICY_OS);
     put_8(writer, (uint8_t)settings->policy);
     put_32(writer, settings->interval_ms);
-    put_8(writer, settings->hand_over_at_once);
+    put_8(writer, settings->write_through);
     put_8(writer, settings->is_compacted);
     put_64(writer, settings->segment_bytes);
     put_64(writer, settings->segment_age_ms);
@@ -181,7 +181,7 @@ static bool take_settings(struct reader *reader, struct cluster_settings *ret_se
     uint8_t policy = take_8(reader);
     ret_settings->policy = (enum partition_policy)policy;
     ret_settings->interval_ms = take_32(reader);
-    ret_settings->hand_over_at_once = take_8(reader) != 0;
+    ret_settings->write_through = take_8(reader) != 0;
     ret_settings->is_compacted = take_8(reader) != 0;
     ret_settings->segment_bytes = take_64(reader);
     ret_settings->segment_age_ms = take_64(reader);
@@ -213,16 +213,16 @@ static void put_topic(struct writer *writer, const struct cluster_topic *topic)
 {
     ASSERT(topic->partition_count >= 1);
     ASSERT(topic->partition_count <= TOPIC_PARTITIONS_MAX);
-    ASSERT(topic->state >= CLUSTER_TOPIC_ALIVE);
-    ASSERT(topic->state <= CLUSTER_TOPIC_GONE);
+    ASSERT(topic->state >= CLUSTER_TOPIC_ACTIVE);
+    ASSERT(topic->state <= CLUSTER_TOPIC_PURGED);
     put_text(writer, topic->name, TOPIC_NAME_BYTES_MAX);
     put_32(writer, (uint32_t)topic->partition_count);
     put_rules(writer, &topic->rules);
     put_settings(writer, &topic->settings);
     put_8(writer, (uint8_t)topic->state);
     put_64(writer, (uint64_t)topic->since_ms);
-    if (topic->first_rules.voter_count > 0) {
-        put_rules(writer, &topic->first_rules);
+    if (topic->initial_rules.voter_count > 0) {
+        put_rules(writer, &topic->initial_rules);
     }
 }
 
@@ -235,15 +235,15 @@ static bool take_topic(struct reader *reader, uint8_t version, struct cluster_to
     uint8_t state = take_8(reader);
     ret_topic->state = (enum cluster_topic_state)state;
     ret_topic->since_ms = (int64_t)take_64(reader);
-    if (version == FACT_VERSION_MOVED) {
-        has_rules = has_rules && take_rules(reader, &ret_topic->first_rules);
+    if (version == RECORD_VERSION_INITIAL_CONFIG) {
+        has_rules = has_rules && take_rules(reader, &ret_topic->initial_rules);
     }
-    return has_rules && has_settings && state >= CLUSTER_TOPIC_ALIVE &&
-           state <= CLUSTER_TOPIC_GONE && ret_topic->name[0] != 0 && ret_topic->since_ms >= 0 &&
+    return has_rules && has_settings && state >= CLUSTER_TOPIC_ACTIVE &&
+           state <= CLUSTER_TOPIC_PURGED && ret_topic->name[0] != 0 && ret_topic->since_ms >= 0 &&
            ret_topic->partition_count >= 1 && ret_topic->partition_count <= TOPIC_PARTITIONS_MAX;
 }
 
-static void put_members(struct writer *writer, const struct quorum_member *members, int32_t count)
+static void put_members(struct writer *writer, const struct replica_id *members, int32_t count)
 {
     ASSERT(count >= 1);
     ASSERT(count <= REPLICATION_FACTOR_MAX);
@@ -259,29 +259,29 @@ static void put_partition(struct writer *writer, const struct cluster_partition 
 {
     put_8(writer, partition->is_opened);
     put_members(writer, partition->replicas, partition->replica_count);
-    if (partition->first_count > 0) {
-        put_members(writer, partition->first, partition->first_count);
+    if (partition->initial_count > 0) {
+        put_members(writer, partition->initial, partition->initial_count);
     }
-    if (partition->moves > 0) {
-        ASSERT(partition->first_count > 0);
-        put_32(writer, partition->moves);
-        put_8(writer, partition->is_settled);
-        put_8(writer, partition->left_count > 0);
+    if (partition->reassignments > 0) {
+        ASSERT(partition->initial_count > 0);
+        put_32(writer, partition->reassignments);
+        put_8(writer, partition->is_reassignment_done);
+        put_8(writer, partition->removed_count > 0);
     }
-    if (partition->left_count > 0) {
-        put_members(writer, partition->left, partition->left_count);
+    if (partition->removed_count > 0) {
+        put_members(writer, partition->removed, partition->removed_count);
     }
 }
 
 /* Read a replica list. Returns its length, or 0 if it is invalid. */
-static int32_t take_members(struct reader *reader, struct quorum_member *ret_members)
+static int32_t take_members(struct reader *reader, struct replica_id *ret_members)
 {
     int32_t count = take_8(reader);
     if (count < 1 || count > REPLICATION_FACTOR_MAX) {
         return 0;
     }
     for (int32_t index = 0; index < count; index++) {
-        struct quorum_member *member = &ret_members[index];
+        struct replica_id *member = &ret_members[index];
         member->node.value = (int32_t)take_32(reader);
         take_bytes(reader, member->storage.value, STORAGE_ID_BYTES);
         if (member->node.value < 1 || member->node.value >= EPOCH_NODES) {
@@ -292,14 +292,14 @@ static int32_t take_members(struct reader *reader, struct quorum_member *ret_mem
 }
 
 /* Read the reassignment state of a partition. Returns false if it is invalid. */
-static bool take_left(struct reader *reader, struct cluster_partition *ret_partition)
+static bool take_reassignment(struct reader *reader, struct cluster_partition *ret_partition)
 {
-    ASSERT(ret_partition->moves == 0);
-    ret_partition->moves = take_32(reader);
-    ret_partition->is_settled = take_8(reader) != 0;
-    bool has_left = take_8(reader) != 0;
-    ret_partition->left_count = has_left ? take_members(reader, ret_partition->left) : 0;
-    return ret_partition->moves > 0 && has_left == (ret_partition->left_count > 0);
+    ASSERT(ret_partition->reassignments == 0);
+    ret_partition->reassignments = take_32(reader);
+    ret_partition->is_reassignment_done = take_8(reader) != 0;
+    bool has_removed = take_8(reader) != 0;
+    ret_partition->removed_count = has_removed ? take_members(reader, ret_partition->removed) : 0;
+    return ret_partition->reassignments > 0 && has_removed == (ret_partition->removed_count > 0);
 }
 
 static bool take_partition(struct reader *reader,
@@ -308,29 +308,29 @@ static bool take_partition(struct reader *reader,
 {
     ret_partition->is_opened = take_8(reader) != 0;
     ret_partition->replica_count = take_members(reader, ret_partition->replicas);
-    if (version >= FACT_VERSION_MOVED) {
-        ret_partition->first_count = take_members(reader, ret_partition->first);
+    if (version >= RECORD_VERSION_INITIAL_CONFIG) {
+        ret_partition->initial_count = take_members(reader, ret_partition->initial);
     }
     return ret_partition->replica_count > 0 &&
-           (version == FACT_VERSION || ret_partition->first_count > 0) &&
-           (version < FACT_VERSION_LEFT || take_left(reader, ret_partition));
+           (version == RECORD_VERSION || ret_partition->initial_count > 0) &&
+           (version < RECORD_VERSION_REASSIGNMENT || take_reassignment(reader, ret_partition));
 }
 
-/* Return the lowest version that can represent @fact. */
-static uint8_t version_of(const struct cluster_fact *fact)
+/* Return the lowest version that can represent @record. */
+static uint8_t version_of(const struct metadata_record *record)
 {
-    ASSERT(!fact->is_retracted);
+    ASSERT(!record->is_tombstone);
 
-    if (fact->kind == CLUSTER_KIND_PARTITION && fact->as.partition.moves > 0) {
-        return FACT_VERSION_LEFT;
+    if (record->kind == METADATA_RECORD_PARTITION && record->as.partition.reassignments > 0) {
+        return RECORD_VERSION_REASSIGNMENT;
     }
-    if (fact->kind == CLUSTER_KIND_NODE && fact->as.node.is_leaving) {
-        return FACT_VERSION_LEAVING;
+    if (record->kind == METADATA_RECORD_NODE && record->as.node.is_decommissioning) {
+        return RECORD_VERSION_DECOMMISSIONING;
     }
     bool is_moved =
-        (fact->kind == CLUSTER_KIND_PARTITION && fact->as.partition.first_count > 0) ||
-        (fact->kind == CLUSTER_KIND_TOPIC && fact->as.topic.first_rules.voter_count > 0);
-    return is_moved ? FACT_VERSION_MOVED : FACT_VERSION;
+        (record->kind == METADATA_RECORD_PARTITION && record->as.partition.initial_count > 0) ||
+        (record->kind == METADATA_RECORD_TOPIC && record->as.topic.initial_rules.voter_count > 0);
+    return is_moved ? RECORD_VERSION_INITIAL_CONFIG : RECORD_VERSION;
 }
 
 static void put_request(struct writer *writer, const struct cluster_request *request)
@@ -354,70 +354,71 @@ static bool take_request(struct reader *reader, struct cluster_request *ret_requ
 
 /* -- Keys -- */
 
-static void put_key(struct writer *writer, const struct cluster_fact *fact)
+static void put_key(struct writer *writer, const struct metadata_record *record)
 {
-    put_8(writer, (uint8_t)fact->kind);
-    switch (fact->kind) {
-    case CLUSTER_KIND_NODE:
-        ASSERT(fact->as.node.id.value >= 1);
-        ASSERT(fact->as.node.id.value < EPOCH_NODES);
-        put_be16(writer->data + writer->count, (uint16_t)fact->as.node.id.value);
+    put_8(writer, (uint8_t)record->kind);
+    switch (record->kind) {
+    case METADATA_RECORD_NODE:
+        ASSERT(record->as.node.id.value >= 1);
+        ASSERT(record->as.node.id.value < EPOCH_NODES);
+        put_be16(writer->data + writer->count, (uint16_t)record->as.node.id.value);
         writer->count += sizeof(uint16_t);
         break;
-    case CLUSTER_KIND_TOPIC:
-        put_bytes(writer, fact->as.topic.id.value, TOPIC_ID_BYTES);
+    case METADATA_RECORD_TOPIC:
+        put_bytes(writer, record->as.topic.id.value, TOPIC_ID_BYTES);
         break;
-    case CLUSTER_KIND_PARTITION:
-        ASSERT(fact->as.partition.number >= 0);
-        put_bytes(writer, fact->as.partition.topic.value, TOPIC_ID_BYTES);
-        put_be32(writer->data + writer->count, (uint32_t)fact->as.partition.number);
+    case METADATA_RECORD_PARTITION:
+        ASSERT(record->as.partition.number >= 0);
+        put_bytes(writer, record->as.partition.topic.value, TOPIC_ID_BYTES);
+        put_be32(writer->data + writer->count, (uint32_t)record->as.partition.number);
         writer->count += sizeof(uint32_t);
         break;
-    case CLUSTER_KIND_REQUEST:
-        put_bytes(writer, fact->as.request.id.value, REQUEST_ID_BYTES);
+    case METADATA_RECORD_REQUEST:
+        put_bytes(writer, record->as.request.id.value, REQUEST_ID_BYTES);
         break;
-    case CLUSTER_KIND_NONE:
-    case CLUSTER_KIND_CLUSTER:
+    case METADATA_RECORD_UNKNOWN:
+    case METADATA_RECORD_CLUSTER:
         break;
     }
 }
 
-/* Decode @key into @ret_fact. Returns false if it is malformed; an unknown kind is not an error. */
-static bool take_key(struct bytes key, struct cluster_fact *ret_fact)
+/* Decode @key into @ret_record. Returns false if it is malformed; an unknown kind is not an error. */
+static bool take_key(struct bytes key, struct metadata_record *ret_record)
 {
     struct reader reader = {.rest = key};
     uint8_t kind = take_8(&reader);
-    if (reader.is_short || kind > CLUSTER_KIND_REQUEST) {
-        ret_fact->kind = CLUSTER_KIND_NONE;
+    if (reader.is_short || kind > METADATA_RECORD_REQUEST) {
+        ret_record->kind = METADATA_RECORD_UNKNOWN;
         return !reader.is_short;
     }
-    ret_fact->kind = (enum cluster_kind)kind;
+    ret_record->kind = (enum metadata_record_kind)kind;
     uint8_t number[sizeof(uint32_t)] = {0};
     bool is_in_range = true;
-    switch (ret_fact->kind) {
-    case CLUSTER_KIND_NODE:
+    switch (ret_record->kind) {
+    case METADATA_RECORD_NODE:
         take_bytes(&reader, number, sizeof(uint16_t));
-        ret_fact->as.node.id.value = get_be16(number);
-        is_in_range = ret_fact->as.node.id.value >= 1 && ret_fact->as.node.id.value < EPOCH_NODES;
+        ret_record->as.node.id.value = get_be16(number);
+        is_in_range =
+            ret_record->as.node.id.value >= 1 && ret_record->as.node.id.value < EPOCH_NODES;
         break;
-    case CLUSTER_KIND_TOPIC:
-        take_bytes(&reader, ret_fact->as.topic.id.value, TOPIC_ID_BYTES);
+    case METADATA_RECORD_TOPIC:
+        take_bytes(&reader, ret_record->as.topic.id.value, TOPIC_ID_BYTES);
         break;
-    case CLUSTER_KIND_PARTITION:
-        take_bytes(&reader, ret_fact->as.partition.topic.value, TOPIC_ID_BYTES);
+    case METADATA_RECORD_PARTITION:
+        take_bytes(&reader, ret_record->as.partition.topic.value, TOPIC_ID_BYTES);
         take_bytes(&reader, number, sizeof number);
         is_in_range = get_be32(number) < TOPIC_PARTITIONS_MAX;
-        ret_fact->as.partition.number = is_in_range ? (int32_t)get_be32(number) : 0;
-        ret_fact->as.partition.log =
-            cluster_log_id(&ret_fact->as.partition.topic, ret_fact->as.partition.number);
+        ret_record->as.partition.number = is_in_range ? (int32_t)get_be32(number) : 0;
+        ret_record->as.partition.log =
+            cluster_log_id(&ret_record->as.partition.topic, ret_record->as.partition.number);
         break;
-    case CLUSTER_KIND_REQUEST:
-        take_bytes(&reader, ret_fact->as.request.id.value, REQUEST_ID_BYTES);
+    case METADATA_RECORD_REQUEST:
+        take_bytes(&reader, ret_record->as.request.id.value, REQUEST_ID_BYTES);
         break;
-    case CLUSTER_KIND_NONE:
+    case METADATA_RECORD_UNKNOWN:
         is_in_range = false;
         break;
-    case CLUSTER_KIND_CLUSTER:
+    case METADATA_RECORD_CLUSTER:
         break;
     }
     return is_in_range && !reader.is_short && reader.rest.count == 0;
@@ -439,7 +440,7 @@ struct log_id cluster_log_id(const struct topic_id *topic, int32_t number)
     return log;
 }
 
-struct log_id cluster_own_log(const struct cluster_id *cluster)
+struct log_id cluster_metadata_log_id(const struct cluster_id *cluster)
 {
     struct topic_id topic;
     memcpy(topic.value, cluster->value, TOPIC_ID_BYTES);
@@ -456,99 +457,100 @@ struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number)
     return topic;
 }
 
-void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *ret_record)
+void metadata_record_encode(const struct metadata_record *record,
+                            struct metadata_encoded_record *ret_encoded)
 {
-    ASSERT(fact->kind != CLUSTER_KIND_NONE);
+    ASSERT(record->kind != METADATA_RECORD_UNKNOWN);
 
     /* cppcheck-suppress ctuuninitvar ; what lies there is not looked at. */
-    struct writer key = {.data = ret_record->key};
-    put_key(&key, fact);
+    struct writer key = {.data = ret_encoded->key};
+    put_key(&key, record);
     ASSERT(key.count <= CLUSTER_KEY_BYTES_MAX);
-    ret_record->key_bytes = key.count;
+    ret_encoded->key_bytes = key.count;
 
-    struct writer value = {.data = ret_record->value};
-    if (!fact->is_retracted) {
-        put_8(&value, version_of(fact));
-        switch (fact->kind) {
-        case CLUSTER_KIND_CLUSTER:
-            put_self(&value, &fact->as.self);
+    struct writer value = {.data = ret_encoded->value};
+    if (!record->is_tombstone) {
+        put_8(&value, version_of(record));
+        switch (record->kind) {
+        case METADATA_RECORD_CLUSTER:
+            put_cluster(&value, &record->as.self);
             break;
-        case CLUSTER_KIND_NODE:
-            put_node(&value, &fact->as.node);
+        case METADATA_RECORD_NODE:
+            put_node(&value, &record->as.node);
             break;
-        case CLUSTER_KIND_TOPIC:
-            put_topic(&value, &fact->as.topic);
+        case METADATA_RECORD_TOPIC:
+            put_topic(&value, &record->as.topic);
             break;
-        case CLUSTER_KIND_PARTITION:
-            put_partition(&value, &fact->as.partition);
+        case METADATA_RECORD_PARTITION:
+            put_partition(&value, &record->as.partition);
             break;
-        case CLUSTER_KIND_REQUEST:
-            put_request(&value, &fact->as.request);
+        case METADATA_RECORD_REQUEST:
+            put_request(&value, &record->as.request);
             break;
-        case CLUSTER_KIND_NONE:
+        case METADATA_RECORD_UNKNOWN:
             break;
         }
     }
     ASSERT(value.count <= CLUSTER_VALUE_BYTES_MAX);
-    ret_record->value_bytes = value.count;
+    ret_encoded->value_bytes = value.count;
 }
 
 /* Decode the part of the value that follows the version byte. Returns false if it is malformed. */
-static bool take_value(struct reader *reader, uint8_t version, struct cluster_fact *fact)
+static bool take_value(struct reader *reader, uint8_t version, struct metadata_record *record)
 {
-    ASSERT(!fact->is_retracted);
+    ASSERT(!record->is_tombstone);
     bool is_valid = false;
-    switch (fact->kind) {
-    case CLUSTER_KIND_CLUSTER:
-        is_valid = take_self(reader, &fact->as.self);
+    switch (record->kind) {
+    case METADATA_RECORD_CLUSTER:
+        is_valid = take_cluster(reader, &record->as.self);
         break;
-    case CLUSTER_KIND_NODE:
-        is_valid = take_node(reader, version, &fact->as.node);
+    case METADATA_RECORD_NODE:
+        is_valid = take_node(reader, version, &record->as.node);
         break;
-    case CLUSTER_KIND_TOPIC:
-        is_valid = take_topic(reader, version, &fact->as.topic);
+    case METADATA_RECORD_TOPIC:
+        is_valid = take_topic(reader, version, &record->as.topic);
         break;
-    case CLUSTER_KIND_PARTITION:
-        is_valid = take_partition(reader, version, &fact->as.partition);
+    case METADATA_RECORD_PARTITION:
+        is_valid = take_partition(reader, version, &record->as.partition);
         break;
-    case CLUSTER_KIND_REQUEST:
-        is_valid = take_request(reader, &fact->as.request);
+    case METADATA_RECORD_REQUEST:
+        is_valid = take_request(reader, &record->as.request);
         break;
-    case CLUSTER_KIND_NONE:
+    case METADATA_RECORD_UNKNOWN:
         break;
     }
     return is_valid && !reader->is_short && reader->rest.count == 0;
 }
 
-enum pyr_err cluster_fact_read(struct bytes key,
-                               struct bytes value,
-                               struct cluster_fact *ret_fact,
-                               struct pyr_error *reterr)
+enum pyr_err metadata_record_decode(struct bytes key,
+                                    struct bytes value,
+                                    struct metadata_record *ret_record,
+                                    struct pyr_error *reterr)
 {
-    struct cluster_fact fact = {.is_retracted = value.data == NULL};
-    if (!take_key(key, &fact)) {
+    struct metadata_record record = {.is_tombstone = value.data == NULL};
+    if (!take_key(key, &record)) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed metadata record key of %zu bytes",
                        key.count);
     }
-    if (fact.kind != CLUSTER_KIND_NONE && !fact.is_retracted) {
+    if (record.kind != METADATA_RECORD_UNKNOWN && !record.is_tombstone) {
         struct reader reader = {.rest = value};
         uint8_t version = take_8(&reader);
-        uint8_t newest = fact.kind == CLUSTER_KIND_PARTITION ? FACT_VERSION_LEFT
-                         : fact.kind == CLUSTER_KIND_TOPIC   ? FACT_VERSION_MOVED
-                         : fact.kind == CLUSTER_KIND_NODE    ? FACT_VERSION_LEAVING
-                                                             : FACT_VERSION;
+        uint8_t newest = record.kind == METADATA_RECORD_PARTITION ? RECORD_VERSION_REASSIGNMENT
+                         : record.kind == METADATA_RECORD_TOPIC   ? RECORD_VERSION_INITIAL_CONFIG
+                         : record.kind == METADATA_RECORD_NODE    ? RECORD_VERSION_DECOMMISSIONING
+                                                                  : RECORD_VERSION;
         if (version > newest) {
             return err_set(reterr, PYR_ERR_VERSION,
                            "metadata record of kind %d has version %d, but this build supports "
                            "only up to %d; upgrade this node",
-                           (int)fact.kind, version, newest);
+                           (int)record.kind, version, newest);
         }
-        if (version < FACT_VERSION || !take_value(&reader, version, &fact)) {
+        if (version < RECORD_VERSION || !take_value(&reader, version, &record)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
-                           "malformed metadata record of kind %d (%zu bytes)", (int)fact.kind,
+                           "malformed metadata record of kind %d (%zu bytes)", (int)record.kind,
                            value.count);
         }
     }
-    *ret_fact = fact;
+    *ret_record = record;
     return PYR_OK;
 }

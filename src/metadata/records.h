@@ -61,17 +61,17 @@ struct request_id {
     uint8_t value[REQUEST_ID_BYTES];
 };
 
-enum cluster_kind {
-    CLUSTER_KIND_NONE = 0, /* A kind that this version does not know. */
-    CLUSTER_KIND_CLUSTER = 1,
-    CLUSTER_KIND_NODE = 2,
-    CLUSTER_KIND_TOPIC = 3,
-    CLUSTER_KIND_PARTITION = 4,
-    CLUSTER_KIND_REQUEST = 5,
+enum metadata_record_kind {
+    METADATA_RECORD_UNKNOWN = 0, /* A kind that this version does not know. */
+    METADATA_RECORD_CLUSTER = 1,
+    METADATA_RECORD_NODE = 2,
+    METADATA_RECORD_TOPIC = 3,
+    METADATA_RECORD_PARTITION = 4,
+    METADATA_RECORD_REQUEST = 5,
 };
 
 /* The cluster's identity. */
-struct cluster_self {
+struct cluster_identity {
     struct cluster_id id;
     char name[CLUSTER_NAME_BYTES_MAX + 1];
 };
@@ -85,20 +85,20 @@ struct cluster_node {
     char client_address[ADDRESS_BYTES_MAX + 1]; /* "host:port" for clients. */
     /* The failure domain. If empty, the node is a rack of its own. */
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
-    bool is_leaving; /* The node is being decommissioned; see metadata/decommission.h. */
+    bool is_decommissioning; /* The node is being decommissioned; see metadata/decommission.h. */
 };
 
 enum cluster_topic_state {
-    CLUSTER_TOPIC_ALIVE = 1,
+    CLUSTER_TOPIC_ACTIVE = 1,
     CLUSTER_TOPIC_DELETED = 2, /* No longer served, but can be restored. */
-    CLUSTER_TOPIC_GONE = 3,    /* Its partition records are deleted, and its data may be removed. */
+    CLUSTER_TOPIC_PURGED = 3,  /* Its partition records are deleted, and its data may be removed. */
 };
 
 /* A topic's settings other than its quorums. 0 means "never" or the node's default. */
 struct cluster_settings {
     enum partition_policy policy;
     uint32_t interval_ms; /* The sync interval of the `batch` and `os` policies. */
-    bool hand_over_at_once;
+    bool write_through;
     bool is_compacted;
     uint64_t segment_bytes;
     uint64_t segment_age_ms;
@@ -112,7 +112,7 @@ struct cluster_topic {
     int32_t partition_count;
     struct quorum_rules rules; /* N, W, R and unclean_election. */
     /* The settings that its logs were created with. N is 0 if `rules` has never changed. */
-    struct quorum_rules first_rules;
+    struct quorum_rules initial_rules;
     struct cluster_settings settings;
     enum cluster_topic_state state;
     int64_t since_ms; /* When the topic entered this state, on the log's clock. */
@@ -129,20 +129,21 @@ struct cluster_partition {
     /* The log has committed a batch, so an empty replica may no longer start as a voter. */
     bool is_opened;
     int32_t replica_count;
-    struct quorum_member replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
+    struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
     /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
      * no configuration starts with these (partition/replica/replica.h). */
-    int32_t first_count; /* 0 if the initial replicas are still `replicas`. */
-    struct quorum_member first[REPLICATION_FACTOR_MAX];
+    int32_t initial_count; /* 0 if the initial replicas are still `replicas`. */
+    struct replica_id initial[REPLICATION_FACTOR_MAX];
 
     /* Reassignment state; see metadata/reassignment.h. */
-    uint32_t moves; /* The number of reassignments so far, which also identifies the latest one. */
+    uint32_t
+        reassignments; /* The number of reassignments so far, which also identifies the latest one. */
     /* The log has committed the new configuration, so the removed replicas are no longer needed. */
-    bool is_settled;
-    int32_t left_count;
+    bool is_reassignment_done;
+    int32_t removed_count;
     /* The replicas removed by the latest reassignment. */
-    struct quorum_member left[REPLICATION_FACTOR_MAX];
+    struct replica_id removed[REPLICATION_FACTOR_MAX];
 };
 
 enum cluster_action {
@@ -161,12 +162,12 @@ struct cluster_request {
 };
 
 /* A decoded record. */
-struct cluster_fact {
-    enum cluster_kind kind;
-    bool is_retracted; /* Only the key fields are set. */
+struct metadata_record {
+    enum metadata_record_kind kind;
+    bool is_tombstone; /* Only the key fields are set. */
 
     union {
-        struct cluster_self self;
+        struct cluster_identity self;
         struct cluster_node node;
         struct cluster_topic topic;
         struct cluster_partition partition;
@@ -179,7 +180,7 @@ struct cluster_fact {
 #define CLUSTER_VALUE_BYTES_MAX 1024
 
 /* An encoded record. */
-struct cluster_record {
+struct metadata_encoded_record {
     size_t key_bytes;
     size_t value_bytes; /* 0 for a tombstone. */
     uint8_t key[CLUSTER_KEY_BYTES_MAX];
@@ -190,9 +191,9 @@ struct cluster_record {
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b);
 
 /** Return whether a reassignment of @partition is in progress. */
-static inline bool cluster_partition_is_moving(const struct cluster_partition *partition)
+static inline bool cluster_partition_is_reassigning(const struct cluster_partition *partition)
 {
-    return partition->moves > 0 && !partition->is_settled;
+    return partition->reassignments > 0 && !partition->is_reassignment_done;
 }
 
 /** Return the id of the log of partition @number of @topic. */
@@ -203,20 +204,21 @@ struct log_id cluster_log_id(const struct topic_id *topic, int32_t number);
 struct topic_id cluster_log_topic(const struct log_id *log, int32_t *ret_number);
 
 /** Return the id of the metadata log of @cluster. */
-struct log_id cluster_own_log(const struct cluster_id *cluster);
+struct log_id cluster_metadata_log_id(const struct cluster_id *cluster);
 
-/** Encode @fact into @ret_record. Its fields must be within their limits. */
-void cluster_fact_write(const struct cluster_fact *fact, struct cluster_record *ret_record);
+/** Encode @record into @ret_encoded. Its fields must be within their limits. */
+void metadata_record_encode(const struct metadata_record *record,
+                            struct metadata_encoded_record *ret_encoded);
 
 /**
  * Decode the record with @key and @value. A null @value is a tombstone.
  *
- * An unknown kind is decoded as CLUSTER_KIND_NONE. PYR_ERR_VERSION: the value was written by a
+ * An unknown kind is decoded as METADATA_RECORD_UNKNOWN. PYR_ERR_VERSION: the value was written by a
  * newer version. PYR_ERR_CORRUPT: the key or value is malformed.
  */
-MUST_CHECK enum pyr_err cluster_fact_read(struct bytes key,
-                                          struct bytes value,
-                                          struct cluster_fact *ret_fact,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err metadata_record_decode(struct bytes key,
+                                               struct bytes value,
+                                               struct metadata_record *ret_record,
+                                               struct pyr_error *reterr);
 
 #endif /* METADATA_RECORDS_H */

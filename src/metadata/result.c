@@ -5,39 +5,40 @@
 #include "base/mutant.h"
 #include "partition/state/conditions.h"
 
-void cluster_decision_begin(struct cluster_decision *decision,
-                            const struct cluster_meta *meta,
+void controller_result_init(struct controller_result *result,
+                            const struct metadata_image *meta,
                             int64_t now_ms,
                             struct bytes_mut memory)
 {
-    int64_t least_ms = cluster_meta_time_ms(meta) + (MUTANT(decisions_at_once) ? 0 : 1); /* DCN-2 */
-    *decision = (struct cluster_decision){.expected_end = MUTANT(stale_controller)
-                                                              ? CONDITION_NONE
-                                                              : cluster_meta_end(meta), /* DCN-1 */
-                                          .time_ms = now_ms > least_ms ? now_ms : least_ms};
-    builder_init(&decision->builder, memory);
+    int64_t least_ms =
+        metadata_image_time_ms(meta) + (MUTANT(decisions_at_once) ? 0 : 1); /* DCN-2 */
+    *result = (struct controller_result){.expected_end = MUTANT(stale_controller)
+                                                             ? CONDITION_NONE
+                                                             : metadata_image_end(meta), /* DCN-1 */
+                                         .time_ms = now_ms > least_ms ? now_ms : least_ms};
+    builder_init(&result->builder, memory);
 }
 
-enum pyr_err cluster_decision_add(struct cluster_decision *decision,
-                                  const struct cluster_fact *fact,
-                                  struct pyr_error *reterr)
+enum pyr_err controller_result_add(struct controller_result *result,
+                                   const struct metadata_record *record,
+                                   struct pyr_error *reterr)
 {
-    ASSERT(!decision->batch.data);
+    ASSERT(!result->batch.data);
 
-    struct cluster_record encoded;
-    cluster_fact_write(fact, &encoded);
-    struct record record = {.timestamp = decision->time_ms,
-                            .key = {.data = encoded.key, .count = encoded.key_bytes}};
-    if (!fact->is_retracted) {
-        record.value = (struct bytes){.data = encoded.value, .count = encoded.value_bytes};
+    struct metadata_encoded_record encoded;
+    metadata_record_encode(record, &encoded);
+    struct record raw = {.timestamp = result->time_ms,
+                         .key = {.data = encoded.key, .count = encoded.key_bytes}};
+    if (!record->is_tombstone) {
+        raw.value = (struct bytes){.data = encoded.value, .count = encoded.value_bytes};
     }
-    return builder_add(&decision->builder, &record, reterr);
+    return builder_add(&result->builder, &raw, reterr);
 }
 
-void cluster_decision_end(struct cluster_decision *decision)
+void controller_result_finish(struct controller_result *result)
 {
-    ASSERT(!decision->batch.data);
-    if (decision->builder.record_count > 0) {
-        decision->batch = builder_seal(&decision->builder, &BATCH_STAMP_NONE);
+    ASSERT(!result->batch.data);
+    if (result->builder.record_count > 0) {
+        result->batch = builder_seal(&result->builder, &BATCH_IDENTITY_NONE);
     }
 }

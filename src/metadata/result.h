@@ -33,9 +33,9 @@
 #include "record/builder.h"
 
 /* The result of one operation. Callers may read its fields. */
-struct cluster_decision {
+struct controller_result {
     struct builder builder;
-    bool is_repeat; /* The request is a retry of one that already succeeded. */
+    bool is_retry; /* The request is a retry of one that already succeeded. */
     /* The batch to append. If it is empty, nothing changes and the caller can respond at once. */
     struct bytes_mut batch;
     int64_t expected_end;       /* Append only if the log's data ends at this offset. */
@@ -50,18 +50,18 @@ struct cluster_decision {
  * The batch is built in @memory, which must outlive the result and should hold
  * CLUSTER_DECISION_BYTES_MAX bytes.
  */
-void cluster_decision_begin(struct cluster_decision *decision,
-                            const struct cluster_meta *meta,
+void controller_result_init(struct controller_result *result,
+                            const struct metadata_image *meta,
                             int64_t now_ms,
                             struct bytes_mut memory);
 
-/** Add @fact to @decision. PYR_ERR_TOO_LARGE: it does not fit, and the whole result must be
+/** Add @record to @result. PYR_ERR_TOO_LARGE: it does not fit, and the whole result must be
  * discarded. */
-MUST_CHECK enum pyr_err cluster_decision_add(struct cluster_decision *decision,
-                                             const struct cluster_fact *fact,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err controller_result_add(struct controller_result *result,
+                                              const struct metadata_record *record,
+                                              struct pyr_error *reterr);
 
-/** Seal the batch of @decision. It stays empty if no record was added. */
-void cluster_decision_end(struct cluster_decision *decision);
+/** Seal the batch of @result. It stays empty if no record was added. */
+void controller_result_finish(struct controller_result *result);
 
 #endif /* METADATA_RESULT_H */

@@ -11,9 +11,9 @@
 /* The default replication factor. */
 #define REPLICAS_DEFAULT 3
 
-static void begin(const struct cluster_desk *desk, struct cluster_decision *ret_decision)
+static void init_result(const struct controller_ctx *ctx, struct controller_result *ret_result)
 {
-    cluster_decision_begin(ret_decision, desk->meta, desk->now_ms, desk->memory);
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
 }
 
 static bool is_set(const struct request_id *id)
@@ -22,70 +22,71 @@ static bool is_set(const struct request_id *id)
     return memcmp(id, &none, sizeof none) != 0;
 }
 
-static bool is_chosen(const struct cluster_choice *choice, const struct cluster_topic *topic)
+static bool matches_selector(const struct cluster_topic_selector *selector,
+                             const struct cluster_topic *topic)
 {
     static const struct topic_id none = {{0}};
-    if (!topic_id_equal(&choice->topic, &none)) {
-        return topic_id_equal(&choice->topic, &topic->id);
+    if (!topic_id_equal(&selector->topic, &none)) {
+        return topic_id_equal(&selector->topic, &topic->id);
     }
-    ASSERT(choice->name);
-    return strcmp(choice->name, topic->name) == 0;
+    ASSERT(selector->name);
+    return strcmp(selector->name, topic->name) == 0;
 }
 
-/* Start @ret_decision and, if the request in @choice has already succeeded, fill in its original
+/* Start @ret_result and, if the request in @selector has already succeeded, fill in its original
  * result. Reusing a request id for another action or topic is a client error. */
-static enum pyr_err find_repeat(const struct cluster_desk *desk,
-                                const struct cluster_choice *choice,
+static enum pyr_err check_retry(const struct controller_ctx *ctx,
+                                const struct cluster_topic_selector *selector,
                                 enum cluster_action action,
-                                struct cluster_decision *ret_decision,
+                                struct controller_result *ret_result,
                                 struct pyr_error *reterr)
 {
-    begin(desk, ret_decision);
+    init_result(ctx, ret_result);
     struct cluster_request request = {0};
     struct cluster_topic topic = {0};
-    if (!is_set(&choice->request) ||
-        !cluster_meta_request(desk->meta, &choice->request, &request)) {
+    if (!is_set(&selector->request) ||
+        !metadata_image_request(ctx->meta, &selector->request, &request)) {
         return PYR_OK;
     }
-    bool is_known = cluster_meta_topic(desk->meta, &request.topic, &topic);
+    bool is_known = metadata_image_topic(ctx->meta, &request.topic, &topic);
     topic.id = request.topic; /* Only the id is known if the topic record has been dropped. */
-    if (request.action != action || (is_known && !is_chosen(choice, &topic))) {
+    if (request.action != action || (is_known && !matches_selector(selector, &topic))) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the request id was already used for a different request on topic '%s'",
                        topic.name);
     }
-    ret_decision->topic = topic; /* TOP-2 */
-    ret_decision->is_repeat = true;
+    ret_result->topic = topic; /* TOP-2 */
+    ret_result->is_retry = true;
     return PYR_OK;
 }
 
 /* Add the new record of @topic, and a record of the completed request @id. */
-static enum pyr_err add_topic(const struct cluster_desk *desk,
-                              struct cluster_decision *decision,
+static enum pyr_err add_topic(const struct controller_ctx *ctx,
+                              struct controller_result *result,
                               const struct cluster_topic *topic,
                               const struct request_id *id,
                               enum cluster_action action,
                               struct pyr_error *reterr)
 {
     ASSERT(topic->name[0] != 0);
-    struct cluster_fact fact = {.kind = CLUSTER_KIND_TOPIC, .as.topic = *topic};
-    enum pyr_err err = cluster_decision_add(decision, &fact, reterr);
+    struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
+    enum pyr_err err = controller_result_add(result, &record, reterr);
     if (err == PYR_OK && is_set(id)) {
-        fact = (struct cluster_fact){.kind = CLUSTER_KIND_REQUEST,
-                                     .as.request = {.id = *id,
-                                                    .action = action,
-                                                    .topic = topic->id,
-                                                    .time_ms = decision->time_ms}};
-        err = cluster_decision_add(decision, &fact, reterr);
+        record = (struct metadata_record){.kind = METADATA_RECORD_REQUEST,
+                                          .as.request = {.id = *id,
+                                                         .action = action,
+                                                         .topic = topic->id,
+                                                         .time_ms = result->time_ms}};
+        err = controller_result_add(result, &record, reterr);
     }
     if (err == PYR_OK) {
-        err = cluster_requests_forget(desk, decision, reterr);
+        err = cluster_expire_requests(ctx, result, reterr);
     }
-    decision->topic = *topic;
+    result->topic = *topic;
     return err;
 }
 
-static bool is_own_name(const char *name)
+static bool is_internal_name(const char *name)
 {
     return strncmp(name, "__", 2) == 0;
 }
@@ -108,7 +109,7 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid topic name '%s': it must not consist only of dots", name);
     }
-    if (is_own_name(name)) {
+    if (is_internal_name(name)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid topic name '%s': the prefix '__' is reserved for internal topics",
                        name);
@@ -133,12 +134,13 @@ static enum pyr_err check_settings(const struct cluster_settings *settings,
 
 /* Return the topic described by @creation, with the defaults for a cluster of @node_count nodes
  * filled in. */
-static struct cluster_topic fill_in(const struct cluster_creation *creation, uint32_t node_count)
+static struct cluster_topic topic_with_defaults(const struct cluster_create_request *creation,
+                                                uint32_t node_count)
 {
     struct cluster_topic topic = {.partition_count = creation->partition_count,
                                   .rules = creation->rules,
                                   .settings = creation->settings,
-                                  .state = CLUSTER_TOPIC_ALIVE};
+                                  .state = CLUSTER_TOPIC_ACTIVE};
     struct quorum_rules *rules = &topic.rules;
     if (topic.partition_count == 0) {
         topic.partition_count = 1;
@@ -159,12 +161,12 @@ static struct cluster_topic fill_in(const struct cluster_creation *creation, uin
 }
 
 /* Check the partition limits for @topic, @new_count of whose partitions are new. */
-static enum pyr_err check_partitions(const struct cluster_desk *desk,
+static enum pyr_err check_partitions(const struct controller_ctx *ctx,
                                      const struct cluster_topic *topic,
                                      int32_t new_count,
                                      struct pyr_error *reterr)
 {
-    uint32_t count = cluster_meta_counts(desk->meta).partitions;
+    uint32_t count = metadata_image_counts(ctx->meta).partitions;
     ASSERT(new_count <= topic->partition_count);
     if (topic->partition_count < 1 || topic->partition_count > TOPIC_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -180,116 +182,116 @@ static enum pyr_err check_partitions(const struct cluster_desk *desk,
     return PYR_OK;
 }
 
-static enum pyr_err check_new(const struct cluster_desk *desk,
-                              const struct cluster_topic *topic,
-                              struct pyr_error *reterr)
+static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
+                                    const struct cluster_topic *topic,
+                                    struct pyr_error *reterr)
 {
-    ASSERT(topic->state == CLUSTER_TOPIC_ALIVE);
-    struct cluster_counts counts = cluster_meta_counts(desk->meta);
+    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
+    struct cluster_counts counts = metadata_image_counts(ctx->meta);
     if (topic->rules.voter_count > REPLICATION_FACTOR_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
                        topic->rules.voter_count, REPLICATION_FACTOR_MAX);
     }
-    if (counts.topics - counts.topics_gone >= CLUSTER_TOPICS_MAX) {
+    if (counts.topics - counts.topics_purged >= CLUSTER_TOPICS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "the cluster has reached its limit of %d topics, including deleted topics "
                        "that can still be restored",
                        CLUSTER_TOPICS_MAX);
     }
-    enum pyr_err err = check_partitions(desk, topic, topic->partition_count, reterr);
+    enum pyr_err err = check_partitions(ctx, topic, topic->partition_count, reterr);
     if (err == PYR_OK) {
         err = quorum_rules_check(&topic->rules, reterr);
     }
     return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
 }
 
-static struct topic_id draw_id(const struct cluster_desk *desk)
+static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
 {
     struct topic_id id = {{0}};
     struct log_id log = {{0}};
-    prng_fill(desk->prng, (struct bytes_mut){log.value, LOG_ID_BYTES});
+    prng_fill(ctx->prng, (struct bytes_mut){log.value, LOG_ID_BYTES});
     int32_t number = 0;
     id = cluster_log_topic(&log, &number);
     struct cluster_topic topic = {0};
-    ASSERT(!cluster_meta_topic(desk->meta, &id, &topic)); /* 96 random bits do not collide. */
+    ASSERT(!metadata_image_topic(ctx->meta, &id, &topic)); /* 96 random bits do not collide. */
     return id;
 }
 
-enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
-                                  const struct cluster_creation *creation,
-                                  struct cluster_decision *ret_decision,
+enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
+                                  const struct cluster_create_request *creation,
+                                  struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    ASSERT(!creation->is_own || is_own_name(creation->name));
+    ASSERT(!creation->is_internal || is_internal_name(creation->name));
     enum pyr_err err = PYR_OK;
-    if (!creation->is_own) {
+    if (!creation->is_internal) {
         err = cluster_topic_name_check(creation->name, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    struct cluster_decision decision;
-    struct cluster_choice choice = {.request = creation->request, .name = creation->name};
-    err = find_repeat(desk, &choice, CLUSTER_ACTION_CREATE, &decision, reterr);
+    struct controller_result result;
+    struct cluster_topic_selector selector = {.request = creation->request, .name = creation->name};
+    err = check_retry(ctx, &selector, CLUSTER_ACTION_CREATE, &result, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (decision.is_repeat && !MUTANT(create_twice)) {
-        *ret_decision = decision;
+    if (result.is_retry && !MUTANT(create_twice)) {
+        *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    if (cluster_meta_topic_named(desk->meta, creation->name, &topic) &&
-        !decision.is_repeat) { /* TOP-1 */
+    if (metadata_image_topic_by_name(ctx->meta, creation->name, &topic) &&
+        !result.is_retry) { /* TOP-1 */
         return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
-    topic = fill_in(creation, cluster_nodes_staying(desk->meta));
-    err = check_new(desk, &topic, reterr);
+    topic = topic_with_defaults(creation, cluster_active_node_count(ctx->meta));
+    err = check_new_topic(ctx, &topic, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
         return err;
     }
-    begin(desk, &decision);
-    topic.id = draw_id(desk);
-    topic.since_ms = decision.time_ms;
+    init_result(ctx, &result);
+    topic.id = generate_topic_id(ctx);
+    topic.since_ms = result.time_ms;
     memcpy(topic.name, creation->name, strlen(creation->name) + 1);
-    err = add_topic(desk, &decision, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr);
+    err = add_topic(ctx, &result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr);
     if (err == PYR_OK) {
-        err = cluster_partitions_add(desk, &topic, 0, &decision, reterr); /* TOP-3 */
+        err = cluster_partitions_add(ctx, &topic, 0, &result, reterr); /* TOP-3 */
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
         return err;
     }
-    cluster_decision_end(&decision);
-    *ret_decision = decision;
+    controller_result_finish(&result);
+    *ret_result = result;
     return PYR_OK;
 }
 
-/* Find the topic selected by @choice. It must be in @state and must not be internal. */
-static enum pyr_err find_topic(const struct cluster_desk *desk,
-                               const struct cluster_choice *choice,
+/* Find the topic selected by @selector. It must be in @state and must not be internal. */
+static enum pyr_err find_topic(const struct controller_ctx *ctx,
+                               const struct cluster_topic_selector *selector,
                                enum cluster_topic_state state,
                                struct cluster_topic *ret_topic,
                                struct pyr_error *reterr)
 {
-    ASSERT(state != CLUSTER_TOPIC_GONE);
+    ASSERT(state != CLUSTER_TOPIC_PURGED);
     struct cluster_topic topic = {0};
-    bool is_there = cluster_meta_topic(desk->meta, &choice->topic, &topic);
-    const char *name = is_there ? topic.name : choice->name ? choice->name : "";
-    if (!is_there && state == CLUSTER_TOPIC_ALIVE) {
-        is_there = cluster_meta_topic_named(desk->meta, name, &topic);
-    } else if (!is_there) {
-        is_there = cluster_meta_topic_deleted(desk->meta, name, &topic);
+    bool is_found = metadata_image_topic(ctx->meta, &selector->topic, &topic);
+    const char *name = is_found ? topic.name : selector->name ? selector->name : "";
+    if (!is_found && state == CLUSTER_TOPIC_ACTIVE) {
+        is_found = metadata_image_topic_by_name(ctx->meta, name, &topic);
+    } else if (!is_found) {
+        is_found = metadata_image_deleted_topic(ctx->meta, name, &topic);
     }
-    if (!is_there || !is_chosen(choice, &topic) || topic.state != state) {
+    if (!is_found || !matches_selector(selector, &topic) || topic.state != state) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
-                       state == CLUSTER_TOPIC_ALIVE
+                       state == CLUSTER_TOPIC_ACTIVE
                            ? "topic '%s' does not exist"
                            : "there is no deleted topic '%s' that can be restored",
                        name);
     }
-    if (is_own_name(topic.name)) {
+    if (is_internal_name(topic.name)) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is internal and cannot be changed",
                        topic.name);
     }
@@ -299,38 +301,38 @@ static enum pyr_err find_topic(const struct cluster_desk *desk,
 
 /* Build the batch that stores the updated @topic for request @id, with any partition changes that
  * follow from it. */
-static enum pyr_err decide_topic(const struct cluster_desk *desk,
+static enum pyr_err update_topic(const struct controller_ctx *ctx,
                                  struct cluster_topic *topic,
                                  const struct request_id *id,
                                  enum cluster_action action,
-                                 struct cluster_decision *ret_decision,
+                                 struct controller_result *ret_result,
                                  struct pyr_error *reterr)
 {
-    struct cluster_decision decision;
+    struct controller_result result;
     struct cluster_topic before;
-    bool is_there = cluster_meta_topic(desk->meta, &topic->id, &before);
-    ASSERT(is_there);
-    begin(desk, &decision);
+    bool is_found = metadata_image_topic(ctx->meta, &topic->id, &before);
+    ASSERT(is_found);
+    init_result(ctx, &result);
     if (action != CLUSTER_ACTION_ALTER) {
-        topic->since_ms = decision.time_ms;
+        topic->since_ms = result.time_ms;
     }
-    enum pyr_err err = add_topic(desk, &decision, topic, id, action, reterr);
+    enum pyr_err err = add_topic(ctx, &result, topic, id, action, reterr);
     if (err == PYR_OK && action == CLUSTER_ACTION_ALTER) {
-        err = cluster_topic_resize(desk, topic, &decision, reterr);
+        err = cluster_topic_apply_replication_factor(ctx, topic, &result, reterr);
     }
     if (err == PYR_OK && topic->partition_count > before.partition_count) {
-        err = cluster_partitions_add(desk, topic, before.partition_count, &decision,
-                                     reterr); /* TOP-3 */
+        err =
+            cluster_partitions_add(ctx, topic, before.partition_count, &result, reterr); /* TOP-3 */
     }
     if (err == PYR_OK) {
-        cluster_decision_end(&decision);
-        *ret_decision = decision;
+        controller_result_finish(&result);
+        *ret_result = result;
     }
     return err;
 }
 
 /* Return whether the requested value @wanted differs from @before. 0 means unchanged. */
-static bool is_other(int32_t wanted, int32_t before)
+static bool is_changed(int32_t wanted, int32_t before)
 {
     ASSERT(before >= 1);
     return wanted != 0 && wanted != before;
@@ -343,11 +345,11 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
 {
     const struct cluster_settings before = topic->settings;
     struct cluster_settings *settings = &topic->settings;
-    ASSERT(topic->state == CLUSTER_TOPIC_ALIVE);
+    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
 
     *settings = *wanted;
     settings->segment_age_ms = before.segment_age_ms;
-    settings->hand_over_at_once = before.hand_over_at_once;
+    settings->write_through = before.write_through;
     if (settings->interval_ms == 0) {
         settings->interval_ms = before.interval_ms;
     }
@@ -358,13 +360,13 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
 }
 
 /* Set the partition count of @topic to @wanted, unless that is 0. */
-static enum pyr_err alter_partitions(const struct cluster_desk *desk,
+static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                                      struct cluster_topic *topic,
                                      int32_t wanted,
                                      struct pyr_error *reterr)
 {
     int32_t before = topic->partition_count;
-    if (!is_other(wanted, before)) {
+    if (!is_changed(wanted, before)) {
         return PYR_OK;
     }
     if (wanted < before) {
@@ -373,7 +375,7 @@ static enum pyr_err alter_partitions(const struct cluster_desk *desk,
                        before);
     }
     topic->partition_count = wanted;
-    return check_partitions(desk, topic, wanted - before, reterr);
+    return check_partitions(ctx, topic, wanted - before, reterr);
 }
 
 /* Apply the nonzero quorum sizes of @wanted to @topic. Each partition's leader then changes its
@@ -383,8 +385,8 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
                                   struct pyr_error *reterr)
 {
     struct quorum_rules rules = topic->rules;
-    if (is_other(wanted->voter_count,
-                 rules.voter_count)) { /* W and R default to majorities of the new N. */
+    if (is_changed(wanted->voter_count,
+                   rules.voter_count)) { /* W and R default to majorities of the new N. */
         rules.voter_count = wanted->voter_count;
         rules.write_quorum = rules.read_quorum = wanted->voter_count / 2 + 1;
     }
@@ -399,30 +401,30 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
                       rules.voter_count, REPLICATION_FACTOR_MAX)
             : quorum_rules_check(&rules, reterr);
     if (err == PYR_OK && !is_same) {
-        bool is_first = topic->first_rules.voter_count == 0;
-        topic->first_rules = is_first ? topic->rules : topic->first_rules;
+        bool is_first = topic->initial_rules.voter_count == 0;
+        topic->initial_rules = is_first ? topic->rules : topic->initial_rules;
         topic->rules = rules;
     }
     return err;
 }
 
-enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
-                                 const struct cluster_alteration *alteration,
-                                 struct cluster_decision *ret_decision,
+enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
+                                 const struct cluster_alter_request *alteration,
+                                 struct controller_result *ret_result,
                                  struct pyr_error *reterr)
 {
-    const struct cluster_choice *choice = &alteration->choice;
-    struct cluster_decision decision;
-    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_ALTER, &decision, reterr);
+    const struct cluster_topic_selector *selector = &alteration->selector;
+    struct controller_result result;
+    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_ALTER, &result, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (decision.is_repeat) {
-        *ret_decision = decision;
+    if (result.is_retry) {
+        *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(desk, choice, CLUSTER_TOPIC_ALIVE, &topic, reterr);
+    err = find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -441,66 +443,65 @@ enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
         err = alter_quorums(&topic, &alteration->rules, reterr);
     }
     if (err == PYR_OK) {
-        err = alter_partitions(desk, &topic, alteration->partition_count, reterr);
+        err = alter_partitions(ctx, &topic, alteration->partition_count, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", topic.name);
         return err;
     }
-    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_ALTER, ret_decision, reterr);
+    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_ALTER, ret_result, reterr);
 }
 
-enum pyr_err cluster_topic_delete(const struct cluster_desk *desk,
-                                  const struct cluster_choice *choice,
-                                  struct cluster_decision *ret_decision,
+enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
+                                  const struct cluster_topic_selector *selector,
+                                  struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    struct cluster_decision decision;
-    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_DELETE, &decision, reterr);
+    struct controller_result result;
+    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_DELETE, &result, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (decision.is_repeat && !MUTANT(delete_twice)) {
-        *ret_decision = decision;
+    if (result.is_retry && !MUTANT(delete_twice)) {
+        *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(desk, choice, CLUSTER_TOPIC_ALIVE, &topic, reterr);
+    err = find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr);
     if (err != PYR_OK) {
         return err;
     }
     topic.state = CLUSTER_TOPIC_DELETED;
-    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_DELETE, ret_decision,
-                        reterr);
+    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_DELETE, ret_result, reterr);
 }
 
-enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
-                                   const struct cluster_choice *choice,
-                                   struct cluster_decision *ret_decision,
+enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
+                                   const struct cluster_topic_selector *selector,
+                                   struct controller_result *ret_result,
                                    struct pyr_error *reterr)
 {
-    struct cluster_decision decision;
-    enum pyr_err err = find_repeat(desk, choice, CLUSTER_ACTION_RESTORE, &decision, reterr);
+    struct controller_result result;
+    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_RESTORE, &result, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (decision.is_repeat) {
-        *ret_decision = decision;
+    if (result.is_retry) {
+        *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(desk, choice, CLUSTER_TOPIC_DELETED, &topic, reterr);
+    err = find_topic(ctx, selector, CLUSTER_TOPIC_DELETED, &topic, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct cluster_topic namesake = {0};
-    if (cluster_meta_topic_named(desk->meta, topic.name, &namesake)) { /* TOP-1 */
+    struct cluster_topic existing = {0};
+    if (metadata_image_topic_by_name(ctx->meta, topic.name, &existing)) { /* TOP-1 */
         return err_set(
             reterr, PYR_ERR_EXISTS,
             "topic '%s' already exists; delete it before restoring the earlier topic of that name",
             topic.name);
     }
-    topic.state = CLUSTER_TOPIC_ALIVE;
-    return decide_topic(desk, &topic, &choice->request, CLUSTER_ACTION_RESTORE, ret_decision,
+    topic.state = CLUSTER_TOPIC_ACTIVE;
+    return update_topic(ctx, &topic, &selector->request, CLUSTER_ACTION_RESTORE, ret_result,
                         reterr);
 }

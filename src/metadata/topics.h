@@ -33,15 +33,15 @@
 #include "metadata/result.h"
 
 /* The inputs of a controller operation. */
-struct cluster_desk {
+struct controller_ctx {
     /* The image of the committed metadata; see metadata/result.h. */
-    const struct cluster_meta *meta;
+    const struct metadata_image *meta;
     struct prng *prng;
     int64_t now_ms;        /* On the log's clock. */
     int32_t scatter_width; /* See metadata/placement.h; 0 selects the default. */
     /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
-    const bool *is_away;
-    const bool *is_silent; /* Nodes that are currently not responding, in the same format. */
+    const bool *is_excluded;
+    const bool *is_unresponsive; /* Nodes that are currently not responding, in the same format. */
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
@@ -50,27 +50,27 @@ struct cluster_desk {
 /* A request to create a topic. Zero fields select the defaults: N is 3 or the number of nodes if
  * lower, W and R are majorities, there is one partition, and the sync interval is the standard
  * one. */
-struct cluster_creation {
+struct cluster_create_request {
     struct request_id request;
     const char *name;
     /* An internal topic such as `__offsets`. Its name starts with "__", and users cannot alter or
      * delete it. */
-    bool is_own;
+    bool is_internal;
     int32_t partition_count;
     struct quorum_rules rules;
     struct cluster_settings settings;
 };
 
 /* Identifies a request and the topic that it applies to. */
-struct cluster_choice {
+struct cluster_topic_selector {
     struct request_id request;
     struct topic_id topic; /* If all zeros, the topic is selected by name. */
     const char *name;
 };
 
 /* A request to alter a topic. A partition count or quorum size of zero is left unchanged. */
-struct cluster_alteration {
-    struct cluster_choice choice;
+struct cluster_alter_request {
+    struct cluster_topic_selector selector;
     uint64_t version; /* The expected version of the topic, or 0 for any. */
     int32_t partition_count;
     struct quorum_rules rules;
@@ -88,9 +88,9 @@ MUST_CHECK enum pyr_err cluster_topic_name_check(const char *name, struct pyr_er
  * PYR_ERR_EXISTS: the name is taken. PYR_ERR_TOO_LARGE: the cluster has reached its topic or
  * partition limit. PYR_ERR_UNSUPPORTED: this version does not implement a setting.
  */
-MUST_CHECK enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
-                                             const struct cluster_creation *creation,
-                                             struct cluster_decision *ret_decision,
+MUST_CHECK enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
+                                             const struct cluster_create_request *creation,
+                                             struct controller_result *ret_result,
                                              struct pyr_error *reterr);
 
 /**
@@ -100,15 +100,15 @@ MUST_CHECK enum pyr_err cluster_topic_create(const struct cluster_desk *desk,
  * the topic's version has changed. PYR_ERR_UNSUPPORTED: the request reduces the partition count or
  * changes unclean_election.
  */
-MUST_CHECK enum pyr_err cluster_topic_alter(const struct cluster_desk *desk,
-                                            const struct cluster_alteration *alteration,
-                                            struct cluster_decision *ret_decision,
+MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
+                                            const struct cluster_alter_request *alteration,
+                                            struct controller_result *ret_result,
                                             struct pyr_error *reterr);
 
-/** Delete the topic selected by @choice. PYR_ERR_NOT_FOUND: no such active topic. */
-MUST_CHECK enum pyr_err cluster_topic_delete(const struct cluster_desk *desk,
-                                             const struct cluster_choice *choice,
-                                             struct cluster_decision *ret_decision,
+/** Delete the topic selected by @selector. PYR_ERR_NOT_FOUND: no such active topic. */
+MUST_CHECK enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
+                                             const struct cluster_topic_selector *selector,
+                                             struct controller_result *ret_result,
                                              struct pyr_error *reterr);
 
 /**
@@ -117,27 +117,27 @@ MUST_CHECK enum pyr_err cluster_topic_delete(const struct cluster_desk *desk,
  * PYR_ERR_NOT_FOUND: there is none, or its grace period has ended. PYR_ERR_EXISTS: another topic
  * now has the name.
  */
-MUST_CHECK enum pyr_err cluster_topic_restore(const struct cluster_desk *desk,
-                                              const struct cluster_choice *choice,
-                                              struct cluster_decision *ret_decision,
+MUST_CHECK enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
+                                              const struct cluster_topic_selector *selector,
+                                              struct controller_result *ret_result,
                                               struct pyr_error *reterr);
 
 /**
  * Purge one topic that has been deleted for @grace_ms, or drop the record of one that has been
- * purged for CLUSTER_GONE_MS.
+ * purged for CLUSTER_TOMBSTONE_MS.
  *
  * The controller calls this periodically. The result has no batch if nothing is due.
  */
-MUST_CHECK enum pyr_err cluster_topics_sweep(const struct cluster_desk *desk,
-                                             int64_t grace_ms,
-                                             struct cluster_decision *ret_decision,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
+                                                     int64_t grace_ms,
+                                                     struct controller_result *ret_result,
+                                                     struct pyr_error *reterr);
 
-/** Add tombstones for the oldest stored requests to @decision, if there are too many. Requests
+/** Add tombstones for the oldest stored requests to @result, if there are too many. Requests
  * expire by count rather than age, because the clock may jump while a client is waiting for its
  * response. */
-MUST_CHECK enum pyr_err cluster_requests_forget(const struct cluster_desk *desk,
-                                                struct cluster_decision *decision,
+MUST_CHECK enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
+                                                struct controller_result *result,
                                                 struct pyr_error *reterr);
 
 #endif /* METADATA_TOPICS_H */

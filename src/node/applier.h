@@ -12,25 +12,25 @@
 
 #include "node/internal.h"
 
-struct feed {
-    struct resident *resident;
-    const char *trouble; /* Log event name used when a read fails. */
-    size_t bytes_max;    /* Maximum size of one segment read. */
+struct applier {
+    struct hosted_partition *hosted;
+    const char *error_event; /* Log event name used when a read fails. */
+    size_t bytes_max;        /* Maximum size of one segment read. */
     void *ctx;
     /** Return the next offset to apply. */
     int64_t (*end)(void *ctx);
     /** Apply @batches, which are whole and start at that offset. They are valid only during the
      * call. */
-    void (*take)(void *ctx, struct bytes batches);
+    void (*apply)(void *ctx, struct bytes batches);
     /** Discard the state and resume at @offset, the log start offset, because the removed prefix
      * may have held tombstones (CMP-1). NULL if the log is never trimmed. */
-    void (*restart)(void *ctx, int64_t offset);
+    void (*reset)(void *ctx, int64_t offset);
     bool is_reading;   /* A segment read is in progress. */
     uint64_t retry_ns; /* Earliest retry after a failed read. */
 };
 
 /** Apply the committed batches that are cached. For others, start a segment read, which wakes the
  * partition when it completes. */
-void feed_step(struct feed *feed);
+void applier_step(struct applier *applier);
 
 #endif /* NODE_APPLIER_H */

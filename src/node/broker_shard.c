@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The event loop step of a shard. After I/O completions, timers and mail are dispatched,
- * station_step processes newly durable writes, active partitions, the metadata log and heartbeats.
+ * broker_step processes newly durable writes, active partitions, the metadata log and heartbeats.
  * It then replicates new appends, one message per follower, and starts the WAL write.
  */
 #include "node/broker_shard.h"
@@ -20,17 +20,17 @@
 
 /* -- Logging and sending -- */
 
-void station_tell(struct station *station, const char *event, const char *format, ...)
+void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
 {
     char text[PYR_ERROR_MESSAGE_MAX];
     va_list arguments;
-    if (!station->world.tell) {
+    if (!broker->env.log_event) {
         return;
     }
     va_start(arguments, format);
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    station->world.tell(station->world.ctx, event, text);
+    broker->env.log_event(broker->env.ctx, event, text);
 }
 
 struct bytes string_bytes(const char *text)
@@ -38,7 +38,7 @@ struct bytes string_bytes(const char *text)
     return (struct bytes){(const uint8_t *)text, strlen(text)};
 }
 
-void string_take(struct bytes text, char *ret_text, size_t bytes_max)
+void string_copy(struct bytes text, char *ret_text, size_t bytes_max)
 {
     ASSERT(bytes_max > 0);
 
@@ -49,62 +49,61 @@ void string_take(struct bytes text, char *ret_text, size_t bytes_max)
     ret_text[count] = '\0';
 }
 
-static struct frame_sender sender_of(const struct station_node *node)
+static struct frame_sender sender_of(const struct broker_node *node)
 {
     struct frame_sender sender = {.storage = node->self.storage,
                                   .node = node->self.node,
                                   .incarnation = node->identity->incarnation,
-                                  .run = node->run};
+                                  .boot_id = node->boot_id};
     if (node->identity->state == IDENTITY_FORMED) {
         memcpy(sender.cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
     }
     return sender;
 }
 
-void station_send(struct station *station,
-                  struct node_id to,
-                  enum station_priority priority,
-                  struct wire_message *message)
+void broker_send(struct broker_shard *broker,
+                 struct node_id to,
+                 enum broker_priority priority,
+                 struct wire_message *message)
 {
-    const struct neighbour *neighbour = station_neighbour(station, to);
-    struct station_room room;
+    const struct peer *peer = broker_find_peer(broker, to);
+    struct send_buffer space;
     ASSERT(wire_is_peer(message->kind));
 
     /* Replication messages set their own storage id. */
     const struct storage_id as = message->sender.storage;
-    message->version = neighbour ? neighbour->version : WIRE_VERSION_LEAST;
-    message->sender = sender_of(station->node);
+    message->version = peer ? peer->version : WIRE_VERSION_MIN;
+    message->sender = sender_of(broker->node);
     message->sender.storage = storage_id_is_set(&as) ? as : message->sender.storage;
     size_t head = wire_head_bytes(message);
-    if (!station->world.room_take(station->world.ctx, head + message->payload.count, &room)) {
+    if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
         return;
     }
     struct pyr_error error;
-    if (wire_encode(message, room.bytes, &head, &error) != PYR_OK) {
-        station->world.room_drop(station->world.ctx, &room);
-        station_tell(station, "message_lost", "%s: %s", wire_kind_name(message->kind),
-                     error.message);
+    if (wire_encode(message, space.bytes, &head, &error) != PYR_OK) {
+        broker->env.buffer_release(broker->env.ctx, &space);
+        broker_log(broker, "message_lost", "%s: %s", wire_kind_name(message->kind), error.message);
         return;
     }
     if (message->payload.count > 0) {
-        memcpy(room.bytes.data + head, message->payload.data, message->payload.count);
+        memcpy(space.bytes.data + head, message->payload.data, message->payload.count);
     }
-    room.bytes.count = head + message->payload.count;
-    station->world.peer_send(station->world.ctx, to, priority, &room);
+    space.bytes.count = head + message->payload.count;
+    broker->env.peer_send(broker->env.ctx, to, priority, &space);
 }
 
-size_t station_greeting(const struct station_node *node, struct bytes_mut out)
+size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
 {
-    ASSERT(node->folder->shards > 0);
+    ASSERT(node->dir->shards > 0);
 
     size_t bytes = 0;
     const struct wire_message message = {
         .kind = WIRE_HELLO,
-        .version = WIRE_VERSION_LEAST,
+        .version = WIRE_VERSION_MIN,
         .sender = sender_of(node),
-        .as.hello = {.version_least = WIRE_VERSION_LEAST,
-                     .version_most = WIRE_VERSION,
-                     .shard_count = node->folder->shards,
+        .as.hello = {.version_min = WIRE_VERSION_MIN,
+                     .version_max = WIRE_VERSION,
+                     .shard_count = node->dir->shards,
                      .cluster_name = string_bytes(node->cluster_name),
                      .client_address = string_bytes(node->client_address),
                      .rack = string_bytes(node->rack)}};
@@ -113,278 +112,279 @@ size_t station_greeting(const struct station_node *node, struct bytes_mut out)
 
 /* -- Peers -- */
 
-struct neighbour *station_neighbour(struct station *station, struct node_id node)
+struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
 {
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
-    for (uint32_t index = 0; index < station->neighbour_count; index++) {
-        if (node_id_equal(station->neighbours[index].member.node, node)) {
-            return &station->neighbours[index];
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        if (node_id_equal(broker->peers[index].member.node, node)) {
+            return &broker->peers[index];
         }
     }
     return NULL;
 }
 
-static void greeting_take(struct station *station, const struct wire_message *message)
+static void on_handshake(struct broker_shard *broker, const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_HELLO);
 
     const struct wire_hello *hello = &message->as.hello;
     const struct frame_sender *sender = &message->sender;
-    uint8_t version = wire_version_common(hello->version_least, hello->version_most);
-    bool is_good = version > 0 && hello->shard_count > 0 &&
-                   hello->shard_count <= FOLDER_SHARDS_MAX && sender->node.value > 0 &&
-                   !node_id_equal(sender->node, station->node->self.node);
-    struct neighbour *neighbour = station_neighbour(station, sender->node);
-    if (!is_good || (!neighbour && station->neighbour_count == CLUSTER_SEATS_MAX)) {
-        station_tell(station, "handshake_rejected",
-                     "rejected handshake from node %d: invalid or incompatible, or too many peers",
-                     sender->node.value);
+    uint8_t version = wire_version_common(hello->version_min, hello->version_max);
+    bool is_good = version > 0 && hello->shard_count > 0 && hello->shard_count <= DIR_SHARDS_MAX &&
+                   sender->node.value > 0 && !node_id_equal(sender->node, broker->node->self.node);
+    struct peer *peer = broker_find_peer(broker, sender->node);
+    if (!is_good || (!peer && broker->peer_count == CLUSTER_SEED_NODES_MAX)) {
+        broker_log(broker, "handshake_rejected",
+                   "rejected handshake from node %d: invalid or incompatible, or too many peers",
+                   sender->node.value);
         return;
     }
-    if (neighbour && neighbour->run == sender->run) {
+    if (peer && peer->boot_id == sender->boot_id) {
         return; /* Another connection from the same process. */
     }
-    if (neighbour) {
-        beats_end(station, neighbour);
+    if (peer) {
+        heartbeat_remove_peer(broker, peer);
     } else {
-        neighbour = &station->neighbours[station->neighbour_count++];
+        peer = &broker->peers[broker->peer_count++];
     }
-    *neighbour = (struct neighbour){.member = {.node = sender->node, .storage = sender->storage},
-                                    .incarnation = sender->incarnation,
-                                    .run = sender->run,
-                                    .stations = hello->shard_count,
-                                    .version = version};
-    string_take(hello->client_address, neighbour->client_address, sizeof neighbour->client_address);
-    string_take(hello->rack, neighbour->rack, sizeof neighbour->rack);
-    if (!beats_begin(station, neighbour)) {
-        station_tell(station, "heartbeat_error", "out of memory tracking heartbeats of node %d",
-                     sender->node.value);
+    *peer = (struct peer){.member = {.node = sender->node, .storage = sender->storage},
+                          .incarnation = sender->incarnation,
+                          .boot_id = sender->boot_id,
+                          .shard_count = hello->shard_count,
+                          .version = version};
+    string_copy(hello->client_address, peer->client_address, sizeof peer->client_address);
+    string_copy(hello->rack, peer->rack, sizeof peer->rack);
+    if (!heartbeat_add_peer(broker, peer)) {
+        broker_log(broker, "heartbeat_error", "out of memory tracking heartbeats of node %d",
+                   sender->node.value);
     }
 }
 
 /* -- Frames -- */
 
-bool station_decode(struct station *station,
-                    const struct station_frame *frame,
-                    struct wire_message *ret_message)
+bool broker_decode(struct broker_shard *broker,
+                   const struct broker_frame *frame,
+                   struct wire_message *ret_message)
 {
     ASSERT(frame->bytes.data);
 
     struct pyr_error error;
-    struct wire_room room = {.data = station->scratch, .bytes = STATION_SCRATCH_BYTES};
-    if (wire_decode(frame->bytes, &room, ret_message, &error) == PYR_OK) {
+    struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
+    if (wire_decode(frame->bytes, &space, ret_message, &error) == PYR_OK) {
         return true;
     }
-    station_tell(station, "frame_refused", "%s", error.message);
+    broker_log(broker, "frame_refused", "%s", error.message);
     return false;
 }
 
-void station_take_peer(struct station *station, const struct station_frame *frame)
+void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame)
 {
     struct wire_message message;
-    station->now_ns = io_now_mono_ns(station->io);
-    bool is_read = station_decode(station, frame, &message) && wire_is_peer(message.kind);
-    bool is_letter =
-        is_read && ((message.kind >= WIRE_PREVOTE && message.kind <= WIRE_TAIL_ANSWER) ||
-                    message.kind == WIRE_HEAD || message.kind == WIRE_MEND ||
-                    message.kind == WIRE_MEND_ANSWER);
-    if (is_letter) {
-        letter_take(station, &message, frame);
+    broker->now_ns = io_now_mono_ns(broker->io);
+    bool is_decoded = broker_decode(broker, frame, &message) && wire_is_peer(message.kind);
+    bool is_replication =
+        is_decoded &&
+        ((message.kind >= WIRE_PREVOTE && message.kind <= WIRE_GET_LOG_END_RESPONSE) ||
+         message.kind == WIRE_INSTALL_SNAPSHOT || message.kind == WIRE_REPAIR ||
+         message.kind == WIRE_REPAIR_RESPONSE);
+    if (is_replication) {
+        rpc_receive(broker, &message, frame);
         return;
     }
-    switch (is_read ? (uint32_t)message.kind : WIRE_NO_KIND) {
+    switch (is_decoded ? (uint32_t)message.kind : WIRE_NO_KIND) {
     case WIRE_HELLO:
-        greeting_take(station, &message);
+        on_handshake(broker, &message);
         break;
-    case WIRE_FORM:
-    case WIRE_FORM_ANSWER:
-    case WIRE_FORMED:
-        if (station->office) {
-            formation_take(&station->office->formation, &message);
+    case WIRE_BOOTSTRAP:
+    case WIRE_BOOTSTRAP_RESPONSE:
+    case WIRE_BOOTSTRAP_DONE:
+        if (broker->manager) {
+            bootstrap_on_message(&broker->manager->bootstrap, &message);
         }
         break;
-    case WIRE_BEAT:
-        beat_take(station, &message);
+    case WIRE_HEARTBEAT:
+        heartbeat_on_request(broker, &message);
         break;
-    case WIRE_BEAT_ANSWER:
-        beat_answer_take(station, &message);
+    case WIRE_HEARTBEAT_RESPONSE:
+        heartbeat_on_response(broker, &message);
         break;
-    case WIRE_ARRIVED:
-        if (station->office) {
-            office_arrived(station->office, &message.as.arrived.log, message.as.arrived.move);
+    case WIRE_REASSIGNMENT_DONE:
+        if (broker->manager) {
+            manager_on_reassigned(broker->manager, &message.as.reassignment_done.log,
+                                  message.as.reassignment_done.move);
         }
         break;
     default: /* Ignore unknown kinds, which a newer version may send. */
         break;
     }
-    station->world.frame_release(station->world.ctx, frame->handle); /* NOD-1 */
+    broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
 }
 
-void station_take_client(struct station *station,
-                         uint64_t connection,
-                         const struct station_frame *frame)
+void broker_on_client_frame(struct broker_shard *broker,
+                            uint64_t connection,
+                            const struct broker_frame *frame)
 {
     struct wire_message message;
-    station->now_ns = io_now_mono_ns(station->io);
-    bool is_read = station_decode(station, frame, &message) && !wire_is_peer(message.kind) &&
-                   (int)message.kind % 2 == 0; /* Responses have odd kinds. */
+    broker->now_ns = io_now_mono_ns(broker->io);
+    bool is_decoded = broker_decode(broker, frame, &message) && !wire_is_peer(message.kind) &&
+                      (int)message.kind % 2 == 0; /* Responses have odd kinds. */
     struct request *request = NULL;
-    if (is_read && message.kind >= WIRE_METADATA) {
-        request = request_take(station, connection, frame, &message);
+    if (is_decoded && message.kind >= WIRE_METADATA) {
+        request = request_create(broker, connection, frame, &message);
     } else {
-        if (is_read) {
-            client_greet(station, connection, &message);
+        if (is_decoded) {
+            handle_client_hello(broker, connection, &message);
         }
-        station->world.frame_release(station->world.ctx, frame->handle); /* NOD-1 */
+        broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
     }
     if (request) {
-        request_begin(station, request, &message);
+        request_dispatch(broker, request, &message);
     }
 }
 
 /* -- Steps -- */
 
-static void residents_step(struct station *station)
+static void poll_active_partitions(struct broker_shard *broker)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    struct resident *resident = station->busy;
-    station->busy = NULL;
-    while (resident) {
-        struct resident *next = resident->busy_next;
-        resident->is_busy = false;
-        if (resident_look(resident)) {
-            resident_wake(resident);
+    struct hosted_partition *hosted = broker->active;
+    broker->active = NULL;
+    while (hosted) {
+        struct hosted_partition *next = hosted->active_next;
+        hosted->is_active = false;
+        if (hosted_poll(hosted)) {
+            hosted_wake(hosted);
         }
-        resident = next;
+        hosted = next;
     }
 }
 
-void station_step(struct station *station)
+void broker_step(struct broker_shard *broker)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    station->now_ns = io_now_mono_ns(station->io);
-    station->turns++;
-    shard_step(station->shard);
-    holding_step(station);
-    shard_members_step(station->shard);
-    groups_wake(station);
-    residents_wake(station);
-    residents_step(station);
-    station->is_restless = station->office && office_step(station->office);
-    leading_step(station);
-    membership_step(station);
-    beats_step(station);
-    shard_members_step(station->shard); /* Replicate what this step appended. */
-    shard_kick(station->shard);
+    broker->now_ns = io_now_mono_ns(broker->io);
+    broker->turns++;
+    shard_step(broker->shard);
+    replica_manager_step(broker);
+    shard_replicas_step(broker->shard);
+    groups_wake(broker);
+    hosted_fire_timers(broker);
+    poll_active_partitions(broker);
+    broker->needs_poll = broker->manager && manager_step(broker->manager);
+    leadership_step(broker);
+    reassignment_step(broker);
+    heartbeats_step(broker);
+    shard_replicas_step(broker->shard); /* Replicate what this step appended. */
+    shard_kick(broker->shard);
 }
 
-uint64_t station_deadline_ns(const struct station *station)
+uint64_t broker_deadline_ns(const struct broker_shard *broker)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    bool has_waiting = station->busy || station->is_restless || station->holdings;
-    uint64_t look_ns = has_waiting ? station->now_ns + STATION_LOOK_NS : UINT64_MAX;
-    look_ns = look_ns < station->groups_ns ? look_ns : station->groups_ns;
-    look_ns = look_ns < station->rests_ns ? look_ns : station->rests_ns;
-    return look_ns < station->beat_ns ? look_ns : station->beat_ns;
+    bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
+    uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
+    poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;
+    poll_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
+    return poll_ns < broker->heartbeat_ns ? poll_ns : broker->heartbeat_ns;
 }
 
-struct shard *station_shard(struct station *station)
+struct shard *broker_storage_shard(struct broker_shard *broker)
 {
-    return station->shard;
+    return broker->shard;
 }
 
-enum pyr_err station_health(const struct station *station, struct pyr_error *reterr)
+enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr)
 {
-    return shard_health(station->shard, reterr);
+    return shard_health(broker->shard, reterr);
 }
 
 /* -- Open and close -- */
 
-enum pyr_err station_open(struct io_loop *loop,
-                          const struct station_options *options,
-                          struct station **ret_station,
-                          struct shard_report *ret_report,
-                          struct pyr_error *reterr)
+enum pyr_err broker_open(struct io_loop *loop,
+                         const struct broker_options *options,
+                         struct broker_shard **ret_broker,
+                         struct shard_report *ret_report,
+                         struct pyr_error *reterr)
 {
-    ASSERT(options->shard.index < options->node->folder->shards);
+    ASSERT(options->shard.index < options->node->dir->shards);
     ASSERT(options->node->self.node.value > 0);
 
     struct io *io = io_loop_io(loop);
     struct shard_options shard = options->shard;
     shard.delete_grace_ns =
         GRACE_NEVER_NS; /* The metadata ends the grace period; see replica_manager.h. */
-    struct station *station = io_alloc(io, sizeof *station, _Alignof(struct station));
-    if (!station) {
+    struct broker_shard *broker = io_alloc(io, sizeof *broker, _Alignof(struct broker_shard));
+    if (!broker) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }
-    station->node = options->node;
-    station->world = options->world;
-    station->numbers = options->numbers;
-    station->io = io;
-    station->loop = loop;
-    station->index = options->shard.index;
-    station->now_ns = io_now_mono_ns(io);
-    station->prng = prng_of(options->seed, 0);
-    station->scratch = io_alloc_raw(io, STATION_SCRATCH_BYTES, BLOCK_BYTES);
-    station->rows = io_alloc_raw(io, STATION_ROWS_BYTES, BLOCK_BYTES);
-    bool has_memory = leading_begin(station) && station->scratch && station->rows;
+    broker->node = options->node;
+    broker->env = options->env;
+    broker->counters = options->counters;
+    broker->io = io;
+    broker->loop = loop;
+    broker->index = options->shard.index;
+    broker->now_ns = io_now_mono_ns(io);
+    broker->prng = prng_of(options->seed, 0);
+    broker->scratch = io_alloc_raw(io, BROKER_SCRATCH_BYTES, BLOCK_BYTES);
+    broker->rows = io_alloc_raw(io, BROKER_ROWS_BYTES, BLOCK_BYTES);
+    bool has_memory = leadership_init(broker) && broker->scratch && broker->rows;
     enum pyr_err err = has_memory
-                           ? shard_open(loop, &shard, &station->shard, ret_report, reterr)
+                           ? shard_open(loop, &shard, &broker->shard, ret_report, reterr)
                            : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
-    if (err == PYR_OK && station->index == 0) {
-        err = office_open(station, reterr);
+    if (err == PYR_OK && broker->index == 0) {
+        err = manager_open(broker, reterr);
     }
     if (err != PYR_OK) {
-        station_close(station);
+        broker_close(broker);
         return err;
     }
-    *ret_station = station;
+    *ret_broker = broker;
     return PYR_OK;
 }
 
-void station_stop(struct station *station)
+void broker_stop(struct broker_shard *broker)
 {
-    ASSERT(!station->is_stopping);
+    ASSERT(!broker->is_stopping);
 
-    station->is_stopping = true;
-    station->stop_ns = station->now_ns;
-    holding_stop(station);
+    broker->is_stopping = true;
+    broker->stop_ns = broker->now_ns;
+    replica_manager_stop(broker);
 }
 
-bool station_is_quiet(const struct station *station)
+bool broker_is_stopped(const struct broker_shard *broker)
 {
-    return station->is_stopping && station->resident_count == 0;
+    return broker->is_stopping && broker->hosted_count == 0;
 }
 
-static void requests_free(struct station *station)
+static void requests_free(struct broker_shard *broker)
 {
-    while (station->free_requests) {
-        struct request *next = station->free_requests->next;
-        io_free(station->io, station->free_requests);
-        station->free_requests = next;
+    while (broker->free_requests) {
+        struct request *next = broker->free_requests->next;
+        io_free(broker->io, broker->free_requests);
+        broker->free_requests = next;
     }
 }
 
-void station_close(struct station *station)
+void broker_close(struct broker_shard *broker)
 {
-    if (!station) {
+    if (!broker) {
         return;
     }
-    if (station->shard) {
-        holding_end(station);
+    if (broker->shard) {
+        replica_manager_close(broker);
     }
-    office_close(station->office);
-    shard_close(station->shard);
-    requests_free(station);
-    for (uint32_t number = 0; number < station->neighbour_count; number++) {
-        beats_end(station, &station->neighbours[number]);
+    manager_close(broker->manager);
+    shard_close(broker->shard);
+    requests_free(broker);
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        heartbeat_remove_peer(broker, &broker->peers[number]);
     }
-    io_free(station->io, station->scratch);
-    io_free(station->io, station->rows);
-    io_free(station->io, station->balance);
-    io_free(station->io, station);
+    io_free(broker->io, broker->scratch);
+    io_free(broker->io, broker->rows);
+    io_free(broker->io, broker->balance);
+    io_free(broker->io, broker);
 }

@@ -5,13 +5,13 @@
  * A node runs as many shards as its data directory has. Each shard has its own event loop, its own
  * WAL and the replicas whose names hash to it. Shards communicate only by mailbox messages. Shard 0
  * also hosts the metadata log and tells the other shards which replicas to host. All outside
- * effects go through struct station_world, which the server implements with threads and sockets,
+ * effects go through struct broker_env, which the server implements with threads and sockets,
  * and the simulator with virtual ones.
  *
  * A produce request is copied into the leader's write cache, validated, written to the WAL and
  * replicated. The response is sent once a quorum has the batch. If the cache is full, the request
  * waits in a bounded queue. If another node leads, the response names it. If the WAL fails,
- * station_health reports that the process must exit.
+ * broker_health reports that the process must exit.
  *
  * Invariants:
  *   NOD-1  every received frame is released exactly once
@@ -35,70 +35,70 @@
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
 
-struct station;
-struct station_note;
+struct broker_shard;
+struct shard_msg;
 
 /* A received frame (wire/frame.h). */
-struct station_frame {
+struct broker_frame {
     struct bytes bytes;
     void *handle; /* Opaque; identifies the buffer to the host. */
 };
 
 /* A buffer for an outgoing frame. */
-struct station_room {
+struct send_buffer {
     struct bytes_mut bytes; /* When sending, the part that was filled. */
     void *handle;           /* Opaque; identifies the buffer to the host. */
 };
 
 /* Send priority; lower values are sent first. */
-enum station_priority {
-    STATION_PRIORITY_LIVE, /* Heartbeats and votes. */
-    STATION_PRIORITY_ACK,  /* Acknowledgements. */
-    STATION_PRIORITY_DATA, /* Everything else. */
+enum broker_priority {
+    BROKER_PRIORITY_LIVE, /* Heartbeats and votes. */
+    BROKER_PRIORITY_ACK,  /* Acknowledgements. */
+    BROKER_PRIORITY_DATA, /* Everything else. */
 };
 
 /* Callbacks to the host (server or simulator). They run on the shard's thread and must not call
  * back into a shard. */
-struct station_world {
+struct broker_env {
     void *ctx; /* Passed to every callback. */
 
     /** Acquire a send buffer of @bytes. If this returns false, the message is dropped. Pass the
-     * buffer to peer_send, client_send or room_drop. */
-    bool (*room_take)(void *ctx, size_t bytes, struct station_room *ret_room);
+     * buffer to peer_send, client_send or buffer_release. */
+    bool (*buffer_acquire)(void *ctx, size_t bytes, struct send_buffer *ret_buffer);
     /** Release an unsent buffer. */
-    void (*room_drop)(void *ctx, const struct station_room *room);
-    /** Send @room to @node and take ownership of it. Delivery is not guaranteed. */
+    void (*buffer_release)(void *ctx, const struct send_buffer *buffer);
+    /** Send @buffer to @node and take ownership of it. Delivery is not guaranteed. */
     void (*peer_send)(void *ctx,
                       struct node_id node,
-                      enum station_priority priority,
-                      const struct station_room *room);
+                      enum broker_priority priority,
+                      const struct send_buffer *buffer);
     /** Return whether the process of @node appears to have exited. May be NULL. */
     bool (*peer_is_gone)(void *ctx, struct node_id node);
-    /** Send @room on @connection, which may have closed, and take ownership of it. */
-    void (*client_send)(void *ctx, uint64_t connection, const struct station_room *room);
-    /** Release a frame that was passed to station_take_peer or station_take_client. */
+    /** Send @buffer on @connection, which may have closed, and take ownership of it. */
+    void (*client_send)(void *ctx, uint64_t connection, const struct send_buffer *buffer);
+    /** Release a frame that was passed to broker_on_peer_frame or broker_on_client_frame. */
     void (*frame_release)(void *ctx, void *handle);
-    /** Post @note to shard @index, whose thread passes it to station_take_note. Returns false if
-     * the mailbox is full; the caller then still owns @note. */
-    bool (*note_post)(void *ctx, uint32_t index, struct station_note *note);
+    /** Post @msg to shard @index, whose thread passes it to broker_on_shard_msg. Returns false if
+     * the mailbox is full; the caller then still owns @msg. */
+    bool (*post_shard_msg)(void *ctx, uint32_t index, struct shard_msg *msg);
     /** Log an event. @text is valid only during the call. May be NULL. */
-    void (*tell)(void *ctx, const char *event, const char *text);
+    void (*log_event)(void *ctx, const char *event, const char *text);
 };
 
 /* A node listed in cluster_nodes. */
-struct station_seat {
+struct seed_node {
     struct node_id node;
     char address[ADDRESS_BYTES_MAX + 1]; /* Peer listener, as "host:port". */
 };
 
 /* Settings shared by all shards of a node. Must outlive them. */
-struct station_node {
-    struct folder *folder; /* Determines the number of shards. */
-    struct quorum_member self;
+struct broker_node {
+    struct dir *dir; /* Determines the number of shards. */
+    struct replica_id self;
     struct identity *identity; /* Only shard 0 modifies it. */
-    uint64_t run;              /* Random; chosen at each process start. */
+    uint64_t boot_id;          /* Random; chosen at each process start. */
     uint64_t timeout_ns;       /* Minimum election timeout. */
-    uint64_t beat_ns;          /* Heartbeat interval. */
+    uint64_t heartbeat_ns;     /* Heartbeat interval. */
     uint64_t delete_grace_ns;  /* How long a deleted topic can be restored. */
     uint64_t
         /* Downtime after which a node's replicas are reassigned; 0 means never. */
@@ -108,8 +108,8 @@ struct station_node {
     const char *cluster_name;
     const char *client_address;
     const char *rack;
-    const struct station_seat *seats; /* cluster_nodes, including this node, sorted by id. */
-    uint32_t seat_count;
+    const struct seed_node *seeds; /* cluster_nodes, including this node, sorted by id. */
+    uint32_t seed_count;
 
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
     struct quorum_rules topic_rules;
@@ -121,64 +121,64 @@ struct station_node {
     uint32_t requests_max;
 };
 
-struct station_options {
-    const struct station_node *node;
-    struct station_world world;
-    struct shard_options shard;    /* Its delete_grace_ns is ignored. */
-    struct board_numbers *numbers; /* Request counters, owned by the caller. May be NULL. */
+struct broker_options {
+    const struct broker_node *node;
+    struct broker_env env;
+    struct shard_options shard;      /* Its delete_grace_ns is ignored. */
+    struct stats_counters *counters; /* Request counters, owned by the caller. May be NULL. */
     uint64_t seed;
 };
 
 /** Open the shard on @loop, with all replicas that the node is known to host. Blocks during
- * recovery and fails like shard_open. The caller must close it with station_close. */
-MUST_CHECK enum pyr_err station_open(struct io_loop *loop,
-                                     const struct station_options *options,
-                                     struct station **ret_station,
-                                     struct shard_report *ret_report,
-                                     struct pyr_error *reterr);
+ * recovery and fails like shard_open. The caller must close it with broker_close. */
+MUST_CHECK enum pyr_err broker_open(struct io_loop *loop,
+                                    const struct broker_options *options,
+                                    struct broker_shard **ret_broker,
+                                    struct shard_report *ret_report,
+                                    struct pyr_error *reterr);
 
-/** Start a graceful shutdown: transfer leaderships and reject new requests. Poll station_is_quiet
+/** Start a graceful shutdown: transfer leaderships and reject new requests. Poll broker_is_stopped
  * for completion. */
-void station_stop(struct station *station);
+void broker_stop(struct broker_shard *broker);
 
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
-bool station_is_quiet(const struct station *station);
+bool broker_is_stopped(const struct broker_shard *broker);
 
-/** Close @station (NULL does nothing). Blocks. */
-void station_close(struct station *station);
+/** Close @broker_shard (NULL does nothing). Blocks. */
+void broker_close(struct broker_shard *broker);
 
-/** Run pending work. Call after every io_loop_dispatch and when station_deadline_ns is reached. */
-void station_step(struct station *station);
+/** Run pending work. Call after every io_loop_dispatch and when broker_deadline_ns is reached. */
+void broker_step(struct broker_shard *broker);
 
-/** Return the time by which station_step must run even without events. */
-uint64_t station_deadline_ns(const struct station *station);
+/** Return the time by which broker_step must run even without events. */
+uint64_t broker_deadline_ns(const struct broker_shard *broker);
 
 /** Encode the peer handshake (WIRE_HELLO) into @out. Return its size, or 0 if it does not fit. */
-size_t station_greeting(const struct station_node *node, struct bytes_mut out);
+size_t broker_handshake(const struct broker_node *node, struct bytes_mut out);
 
 /** Handle an untrusted @frame from a peer and take ownership of it. The host delivers handshakes to
  * all shards, and other frames to the frame's shard number modulo the shard count. */
-void station_take_peer(struct station *station, const struct station_frame *frame);
+void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame);
 
 /** Handle an untrusted client request and take ownership of @frame. Requests that are not about a
  * log go to shard 0. */
-void station_take_client(struct station *station,
-                         uint64_t connection,
-                         const struct station_frame *frame);
+void broker_on_client_frame(struct broker_shard *broker,
+                            uint64_t connection,
+                            const struct broker_frame *frame);
 
-/** Handle @note from another shard of this node and take ownership of it. */
-void station_take_note(struct station *station, struct station_note *note);
+/** Handle @msg from another shard of this node and take ownership of it. */
+void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg);
 
 /** Free an undelivered inter-shard message. */
-void station_note_free(struct station *station, struct station_note *note);
+void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg);
 
-/** Return the storage shard, which @station owns. */
-struct shard *station_shard(struct station *station);
+/** Return the storage shard, which @broker_shard owns. */
+struct shard *broker_storage_shard(struct broker_shard *broker);
 
 /** Add this shard's replicas and peers to the statistics snapshot being built in @slot. */
-void station_show(const struct station *station, struct board_slot *slot);
+void broker_collect_stats(const struct broker_shard *broker, struct stats_slot *slot);
 
 /** Return PYR_OK, or the fsync failure that requires the process to exit. */
-enum pyr_err station_health(const struct station *station, struct pyr_error *reterr);
+enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr);
 
 #endif /* NODE_BROKER_SHARD_H */

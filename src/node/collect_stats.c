@@ -10,69 +10,70 @@
 #include "node/peer/heartbeat.h"
 #include "segment/log.h"
 
-ASSERT_STATIC(offsetof(struct wire_produce_answer, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_fetch_answer, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_find_offset_answer, error) == 0,
+ASSERT_STATIC(offsetof(struct wire_produce_response, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_fetch_response, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_find_offset_response, error) == 0,
               "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_metadata_answer, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_producer_id_answer, error) == 0,
+ASSERT_STATIC(offsetof(struct wire_metadata_response, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_producer_id_response, error) == 0,
               "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_log_answer, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_topic_answer, error) == 0, "error must be the first field");
-ASSERT_STATIC(offsetof(struct wire_node_status_answer, error) == 0,
+ASSERT_STATIC(offsetof(struct wire_log_response, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_topic_response, error) == 0, "error must be the first field");
+ASSERT_STATIC(offsetof(struct wire_node_status_response, error) == 0,
               "error must be the first field");
 
-static enum board_role role_of(const struct replica *replica)
+static enum stats_role role_of(const struct consensus *consensus)
 {
-    ASSERT(replica->role <= REPLICA_STOPPED);
+    ASSERT(consensus->role <= CONSENSUS_STOPPED);
 
-    switch (replica->role) {
-    case REPLICA_LEADER:
-        return BOARD_ROLE_LEADER;
-    case REPLICA_CANDIDATE:
-        return BOARD_ROLE_CANDIDATE;
-    case REPLICA_STOPPED:
-        return BOARD_ROLE_FAILED;
-    case REPLICA_FOLLOWER:
+    switch (consensus->role) {
+    case CONSENSUS_LEADER:
+        return STATS_ROLE_LEADER;
+    case CONSENSUS_CANDIDATE:
+        return STATS_ROLE_CANDIDATE;
+    case CONSENSUS_STOPPED:
+        return STATS_ROLE_FAILED;
+    case CONSENSUS_FOLLOWER:
         break;
     }
-    return replica->number == QUORUM_NO_MEMBER ? BOARD_ROLE_LEARNER : BOARD_ROLE_FOLLOWER;
+    return consensus->number == QUORUM_NO_MEMBER ? STATS_ROLE_LEARNER : STATS_ROLE_FOLLOWER;
 }
 
-static uint64_t silence_ns(const struct station *station, const struct neighbour *neighbour)
+static uint64_t silence_ns(const struct broker_shard *broker, const struct peer *peer)
 {
-    ASSERT(station->now_ns > 0);
+    ASSERT(broker->now_ns > 0);
 
-    uint64_t heard_ns = neighbour ? neighbour->heard_ns : 0;
-    return station->now_ns > heard_ns ? station->now_ns - heard_ns : 0;
+    uint64_t heard_ns = peer ? peer->heard_ns : 0;
+    return broker->now_ns > heard_ns ? broker->now_ns - heard_ns : 0;
 }
 
-static void followers_fill(const struct resident *resident, struct board_partition *row)
+static void followers_fill(const struct hosted_partition *hosted, struct stats_partition *row)
 {
-    struct station *station = resident->station;
-    const struct replica *replica = member_replica(resident->member);
-    ASSERT(replica->role == REPLICA_LEADER);
+    struct broker_shard *broker = hosted->broker;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    for (int32_t peer = 0; peer < replica->peer_count && row->follower_count < QUORUM_MEMBERS_MAX;
-         peer++) {
-        struct node_id node = replica_peer(replica, peer)->node;
-        const struct neighbour *neighbour = station_neighbour(station, node);
-        if (peer == replica->peer) {
+    for (int32_t peer_index = 0;
+         peer_index < consensus->peer_count && row->follower_count < QUORUM_MEMBERS_MAX;
+         peer_index++) {
+        struct node_id node = consensus_peer(consensus, peer_index)->node;
+        const struct peer *peer = broker_find_peer(broker, node);
+        if (peer_index == consensus->peer) {
             continue;
         }
-        bool is_behind = replica->matches[peer] < replica->committed;
-        row->followers[row->follower_count++] = (struct board_follower){
+        bool is_behind = consensus->matches[peer_index] < consensus->committed;
+        row->followers[row->follower_count++] = (struct stats_follower){
             .node = (uint32_t)node.value,
-            .is_live = neighbour && beats_is_alive(neighbour),
-            .is_learner = peer >= replica->set.member_count,
-            .end = replica->matches[peer] < 0 ? 0 : replica->matches[peer],
-            .lag_ns = is_behind ? silence_ns(station, neighbour) + 1 : 0,
+            .is_live = peer && peer_is_alive(peer),
+            .is_learner = peer_index >= consensus->set.member_count,
+            .end = consensus->matches[peer_index] < 0 ? 0 : consensus->matches[peer_index],
+            .lag_ns = is_behind ? silence_ns(broker, peer) + 1 : 0,
         };
     }
 }
 
 /* Parse "<topic>-<partition>" into @row. */
-static void name_fill(const char *name, struct board_partition *row)
+static void name_fill(const char *name, struct stats_partition *row)
 {
     const char *dash = strrchr(name, '-');
     ASSERT(dash && dash > name);
@@ -85,121 +86,124 @@ static void name_fill(const char *name, struct board_partition *row)
     }
 }
 
-static void resident_show(const struct resident *resident, struct board_partition *row)
+static void collect_partition_stats(const struct hosted_partition *hosted,
+                                    struct stats_partition *row)
 {
-    const struct partition *partition = resident->partition;
-    const struct replica *replica = member_replica(resident->member);
+    const struct partition *partition = hosted->partition;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
     ASSERT(partition->offset_start <= partition->offset_end);
 
     name_fill(partition->name, row);
-    row->role = role_of(replica);
-    row->epoch = replica->promise > 0 ? replica->promise : 0;
-    row->leader = (uint32_t)resident_leader(resident).value;
+    row->role = role_of(consensus);
+    row->epoch = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
+    row->leader = (uint32_t)hosted_leader(hosted).value;
     row->start = partition->offset_start;
     row->commit = partition->offset_committed;
     row->end = partition->offset_end;
-    row->aside = partition->aside;
+    row->quarantined = partition->quarantined;
     row->bytes = segment_log_bytes(partition->segments);
-    row->is_suspect = replica->is_asking || replica->role == REPLICA_STOPPED ||
-                      replica_is_suspect(replica) ||
-                      quorum_position_compare(replica->had, epochs_position(&replica->epochs)) > 0;
+    row->is_recovering = consensus->is_checking_rollback || consensus->role == CONSENSUS_STOPPED ||
+                         consensus_is_recovering(consensus) ||
+                         quorum_position_compare(consensus->previous_log_end,
+                                                 epochs_position(&consensus->epochs)) > 0;
     const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
     row->has_digest = written.offset > 0;
     row->digest_offset = written.offset;
     row->digest = written.digest;
-    if (replica->role == REPLICA_LEADER) {
-        followers_fill(resident, row);
+    if (consensus->role == CONSENSUS_LEADER) {
+        followers_fill(hosted, row);
     }
 }
 
-static void journal_show(const struct station *station)
+static void collect_wal_stats(const struct broker_shard *broker)
 {
     struct shard_counters counters;
-    struct board_journal *journal = &station->numbers->journal;
-    shard_count(station->shard, &counters);
-    ASSERT(counters.appends >= journal->append_count);
+    struct stats_wal *wal = &broker->counters->wal;
+    shard_count(broker->shard, &counters);
+    ASSERT(counters.appends >= wal->append_count);
 
-    journal->append_count = counters.appends;
-    journal->append_bytes = counters.append_bytes;
-    journal->flush_count = counters.flushes;
-    journal->flush_bytes = counters.flush_bytes;
-    journal->roll_count = counters.journal_files;
-    journal->active_bytes = counters.journal_bytes;
-    station->numbers->cache_bytes = counters.cache_bytes;
-    station->numbers->aside =
-        station->index == 0 ? station->node->folder->aside + station->node->folder->quarantined : 0;
+    wal->append_count = counters.appends;
+    wal->append_bytes = counters.append_bytes;
+    wal->flush_count = counters.flushes;
+    wal->flush_bytes = counters.flush_bytes;
+    wal->roll_count = counters.wal_files;
+    wal->active_bytes = counters.wal_bytes;
+    broker->counters->cache_bytes = counters.cache_bytes;
+    broker->counters->quarantined =
+        broker->index == 0 ? broker->node->dir->quarantined_before + broker->node->dir->quarantined
+                           : 0;
 }
 
-void station_show(const struct station *station, struct board_slot *slot)
+void broker_collect_stats(const struct broker_shard *broker, struct stats_slot *slot)
 {
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
-    if (station->numbers) {
-        journal_show(station);
+    if (broker->counters) {
+        collect_wal_stats(broker);
     }
 
-    for (const struct resident *one = station->all; one; one = one->all_next) {
-        struct board_partition *row = board_add_partition(slot);
+    for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        struct stats_partition *row = stats_add_partition(slot);
         if (row) {
-            resident_show(one, row);
+            collect_partition_stats(one, row);
         }
     }
-    for (uint32_t index = 0; index < station->neighbour_count; index++) {
-        const struct neighbour *neighbour = &station->neighbours[index];
-        struct board_link *link = board_add_link(slot);
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        struct stats_peer *link = stats_add_peer(slot);
         if (link) {
-            *link = (struct board_link){.node = (uint32_t)neighbour->member.node.value,
-                                        .is_live = beats_is_alive(neighbour),
-                                        .silent_ns = silence_ns(station, neighbour),
-                                        .round_trip_ns = neighbour->round_trip_ns};
+            *link = (struct stats_peer){.node = (uint32_t)peer->member.node.value,
+                                        .is_live = peer_is_alive(peer),
+                                        .silent_ns = silence_ns(broker, peer),
+                                        .round_trip_ns = peer->round_trip_ns};
         }
     }
-    if (station->office && station->node->identity->state != IDENTITY_FORMED) {
-        const struct pyr_error pending = bootstrap_pending_error(station);
-        board_wait_for(slot, pending.message);
+    if (broker->manager && broker->node->identity->state != IDENTITY_FORMED) {
+        const struct pyr_error pending = bootstrap_pending_error(broker);
+        stats_set_unready(slot, pending.message);
     }
 }
 
-static enum board_request group_of(enum wire_kind kind)
+static enum stats_request request_category(enum wire_kind kind)
 {
     ASSERT(!wire_is_peer(kind));
 
     switch ((uint32_t)kind) {
     case WIRE_PRODUCE:
-        return BOARD_REQUEST_PRODUCE;
+        return STATS_REQUEST_PRODUCE;
     case WIRE_FETCH:
-        return BOARD_REQUEST_FETCH;
+        return STATS_REQUEST_FETCH;
     case WIRE_METADATA:
     case WIRE_FIND_OFFSET:
     case WIRE_PRODUCER_ID:
     case WIRE_NODE_STATUS:
-        return BOARD_REQUEST_META;
+        return STATS_REQUEST_META;
     default:
-        return BOARD_REQUEST_ADMIN;
+        return STATS_REQUEST_ADMIN;
     }
 }
 
-void station_count(struct station *station,
-                   const struct request *request,
-                   const struct wire_message *answer)
+void broker_count_response(struct broker_shard *broker,
+                           const struct request *request,
+                           const struct wire_message *response)
 {
     /* The error code is the first field of every response. */
-    enum pyr_err err = answer->as.outcome.error;
-    struct board_answer count = {.is_failed = err != PYR_OK,
-                                 .latency_ns = io_now_mono_ns(station->io) - request->since_ns};
-    ASSERT((int)answer->kind == (int)request->kind + 1);
+    enum pyr_err err = response->as.outcome.error;
+    struct stats_response count = {.is_failed = err != PYR_OK,
+                                   .latency_ns = io_now_mono_ns(broker->io) - request->since_ns};
+    ASSERT((int)response->kind == (int)request->kind + 1);
 
-    if (!station->numbers) {
+    if (!broker->counters) {
         return;
     }
     if (request->kind == WIRE_PRODUCE && err == PYR_OK) {
-        const struct wire_produce_answer *body = &answer->as.produce_answer;
+        const struct wire_produce_response *body = &response->as.produce_response;
         count.records =
             body->offset_end > body->offset ? (uint64_t)(body->offset_end - body->offset) : 0;
         count.bytes = request->as.produce.batch.count;
     }
     if (request->kind == WIRE_FETCH) {
-        count.bytes = answer->payload.count;
+        count.bytes = response->payload.count;
     }
-    board_count(station->numbers, group_of(request->kind), &count);
+    stats_count(broker->counters, request_category(request->kind), &count);
 }

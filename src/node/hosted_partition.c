@@ -16,31 +16,31 @@
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
-static uint32_t chain_of(const struct log_id *id)
+static uint32_t bucket_of(const struct log_id *id)
 {
     uint32_t random = get_be32(id->value);
     uint32_t number = get_be32(id->value + LOG_ID_BYTES - sizeof number);
-    return (random + number) % RESIDENT_CHAINS; /* A topic's partitions get distinct buckets. */
+    return (random + number) % HOSTED_BUCKETS; /* A topic's partitions get distinct buckets. */
 }
 
-struct resident *resident_find(const struct station *station, const struct log_id *id)
+struct hosted_partition *hosted_find(const struct broker_shard *broker, const struct log_id *id)
 {
-    struct resident *resident = station->residents[chain_of(id)];
-    while (resident && !log_id_equal(&resident->id, id)) {
-        resident = resident->next;
+    struct hosted_partition *hosted = broker->hosted_partitions[bucket_of(id)];
+    while (hosted && !log_id_equal(&hosted->id, id)) {
+        hosted = hosted->next;
     }
-    return resident;
+    return hosted;
 }
 
-void resident_wake(struct resident *resident)
+void hosted_wake(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    ASSERT(resident->member);
+    struct broker_shard *broker = hosted->broker;
+    ASSERT(hosted->replica);
 
-    if (!resident->is_busy) {
-        resident->is_busy = true;
-        resident->busy_next = station->busy;
-        station->busy = resident;
+    if (!hosted->is_active) {
+        hosted->is_active = true;
+        hosted->active_next = broker->active;
+        broker->active = hosted;
     }
 }
 
@@ -49,471 +49,472 @@ void resident_wake(struct resident *resident)
 /* Return the timer slot for @due_ns, rounded up so that it never fires early. */
 static uint64_t slot_of(uint64_t due_ns)
 {
-    return (due_ns / STATION_LOOK_NS) + 1;
+    return (due_ns / BROKER_POLL_NS) + 1;
 }
 
-static void rest_end(struct resident *resident)
+static void cancel_timer(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    if (resident->rest_ns == 0) {
+    struct broker_shard *broker = hosted->broker;
+    if (hosted->timer_ns == 0) {
         return;
     }
-    struct resident **first = &station->rests[slot_of(resident->rest_ns) % RESIDENT_SLOTS];
+    struct hosted_partition **first = &broker->timers[slot_of(hosted->timer_ns) % TIMER_SLOTS];
     ASSERT(*first);
 
-    *(resident->rest_previous ? &resident->rest_previous->rest_next : first) = resident->rest_next;
-    if (resident->rest_next) {
-        resident->rest_next->rest_previous = resident->rest_previous;
+    *(hosted->timer_previous ? &hosted->timer_previous->timer_next : first) = hosted->timer_next;
+    if (hosted->timer_next) {
+        hosted->timer_next->timer_previous = hosted->timer_previous;
     }
-    resident->rest_ns = 0;
+    hosted->timer_ns = 0;
 }
 
-void resident_rest(struct resident *resident, uint64_t due_ns)
+void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 {
-    struct station *station = resident->station;
+    struct broker_shard *broker = hosted->broker;
     uint64_t slot = slot_of(due_ns);
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    if (resident->rest_ns != 0 && resident->rest_ns <= due_ns) {
+    if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
         return; /* The earlier timer fires first, and the caller then sets this one again. */
     }
-    rest_end(resident);
-    struct resident **first = &station->rests[slot % RESIDENT_SLOTS];
-    resident->rest_ns = due_ns;
-    resident->rest_previous = NULL;
-    resident->rest_next = *first;
+    cancel_timer(hosted);
+    struct hosted_partition **first = &broker->timers[slot % TIMER_SLOTS];
+    hosted->timer_ns = due_ns;
+    hosted->timer_previous = NULL;
+    hosted->timer_next = *first;
     if (*first) {
-        (*first)->rest_previous = resident;
+        (*first)->timer_previous = hosted;
     }
-    *first = resident;
-    uint64_t look_ns = slot * STATION_LOOK_NS;
-    station->rests_ns = look_ns < station->rests_ns ? look_ns : station->rests_ns;
+    *first = hosted;
+    uint64_t poll_ns = slot * BROKER_POLL_NS;
+    broker->next_timer_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
 }
 
 /* Wake the expired partitions in @slot. The others belong to a later rotation of the wheel. */
-static void slot_wake(struct station *station, uint64_t slot)
+static void slot_wake(struct broker_shard *broker, uint64_t slot)
 {
-    struct resident *resident = station->rests[slot % RESIDENT_SLOTS];
-    while (resident) {
-        struct resident *next = resident->rest_next;
-        ASSERT(resident->rest_ns > 0);
-        if (resident->rest_ns <= station->now_ns) {
-            rest_end(resident);
-            resident_wake(resident);
+    struct hosted_partition *hosted = broker->timers[slot % TIMER_SLOTS];
+    while (hosted) {
+        struct hosted_partition *next = hosted->timer_next;
+        ASSERT(hosted->timer_ns > 0);
+        if (hosted->timer_ns <= broker->now_ns) {
+            cancel_timer(hosted);
+            hosted_wake(hosted);
         }
-        resident = next;
+        hosted = next;
     }
 }
 
-void residents_wake(struct station *station)
+void hosted_fire_timers(struct broker_shard *broker)
 {
-    uint64_t slot = station->rests_ns / STATION_LOOK_NS;
-    uint64_t next = (station->now_ns / STATION_LOOK_NS) + 1;
-    if (station->rests_ns > station->now_ns) {
+    uint64_t slot = broker->next_timer_ns / BROKER_POLL_NS;
+    uint64_t next = (broker->now_ns / BROKER_POLL_NS) + 1;
+    if (broker->next_timer_ns > broker->now_ns) {
         return;
     }
     ASSERT(slot < next);
-    slot = next - slot > RESIDENT_SLOTS ? next - RESIDENT_SLOTS : slot;
+    slot = next - slot > TIMER_SLOTS ? next - TIMER_SLOTS : slot;
     while (slot < next) {
-        slot_wake(station, slot++);
+        slot_wake(broker, slot++);
     }
-    while (slot < next + RESIDENT_SLOTS && !station->rests[slot % RESIDENT_SLOTS]) {
+    while (slot < next + TIMER_SLOTS && !broker->timers[slot % TIMER_SLOTS]) {
         slot++;
     }
-    station->rests_ns = slot < next + RESIDENT_SLOTS ? slot * STATION_LOOK_NS : UINT64_MAX;
+    broker->next_timer_ns = slot < next + TIMER_SLOTS ? slot * BROKER_POLL_NS : UINT64_MAX;
 }
 
 /* -- Hosted partitions -- */
 
-int32_t resident_write_quorum(const struct resident *resident)
+int32_t hosted_write_quorum(const struct hosted_partition *hosted)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     return set->halves[set->half_count - 1].write_quorum;
 }
 
-static void election_count(struct resident *resident)
+static void count_elections(struct hosted_partition *hosted)
 {
-    struct board_numbers *numbers = resident->station->numbers;
-    enum replica_role role = member_replica(resident->member)->role;
-    ASSERT(role <= REPLICA_STOPPED);
+    struct stats_counters *numbers = hosted->broker->counters;
+    enum consensus_role role = replica_consensus(hosted->replica)->role;
+    ASSERT(role <= CONSENSUS_STOPPED);
 
-    if (numbers && role != resident->role) {
-        numbers->elections_begun += role == REPLICA_CANDIDATE;
-        numbers->elections_won += role == REPLICA_LEADER;
+    if (numbers && role != hosted->role) {
+        numbers->elections_started += role == CONSENSUS_CANDIDATE;
+        numbers->elections_won += role == CONSENSUS_LEADER;
     }
-    resident->role = role;
+    hosted->role = role;
 }
 
-static void mends_tell(struct resident *resident)
+static void report_repairs(struct hosted_partition *hosted)
 {
-    const struct member_counts *counts = member_counts(resident->member);
-    const char *name = resident->partition->name;
-    ASSERT(counts->mends >= resident->mends);
+    const struct replica_counts *counts = replica_counts(hosted->replica);
+    const char *name = hosted->partition->name;
+    ASSERT(counts->repairs >= hosted->repairs);
 
-    if (counts->mends > resident->mends) {
-        resident->station->numbers->mends += counts->mends - resident->mends;
-        resident->mends = counts->mends;
-        station_tell(resident->station, "log_repaired",
-                     "log '%s': corrupt data on this disk was repaired from another replica; "
-                     "replace the disk if this happens again",
-                     name);
+    if (counts->repairs > hosted->repairs) {
+        hosted->broker->counters->repairs += counts->repairs - hosted->repairs;
+        hosted->repairs = counts->repairs;
+        broker_log(hosted->broker, "log_repaired",
+                   "log '%s': corrupt data on this disk was repaired from another replica; "
+                   "replace the disk if this happens again",
+                   name);
     }
-    if (counts->mends_vain > resident->mends_vain) {
-        resident->mends_vain = counts->mends_vain;
-        station_tell(resident->station, "log_damaged",
-                     "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
-                     "an intact copy, or the disk lost the rewrite; retrying",
-                     name);
+    if (counts->repairs_failed > hosted->failed_repairs) {
+        hosted->failed_repairs = counts->repairs_failed;
+        broker_log(hosted->broker, "log_damaged",
+                   "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
+                   "an intact copy, or the disk lost the rewrite; retrying",
+                   name);
     }
 }
 
 /* Log when a replica starts or finishes recovering unsynced writes. */
-static void suspect_tell(struct resident *resident)
+static void report_recovery(struct hosted_partition *hosted)
 {
-    bool is_suspect = replica_is_suspect(member_replica(resident->member));
-    const char *name = resident->partition->name;
+    bool is_recovering = consensus_is_recovering(replica_consensus(hosted->replica));
+    const char *name = hosted->partition->name;
 
-    if (is_suspect && !resident->is_suspect) {
-        station_tell(resident->station, "replica_recovering",
-                     "log '%s' may have lost acknowledged, unsynced writes in an unclean shutdown; "
-                     "it will not vote until it has caught up",
-                     name);
-    } else if (!is_suspect && resident->is_suspect) {
-        station_tell(resident->station, "replica_recovered",
-                     "log '%s' votes again: it has recovered all pre-crash records that the other "
-                     "replicas have",
-                     name);
+    if (is_recovering && !hosted->is_recovering) {
+        broker_log(hosted->broker, "replica_recovering",
+                   "log '%s' may have lost acknowledged, unsynced writes in an unclean shutdown; "
+                   "it will not vote until it has caught up",
+                   name);
+    } else if (!is_recovering && hosted->is_recovering) {
+        broker_log(hosted->broker, "replica_recovered",
+                   "log '%s' votes again: it has recovered all pre-crash records that the other "
+                   "replicas have",
+                   name);
     }
-    resident->is_suspect = is_suspect;
+    hosted->is_recovering = is_recovering;
 }
 
-static bool is_metadata(const struct resident *resident)
+static bool is_metadata(const struct hosted_partition *hosted)
 {
-    const struct office *office = resident->station->office;
-    ASSERT(resident->member);
+    const struct metadata_manager *manager = hosted->broker->manager;
+    ASSERT(hosted->replica);
 
-    return office && office->log == resident;
+    return manager && manager->log == hosted;
 }
 
-/* Flag the node's metadata as stale if the failed @resident is a halted metadata replica
+/* Flag the node's metadata as stale if the failed @hosted_partition is a halted metadata replica
  * (NOD-6). */
-static void adrift_note(const struct resident *resident)
+static void mark_metadata_stale(const struct hosted_partition *hosted)
 {
-    const struct station *station = resident->station;
-    ASSERT(resident->has_failed);
+    const struct broker_shard *broker = hosted->broker;
+    ASSERT(hosted->has_failed);
 
-    if (is_metadata(resident) && member_replica(resident->member)->role == REPLICA_STOPPED) {
-        station->node->identity->is_adrift = true;
+    if (is_metadata(hosted) && replica_consensus(hosted->replica)->role == CONSENSUS_STOPPED) {
+        broker->node->identity->is_metadata_stale = true;
     }
 }
 
-/* Handle a change of role, epoch or high watermark (member_options.changed). */
-static void resident_changed(void *ctx)
+/* Handle a change of role, epoch or high watermark (replica_options.changed). */
+static void on_replica_changed(void *ctx)
 {
     struct pyr_error error;
-    struct resident *resident = ctx;
+    struct hosted_partition *hosted = ctx;
 
-    if (resident->member) { /* NULL while the replica is being opened. */
-        if (!resident->has_failed && member_health(resident->member, &error) != PYR_OK) {
-            resident->has_failed = true;
-            station_tell(resident->station, "replica_failed", "%s", error.message);
-            adrift_note(resident);
+    if (hosted->replica) { /* NULL while the replica is being opened. */
+        if (!hosted->has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
+            hosted->has_failed = true;
+            broker_log(hosted->broker, "replica_failed", "%s", error.message);
+            mark_metadata_stale(hosted);
         }
-        mends_tell(resident);
-        suspect_tell(resident);
-        election_count(resident);
-        beats_update(resident);
-        resident_wake(resident);
+        report_repairs(hosted);
+        report_recovery(hosted);
+        count_elections(hosted);
+        heartbeats_update(hosted);
+        hosted_wake(hosted);
     }
 }
 
-static enum pyr_err resident_join(struct resident *resident,
-                                  struct member_options options,
-                                  struct pyr_error *reterr)
+static enum pyr_err open_replica(struct hosted_partition *hosted,
+                                 struct replica_options options,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(resident->partition);
+    ASSERT(hosted->partition);
 
-    options.ctx = resident;
-    return member_open(resident->partition, &options, &resident->member, reterr);
+    options.ctx = hosted;
+    return replica_open(hosted->partition, &options, &hosted->replica, reterr);
 }
 
-static void resident_list(struct resident *resident)
+static void register_partition(struct hosted_partition *hosted)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    struct station *station = resident->station;
-    struct resident **chain = &station->residents[chain_of(&resident->id)];
-    resident->next = *chain;
-    *chain = resident;
-    resident->all_next = station->all;
-    if (station->all) {
-        station->all->all_prev = resident;
+    struct broker_shard *broker = hosted->broker;
+    struct hosted_partition **chain = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    hosted->next = *chain;
+    *chain = hosted;
+    hosted->all_next = broker->all;
+    if (broker->all) {
+        broker->all->all_prev = hosted;
     }
-    station->all = resident;
-    station->resident_count++;
-    resident_wake(resident);
+    broker->all = hosted;
+    broker->hosted_count++;
+    hosted_wake(hosted);
 }
 
-bool resident_is_unconfirmed(const struct resident *resident)
+bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
 {
-    const struct station *station = resident->station;
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct broker_shard *broker = hosted->broker;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     ASSERT(set->member_count > 0);
 
-    return !resident->is_confirmed && set->member_count == 1 && station->node->seat_count > 1 &&
-           !is_metadata(resident);
+    return !hosted->is_confirmed && set->member_count == 1 && broker->node->seed_count > 1 &&
+           !is_metadata(hosted);
 }
 
-enum pyr_err resident_open(struct station *station,
-                           const char *name,
-                           const struct partition_options *options,
-                           const struct quorum_config *config,
-                           struct resident **ret_resident,
-                           struct pyr_error *reterr)
+enum pyr_err hosted_open(struct broker_shard *broker,
+                         const char *name,
+                         const struct partition_options *options,
+                         const struct quorum_config *config,
+                         struct hosted_partition **ret_hosted,
+                         struct pyr_error *reterr)
 {
     ASSERT(options->is_replicated);
-    ASSERT(!resident_find(station, &options->id)); /* NOD-4 */
+    ASSERT(!hosted_find(broker, &options->id)); /* NOD-4 */
 
-    struct member_options member_options = {
+    struct replica_options member_options = {
         .config = config,
-        .incarnation = station->node->identity->incarnation,
-        .run = station->node->run,
-        .timeout_ns = station->node->timeout_ns,
-        .seed = prng_next(&station->prng),
-        .has_company = station->node->seat_count > 1,
-        .send = letter_send,
-        .heard_ns = beats_heard_ns,
-        .confirmed_ns = beats_confirmed_ns,
-        .changed = resident_changed,
-        .is_watched = beats_are_steady,
+        .incarnation = broker->node->identity->incarnation,
+        .boot_id = broker->node->boot_id,
+        .timeout_ns = broker->node->timeout_ns,
+        .seed = prng_next(&broker->prng),
+        .has_peers = broker->node->seed_count > 1,
+        .send = rpc_send,
+        .last_heartbeat_ns = heartbeats_heard_ns,
+        .confirmed_ns = heartbeats_confirmed_ns,
+        .changed = on_replica_changed,
+        .is_watched = heartbeats_are_steady,
     };
-    struct resident *resident = io_alloc(station->io, sizeof *resident, _Alignof(struct resident));
-    if (!resident) {
+    struct hosted_partition *hosted =
+        io_alloc(broker->io, sizeof *hosted, _Alignof(struct hosted_partition));
+    if (!hosted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening replica of '%s'", name);
     }
-    resident->station = station;
-    resident->id = options->id;
-    resident->told_leader = -1;
-    resident->leader_ns = station->now_ns;
-    resident->key = folder_shard_key(name);
-    resident->preferred = config->voters[0].node;
+    hosted->broker = broker;
+    hosted->id = options->id;
+    hosted->reported_leader = -1;
+    hosted->leader_ns = broker->now_ns;
+    hosted->key = dir_shard_key(name);
+    hosted->preferred = config->voters[0].node;
     enum pyr_err err =
-        shard_partition_open(station->shard, name, options, &resident->partition, reterr);
+        shard_partition_open(broker->shard, name, options, &hosted->partition, reterr);
     if (err != PYR_OK) {
         goto fail_free;
     }
-    resident->self = (struct quorum_member){
-        .node = station->node->self.node,
-        .storage = storage_id_of_stay(&station->node->self.storage,
-                                      resident->partition->stay)}; /* NOD-5 */
-    member_options.self = resident->self;
-    err = resident_join(resident, member_options, reterr);
+    hosted->self = (struct replica_id){
+        .node = broker->node->self.node,
+        .storage = storage_id_for_assignment(&broker->node->self.storage,
+                                             hosted->partition->assignment_epoch)}; /* NOD-5 */
+    member_options.self = hosted->self;
+    err = open_replica(hosted, member_options, reterr);
     if (err != PYR_OK) {
         goto fail_release;
     }
-    err = groups_open(resident, reterr);
+    err = groups_open(hosted, reterr);
     if (err != PYR_OK) {
         goto fail_leave;
     }
-    resident_list(resident);
-    *ret_resident = resident;
+    register_partition(hosted);
+    *ret_hosted = hosted;
     return PYR_OK;
 
 fail_leave:
-    member_close(resident->member);
+    replica_close(hosted->replica);
 fail_release:
-    shard_partition_release(resident->partition);
+    shard_partition_release(hosted->partition);
 fail_free:
-    io_free(station->io, resident);
+    io_free(broker->io, hosted);
     return err;
 }
 
-static void resident_sleep(struct resident *resident)
+static void deactivate_partition(struct hosted_partition *hosted)
 {
-    struct resident **place = &resident->station->busy;
-    while (*place && *place != resident) {
-        place = &(*place)->busy_next;
+    struct hosted_partition **place = &hosted->broker->active;
+    while (*place && *place != hosted) {
+        place = &(*place)->active_next;
     }
     if (*place) {
-        *place = resident->busy_next;
+        *place = hosted->active_next;
     }
-    resident->is_busy = false;
+    hosted->is_active = false;
 }
 
-enum pyr_err resident_close(struct resident *resident)
+enum pyr_err hosted_close(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
+    struct broker_shard *broker = hosted->broker;
     const struct pyr_error error = {.code = PYR_ERR_NOT_LEADER, .message = "the replica is closed"};
-    struct node_id nobody = {0};
-    ASSERT(station->resident_count > 0);
+    struct node_id no_leader = {0};
+    ASSERT(broker->hosted_count > 0);
 
-    letters_drop(resident);
-    queue_refuse(station, &resident->arriving, &error, nobody);
-    produce_forget(resident);
-    fetch_drop(resident, &error);
-    groups_drop(resident->groups, &error);
-    member_stop(resident->member);
-    if (resident->readings > 0 || !member_is_quiet(resident->member)) {
+    rpc_drop_deferred(hosted);
+    queue_fail_all(broker, &hosted->awaiting_space, &error, no_leader);
+    produce_abandon(hosted);
+    fetch_drop(hosted, &error);
+    groups_drop(hosted->groups, &error);
+    replica_stop(hosted->replica);
+    if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
-    groups_close(resident->groups);
-    membership_leave(resident);
-    member_close(resident->member);
-    beats_leave(resident);
-    shard_partition_release(resident->partition);
-    resident_sleep(resident);
-    rest_end(resident);
-    if (station->office) {
-        office_leave(station->office, resident);
+    groups_close(hosted->groups);
+    reassignment_cancel(hosted);
+    replica_close(hosted->replica);
+    heartbeat_remove_partition(hosted);
+    shard_partition_release(hosted->partition);
+    deactivate_partition(hosted);
+    cancel_timer(hosted);
+    if (broker->manager) {
+        manager_on_partition_closed(broker->manager, hosted);
     }
-    struct resident **place = &station->residents[chain_of(&resident->id)];
-    while (*place != resident) {
+    struct hosted_partition **place = &broker->hosted_partitions[bucket_of(&hosted->id)];
+    while (*place != hosted) {
         place = &(*place)->next;
     }
-    *place = resident->next;
-    struct resident **link = resident->all_prev ? &resident->all_prev->all_next : &station->all;
-    *link = resident->all_next;
-    if (resident->all_next) {
-        resident->all_next->all_prev = resident->all_prev;
+    *place = hosted->next;
+    struct hosted_partition **link = hosted->all_prev ? &hosted->all_prev->all_next : &broker->all;
+    *link = hosted->all_next;
+    if (hosted->all_next) {
+        hosted->all_next->all_prev = hosted->all_prev;
     }
-    station->resident_count--;
-    io_free(station->io, resident);
+    broker->hosted_count--;
+    io_free(broker->io, hosted);
     return PYR_OK;
 }
 
-enum pyr_err resident_append(struct resident *resident,
-                             struct bytes_mut batch,
-                             int64_t expected_end,
-                             struct member_answer *ret_answer,
-                             struct pyr_error *reterr)
+enum pyr_err hosted_append(struct hosted_partition *hosted,
+                           struct bytes_mut batch,
+                           int64_t expected_end,
+                           struct replica_response *ret_response,
+                           struct pyr_error *reterr)
 {
-    struct member *member = resident->member;
-    struct bytes_mut room;
+    struct replica *replica = hosted->replica;
+    struct bytes_mut space;
     ASSERT(batch.count > 0);
 
-    enum pyr_err err = member_reserve(member, batch.count, &room, reterr);
+    enum pyr_err err = replica_reserve(replica, batch.count, &space, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    memcpy(room.data, batch.data, batch.count);
-    const struct member_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
-    err = member_append_if(member, batch.count, &wanted, ret_answer, reterr);
+    memcpy(space.data, batch.data, batch.count);
+    const struct replica_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
+    err = replica_append_if(replica, batch.count, &wanted, ret_response, reterr);
     if (err != PYR_OK) {
-        member_unreserve(member);
+        replica_unreserve(replica);
         return err;
     }
-    return ret_answer->verdict == MEMBER_APPENDED
+    return ret_response->result == REPLICA_APPENDED
                ? PYR_OK
                : err_set(reterr, PYR_ERR_BUSY, "append conflicted with a concurrent write; retry");
 }
 
-struct node_id resident_leader(const struct resident *resident)
+struct node_id hosted_leader(const struct hosted_partition *hosted)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    const struct replica *replica = member_replica(resident->member);
-    if (replica->role == REPLICA_LEADER) {
-        return resident->station->node->self.node;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    if (consensus->role == CONSENSUS_LEADER) {
+        return hosted->broker->node->self.node;
     }
-    if (replica->role != REPLICA_FOLLOWER || replica->leader == QUORUM_NO_MEMBER) {
+    if (consensus->role != CONSENSUS_FOLLOWER || consensus->leader == QUORUM_NO_MEMBER) {
         return (struct node_id){0};
     }
-    return replica_peer(replica, replica->leader)->node;
+    return consensus_peer(consensus, consensus->leader)->node;
 }
 
 /* Report a leader change to shard 0. Return false if the message could not be posted. */
-static bool leader_tell(struct resident *resident)
+static bool report_leader(struct hosted_partition *hosted)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    struct station *station = resident->station;
-    int32_t epoch = member_replica(resident->member)->promise;
-    struct node_id leader = resident_leader(resident);
-    if (epoch == resident->told_epoch && leader.value == resident->told_leader) {
+    struct broker_shard *broker = hosted->broker;
+    int32_t epoch = replica_consensus(hosted->replica)->promised_epoch;
+    struct node_id leader = hosted_leader(hosted);
+    if (epoch == hosted->reported_epoch && leader.value == hosted->reported_leader) {
         return true;
     }
-    if (leader.value != resident->told_leader) {
-        resident->leader_ns = station->now_ns;
+    if (leader.value != hosted->reported_leader) {
+        hosted->leader_ns = broker->now_ns;
     }
-    struct station_note *note = io_alloc(station->io, sizeof *note, _Alignof(struct station_note));
+    struct shard_msg *note = io_alloc(broker->io, sizeof *note, _Alignof(struct shard_msg));
     if (!note) {
         return false;
     }
-    note->kind = NOTE_LEADS;
-    note->log = resident->id;
+    note->kind = SHARD_MSG_LEADER_CHANGED;
+    note->log = hosted->id;
     note->epoch = epoch;
     note->leader = leader;
-    if (station->index == 0) {
-        station_take_note(station, note);
-    } else if (!station->world.note_post(station->world.ctx, 0, note)) {
-        station_note_free(station, note);
+    if (broker->index == 0) {
+        broker_on_shard_msg(broker, note);
+    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, note)) {
+        shard_msg_free(broker, note);
         return false;
     }
-    resident->told_epoch = epoch;
-    resident->told_leader = leader.value;
+    hosted->reported_epoch = epoch;
+    hosted->reported_leader = leader.value;
     return true;
 }
 
-bool resident_look(struct resident *resident)
+bool hosted_poll(struct hosted_partition *hosted)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    letters_go_on(resident);
-    bool has_appends = produce_look(resident);
-    bool has_fetches = fetch_look(resident);
-    bool has_groups = resident->groups && groups_look(resident->groups);
-    bool has_told = leader_tell(resident);
-    return has_appends || has_fetches || has_groups || resident->held_first || !has_told;
+    rpc_retry_deferred(hosted);
+    bool has_appends = produce_poll(hosted);
+    bool has_fetches = fetch_poll(hosted);
+    bool has_groups = hosted->groups && groups_poll(hosted->groups);
+    bool has_reported = report_leader(hosted);
+    return has_appends || has_fetches || has_groups || hosted->deferred_first || !has_reported;
 }
 
 /* -- Segment reads -- */
 
 struct hosted_read {
     struct log_read log; /* Must be first. */
-    struct resident *resident;
-    resident_read_fn done;
+    struct hosted_partition *hosted;
+    hosted_read_fn done;
 };
 
 static void hosted_read_done(struct log_read *log)
 {
     struct hosted_read *read = (struct hosted_read *)log;
-    struct resident *resident = read->resident;
-    struct io *io = resident->station->io;
-    ASSERT(resident->readings > 0);
+    struct hosted_partition *hosted = read->hosted;
+    struct io *io = hosted->broker->io;
+    ASSERT(hosted->pending_reads > 0);
 
-    resident->readings--;
-    segment_log_view_release(resident->partition->segments, &log->view);
+    hosted->pending_reads--;
+    segment_log_view_release(hosted->partition->segments, &log->view);
     if (log->err == PYR_ERR_NOT_FOUND) {
         log->err = err_recode(&log->error, PYR_ERR_BUSY);
     }
-    read->done(resident, log);
+    read->done(hosted, log);
     log_reader_deinit(&log->reader);
     io_free(io, read);
 }
 
-enum pyr_err resident_read(struct resident *resident,
-                           const struct log_read *wanted,
-                           resident_read_fn done,
-                           struct pyr_error *reterr)
+enum pyr_err hosted_read(struct hosted_partition *hosted,
+                         const struct log_read *wanted,
+                         hosted_read_fn done,
+                         struct pyr_error *reterr)
 {
     struct hosted_read *read =
-        io_alloc(resident->station->io, sizeof *read, _Alignof(struct hosted_read));
+        io_alloc(hosted->broker->io, sizeof *read, _Alignof(struct hosted_read));
     if (!read) {
         struct segment_view view = wanted->view;
-        segment_log_view_release(resident->partition->segments, &view);
+        segment_log_view_release(hosted->partition->segments, &view);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
-                       resident->partition->name);
+                       hosted->partition->name);
     }
-    *read = (struct hosted_read){.log = *wanted, .resident = resident, .done = done};
+    *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;
     read->log.done = hosted_read_done;
-    resident->readings++;
+    hosted->pending_reads++;
     if (log_read_try_inline(&read->log)) {
         hosted_read_done(&read->log);
     } else {
-        log_read_start(&read->log, resident->station->loop);
+        log_read_start(&read->log, hosted->broker->loop);
     }
     return PYR_OK;
 }

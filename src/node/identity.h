@@ -33,28 +33,29 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
-    _Atomic bool is_adrift; /* The metadata replica has halted (NOD-6). Not persisted. */
-    bool has_company;       /* The node has run in a multi-node configuration. */
+    _Atomic bool is_metadata_stale; /* The metadata replica has halted (NOD-6). Not persisted. */
+    bool has_peers;                 /* The node has run in a multi-node configuration. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Storage id of the node that proposed the cluster. */
-    uint32_t seat_count;
-    struct quorum_member seats[CLUSTER_SEATS_MAX]; /* The initial voters, sorted by node id. */
+    uint32_t initial_voter_count;
+    struct replica_id
+        initial_voters[CLUSTER_SEED_NODES_MAX]; /* The initial voters, sorted by node id. */
 };
 
-/** Load the identity from @folder; a missing file yields a blank identity. Blocks. Fails with
+/** Load the identity from @dir; a missing file yields a blank identity. Blocks. Fails with
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION or PYR_ERR_IO. */
-MUST_CHECK enum pyr_err identity_load(const struct folder *folder,
+MUST_CHECK enum pyr_err identity_load(const struct dir *dir,
                                       struct identity *ret_identity,
                                       struct pyr_error *reterr);
 
-/** Write @identity durably to @folder. Blocks. */
-MUST_CHECK enum pyr_err identity_save(const struct folder *folder,
+/** Write @identity durably to @dir. Blocks. */
+MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
                                       const struct identity *identity,
                                       struct pyr_error *reterr);
 
 /** Load the identity, increment its incarnation and save it (NID-2). @nodes is the configured
  * cluster size. Blocks. */
-MUST_CHECK enum pyr_err identity_start(const struct folder *folder,
+MUST_CHECK enum pyr_err identity_start(const struct dir *dir,
                                        uint32_t nodes,
                                        struct identity *ret_identity,
                                        struct pyr_error *reterr);
@@ -62,7 +63,7 @@ MUST_CHECK enum pyr_err identity_start(const struct folder *folder,
 /** Return PYR_ERR_FOREIGN if @identity records the storage of @self under another node id. Only
  * initial voters can be checked. */
 MUST_CHECK enum pyr_err identity_check(const struct identity *identity,
-                                       const struct quorum_member *self,
+                                       const struct replica_id *self,
                                        struct pyr_error *reterr);
 
 #endif /* NODE_IDENTITY_H */

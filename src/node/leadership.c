@@ -4,7 +4,7 @@
  *
  * A LEADER_MOVE request transfers to the named node, and a shutdown to the most caught-up voter.
  * Every second, logs are also returned to their preferred leader if it is alive and caught up
- * (metadata/leader_balance.h). That happens only after LED_NS of leadership, so a manual transfer
+ * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual transfer
  * lasts at least that long.
  */
 #include <inttypes.h>
@@ -15,23 +15,23 @@
 
 enum { ROWS_MAX = 256 };
 
-#define LOOK_NS   UINT64_C(1000000000)
-#define SETTLE_NS UINT64_C(10000000000)
-#define REST_NS   UINT64_C(200000000)
-#define LED_NS    UINT64_C(30000000000)
+#define CHECK_INTERVAL_NS UINT64_C(1000000000)
+#define SETTLE_NS         UINT64_C(10000000000)
+#define TRANSFER_PAUSE_NS UINT64_C(200000000)
+#define LEADERSHIP_MIN_NS UINT64_C(30000000000)
 
-static bool is_led(const struct resident *resident)
+static bool is_leader(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    return member_leads(resident->member, &epoch);
+    return replica_leads(hosted->replica, &epoch);
 }
 
 /* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
-static int32_t voter_find(const struct resident *resident, struct node_id node)
+static int32_t voter_find(const struct hosted_partition *hosted, struct node_id node)
 {
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
 
     for (int32_t number = 0; number < set->member_count; number++) {
         if (node_id_equal(set->members[number].node, node)) {
@@ -41,85 +41,85 @@ static int32_t voter_find(const struct resident *resident, struct node_id node)
     return QUORUM_NO_MEMBER;
 }
 
-void leader_move(struct resident *resident, struct request *request, struct node_id to)
+void handle_leader_move(struct hosted_partition *hosted, struct request *request, struct node_id to)
 {
     ASSERT(request->kind == WIRE_LEADER_MOVE);
 
-    struct station *station = resident->station;
-    const struct replica *replica = member_replica(resident->member);
+    struct broker_shard *broker = hosted->broker;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
     struct pyr_error error;
-    int32_t number = voter_find(resident, to);
+    int32_t number = voter_find(hosted, to);
     enum pyr_err err = PYR_OK;
-    if (!is_led(resident)) {
+    if (!is_leader(hosted)) {
         err = err_set(&error, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                      resident->partition->name);
+                      hosted->partition->name);
     } else if (number == QUORUM_NO_MEMBER) {
         err = err_set(&error, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
-                      resident->partition->name);
+                      hosted->partition->name);
     }
     if (err != PYR_OK || number < 0) {
-        request_refuse(station, request, &error, resident_leader(resident));
+        request_fail(broker, request, &error, hosted_leader(hosted));
         return;
     }
-    member_hand_over(resident->member, &replica->set.members[number]);
-    resident_wake(resident);
-    request_answer(station, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_ANSWER});
+    replica_transfer_leadership(hosted->replica, &consensus->set.members[number]);
+    hosted_wake(hosted);
+    request_respond(broker, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_RESPONSE});
 }
 
 /* Return whether voter @number has probably deleted its replica: it is not in the target set and
  * does not respond. */
-static bool has_left(const struct resident *resident, int32_t number)
+static bool has_left(const struct hosted_partition *hosted, int32_t number)
 {
-    const struct replica *replica = member_replica(resident->member);
-    bool has = resident->has_wish && (replica_unheard(replica) >> number & 1) != 0;
-    ASSERT(number < replica->set.member_count);
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    bool has = hosted->has_target && (consensus_unresponsive_voters(consensus) >> number & 1) != 0;
+    ASSERT(number < consensus->set.member_count);
 
-    for (int32_t index = 0; has && index < resident->wanted.rules.voter_count; index++) {
-        has = !quorum_member_equal(&resident->wanted.voters[index], &replica->set.members[number]);
+    for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
+        has = !replica_id_equal(&hosted->wanted.voters[index], &consensus->set.members[number]);
     }
     return has;
 }
 
 /* Return a bit mask of the voters whose node is alive and still has the same disk. */
-static uint32_t voters_alive(const struct resident *resident)
+static uint32_t voters_alive(const struct hosted_partition *hosted)
 {
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     uint32_t alive = 0;
 
     for (int32_t number = 0; number < set->member_count; number++) {
-        const struct quorum_member *voter = &set->members[number];
-        const struct neighbour *neighbour = station_neighbour(resident->station, voter->node);
-        bool is_there = neighbour && beats_is_alive(neighbour) &&
-                        storage_id_same_disk(&neighbour->member.storage, &voter->storage);
-        alive |= (uint32_t)(is_there && !has_left(resident, number)) << number;
+        const struct replica_id *voter = &set->members[number];
+        const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
+        bool is_there = peer && peer_is_alive(peer) &&
+                        storage_id_same_disk(&peer->member.storage, &voter->storage);
+        alive |= (uint32_t)(is_there && !has_left(hosted, number)) << number;
     }
     return alive;
 }
 
-void voters_bury(struct resident *resident,
-                 struct request *request,
-                 const struct wire_voters_bury *asked)
+void handle_force_reconfigure(struct hosted_partition *hosted,
+                              struct request *request,
+                              const struct wire_force_reconfigure *args)
 {
     struct node_id nodes[WIRE_REPLICAS_MAX];
     struct pyr_error error;
     int64_t missing = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(request->kind == WIRE_VOTERS_BURY);
-    ASSERT(asked->node_count <= WIRE_REPLICAS_MAX);
+    ASSERT(request->kind == WIRE_FORCE_RECONFIGURE);
+    ASSERT(args->node_count <= WIRE_REPLICAS_MAX);
 
-    for (uint32_t index = 0; index < asked->node_count && err == PYR_OK; index++) {
-        nodes[index] = asked->nodes[index].node;
+    for (uint32_t index = 0; index < args->node_count && err == PYR_OK; index++) {
+        nodes[index] = args->nodes[index].node;
         if (nodes[index].value <= 0) {
             err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
         }
     }
     if (err == PYR_OK) {
-        const struct replica_order order = {nodes, (int32_t)asked->node_count,
-                                            voters_alive(resident)};
-        err = member_bury(resident->member, &order, &missing, &error);
+        const struct consensus_force_request order = {nodes, (int32_t)args->node_count,
+                                                      voters_alive(hosted)};
+        err = replica_force_reconfigure(hosted->replica, &order, &missing, &error);
     }
     if (err != PYR_OK) {
-        request_refuse(resident->station, request, &error, (struct node_id){0});
+        request_fail(hosted->broker, request, &error, (struct node_id){0});
         return;
     }
     char text[96];
@@ -127,89 +127,92 @@ void voters_bury(struct resident *resident,
                    missing > 0 ? "%" PRId64 " records are known to be missing"
                                : "no record is known to be missing, and some may be",
                    missing);
-    resident_wake(resident);
-    request_answer(resident->station, request,
-                   &(struct wire_message){.kind = WIRE_VOTERS_BURY_ANSWER,
-                                          .as.log_answer.message = bytes_of_text(text)});
+    hosted_wake(hosted);
+    request_respond(hosted->broker, request,
+                    &(struct wire_message){.kind = WIRE_FORCE_RECONFIGURE_RESPONSE,
+                                           .as.log_response.message = bytes_of_text(text)});
 }
 
-void resident_hand_over(struct resident *resident)
+void hosted_transfer_leadership(struct hosted_partition *hosted)
 {
-    ASSERT(member_replica(resident->member)->role == REPLICA_LEADER);
+    ASSERT(replica_consensus(hosted->replica)->role == CONSENSUS_LEADER);
 
-    const struct replica *replica = member_replica(resident->member);
+    const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t best = QUORUM_NO_MEMBER;
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
         bool is_better =
-            best == QUORUM_NO_MEMBER || replica->matches[number] > replica->matches[best];
-        best = number != replica->number && is_better ? number : best;
+            best == QUORUM_NO_MEMBER || consensus->matches[number] > consensus->matches[best];
+        best = number != consensus->number && is_better ? number : best;
     }
     if (best != QUORUM_NO_MEMBER) {
-        member_hand_over(resident->member, &replica->set.members[best]);
-        resident_wake(resident);
+        replica_transfer_leadership(hosted->replica, &consensus->set.members[best]);
+        hosted_wake(hosted);
     }
 }
 
 /* Fill @ret_row and return true if this node leads the log but is not its preferred leader. */
-static bool row_of(struct resident *resident, struct balance_row *ret_row)
+static bool get_balance_candidate(struct hosted_partition *hosted,
+                                  struct balance_candidate *ret_row)
 {
-    const struct replica *replica = member_replica(resident->member);
-    struct node_id self = resident->station->node->self.node;
-    int32_t number = voter_find(resident, resident->preferred);
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    struct node_id self = hosted->broker->node->self.node;
+    int32_t number = voter_find(hosted, hosted->preferred);
 
     int32_t epoch = 0;
-    bool is_mine = node_id_equal(resident->preferred, self) || number == QUORUM_NO_MEMBER;
-    if (is_mine || !member_leads(resident->member, &epoch)) {
+    bool is_mine = node_id_equal(hosted->preferred, self) || number == QUORUM_NO_MEMBER;
+    if (is_mine || !replica_leads(hosted->replica, &epoch)) {
         return false;
     }
-    if (resident->led_epoch != epoch) {
-        resident->led_epoch = epoch;
-        resident->led_ns = resident->station->now_ns;
+    if (hosted->led_epoch != epoch) {
+        hosted->led_epoch = epoch;
+        hosted->led_ns = hosted->broker->now_ns;
     }
-    if (resident->station->now_ns - resident->led_ns < LED_NS) {
+    if (hosted->broker->now_ns - hosted->led_ns < LEADERSHIP_MIN_NS) {
         return false;
     }
-    *ret_row = (struct balance_row){.log = resident->id,
-                                    .preferred = resident->preferred,
-                                    .is_level = replica->matches[number] >= replica->committed};
+    *ret_row = (struct balance_candidate){.log = hosted->id,
+                                          .preferred = hosted->preferred,
+                                          .is_caught_up =
+                                              consensus->matches[number] >= consensus->committed};
     return true;
 }
 
-void leading_step(struct station *station)
+void leadership_step(struct broker_shard *broker)
 {
-    struct balance_row rows[ROWS_MAX];
-    struct balance *balance = station->balance;
+    struct balance_candidate rows[ROWS_MAX];
+    struct balance *balance = broker->balance;
     size_t count = 0;
     size_t chosen = 0;
 
-    if (station->lead_ns > station->now_ns || station->is_stopping) {
+    if (broker->lead_ns > broker->now_ns || broker->is_stopping) {
         return;
     }
-    station->lead_ns = station->now_ns + LOOK_NS;
-    for (uint32_t number = 0; number < station->neighbour_count; number++) {
-        const struct neighbour *neighbour = &station->neighbours[number];
-        balance_node(balance, neighbour->member.node, beats_is_alive(neighbour), station->now_ns);
+    broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        const struct peer *peer = &broker->peers[number];
+        balance_set_node_alive(balance, peer->member.node, peer_is_alive(peer), broker->now_ns);
     }
-    for (struct resident *one = station->all; one && count < ROWS_MAX; one = one->all_next) {
-        count += row_of(one, &rows[count]);
+    for (struct hosted_partition *one = broker->all; one && count < ROWS_MAX; one = one->all_next) {
+        count += get_balance_candidate(one, &rows[count]);
     }
-    if (balance_choose(balance, rows, count, station->now_ns, &chosen)) {
-        struct resident *resident = resident_find(station, &rows[chosen].log);
-        int32_t number = voter_find(resident, rows[chosen].preferred);
-        member_hand_over(resident->member, &member_replica(resident->member)->set.members[number]);
+    if (balance_choose(balance, rows, count, broker->now_ns, &chosen)) {
+        struct hosted_partition *hosted = hosted_find(broker, &rows[chosen].log);
+        int32_t number = voter_find(hosted, rows[chosen].preferred);
+        replica_transfer_leadership(hosted->replica,
+                                    &replica_consensus(hosted->replica)->set.members[number]);
     }
 }
 
-bool leading_begin(struct station *station)
+bool leadership_init(struct broker_shard *broker)
 {
-    const struct balance_pace pace = {.settle_ns = SETTLE_NS,
-                                      .rest_ns = REST_NS,
-                                      .timeout_ns = 4 * station->node->timeout_ns};
-    ASSERT(!station->balance);
+    const struct balance_timing pace = {.min_uptime_ns = SETTLE_NS,
+                                        .pause_ns = TRANSFER_PAUSE_NS,
+                                        .timeout_ns = 4 * broker->node->timeout_ns};
+    ASSERT(!broker->balance);
 
-    station->balance = io_alloc(station->io, sizeof(struct balance), _Alignof(struct balance));
-    if (station->balance) {
-        balance_init(station->balance, &pace);
+    broker->balance = io_alloc(broker->io, sizeof(struct balance), _Alignof(struct balance));
+    if (broker->balance) {
+        balance_init(broker->balance, &pace);
     }
-    return station->balance != NULL;
+    return broker->balance != NULL;
 }

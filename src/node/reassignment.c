@@ -12,215 +12,222 @@ enum {
     LEAVE_TIMEOUTS = 8, /* Election timeouts between leadership transfer attempts. */
 };
 
-#define LOOK_NS    UINT64_C(50000000)
-#define ARRIVED_NS UINT64_C(1000000000)
+#define POLL_NS            UINT64_C(50000000)
+#define REPORT_INTERVAL_NS UINT64_C(1000000000)
 
 /* -- Targets -- */
 
-static void wish_forget(struct resident *resident)
+static void clear_target(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    ASSERT(station->wishes > 0);
-    ASSERT(resident->has_wish);
+    struct broker_shard *broker = hosted->broker;
+    ASSERT(broker->reassignment_count > 0);
+    ASSERT(hosted->has_target);
 
-    resident->has_wish = false;
-    station->wishes--;
+    hosted->has_target = false;
+    broker->reassignment_count--;
 }
 
-void membership_want(struct resident *resident, const struct quorum_config *wanted, uint32_t move)
+void reassignment_set_target(struct hosted_partition *hosted,
+                             const struct quorum_config *wanted,
+                             uint32_t move)
 {
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    resident->preferred = wanted->voters[0].node;
-    resident->wanted = *wanted;
-    resident->arrived_ns = move == 0 || move == resident->move ? resident->arrived_ns : 0;
-    resident->move = move;
-    if (!resident->has_wish && (move > 0 || !member_has_config(resident->member, wanted))) {
-        resident->has_wish = true;
-        resident->station->wishes++;
+    hosted->preferred = wanted->voters[0].node;
+    hosted->wanted = *wanted;
+    hosted->move_reported_ns = move == 0 || move == hosted->move ? hosted->move_reported_ns : 0;
+    hosted->move = move;
+    if (!hosted->has_target && (move > 0 || !replica_has_config(hosted->replica, wanted))) {
+        hosted->has_target = true;
+        hosted->broker->reassignment_count++;
     }
 }
 
-void membership_leave(struct resident *resident)
+void reassignment_cancel(struct hosted_partition *hosted)
 {
-    if (resident->has_wish) {
-        wish_forget(resident);
+    if (hosted->has_target) {
+        clear_target(hosted);
     }
 }
 
-static bool is_wanted_here(const struct resident *resident)
+static bool is_wanted_here(const struct hosted_partition *hosted)
 {
     bool is_wanted = false;
-    ASSERT(resident->has_wish);
+    ASSERT(hosted->has_target);
 
-    for (int32_t index = 0; index < resident->wanted.rules.voter_count; index++) {
-        is_wanted |= quorum_member_equal(&resident->wanted.voters[index], &resident->self);
+    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
+        is_wanted |= replica_id_equal(&hosted->wanted.voters[index], &hosted->self);
     }
     return is_wanted;
 }
 
 /* Report the finished reassignment to the controller periodically, until the metadata records
  * it. */
-static void wish_fulfilled(struct resident *resident)
+static void report_completion(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
+    struct broker_shard *broker = hosted->broker;
     int32_t epoch = 0;
-    bool is_led = member_leads(resident->member, &epoch) && is_wanted_here(resident);
-    bool is_first = resident->arrived_ns == 0;
-    ASSERT(resident->has_wish);
+    bool is_led = replica_leads(hosted->replica, &epoch) && is_wanted_here(hosted);
+    bool is_first = hosted->move_reported_ns == 0;
+    ASSERT(hosted->has_target);
 
     if (is_led && is_first) {
-        station_tell(station, "members_changed", "log '%s' has reached its target replica set",
-                     resident->partition->name);
+        broker_log(broker, "members_changed", "log '%s' has reached its target replica set",
+                   hosted->partition->name);
     }
-    if (resident->move == 0) {
-        resident->arrived_ns = 0;
-        wish_forget(resident);
+    if (hosted->move == 0) {
+        hosted->move_reported_ns = 0;
+        clear_target(hosted);
         return;
     }
-    if (!is_led || (!is_first && station->now_ns < resident->arrived_ns + ARRIVED_NS)) {
+    if (!is_led || (!is_first && broker->now_ns < hosted->move_reported_ns + REPORT_INTERVAL_NS)) {
         return;
     }
-    struct station_note *note = io_alloc(station->io, sizeof *note, _Alignof(struct station_note));
-    if (!note) {
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    if (!msg) {
         return;
     }
-    resident->arrived_ns = station->now_ns;
-    note->kind = NOTE_ARRIVED;
-    note->log = resident->id;
-    note->move = resident->move;
-    if (station->index == 0) {
-        station_take_note(station, note);
-    } else if (!station->world.note_post(station->world.ctx, 0, note)) {
-        station_note_free(station, note);
+    hosted->move_reported_ns = broker->now_ns;
+    msg->kind = SHARD_MSG_REASSIGNED;
+    msg->log = hosted->id;
+    msg->move = hosted->move;
+    if (broker->index == 0) {
+        broker_on_shard_msg(broker, msg);
+    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
+        shard_msg_free(broker, msg);
     }
 }
 
 /* If this node leads but is being removed, transfer leadership to a target replica. Return whether
  * a transfer started. */
-static bool lead_leave(struct resident *resident)
+static bool transfer_if_removed(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    const struct replica *replica = member_replica(resident->member);
+    struct broker_shard *broker = hosted->broker;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t best = QUORUM_NO_MEMBER;
-    ASSERT(resident->has_wish);
+    ASSERT(hosted->has_target);
 
-    if (replica->role != REPLICA_LEADER || is_wanted_here(resident) ||
-        station->now_ns < resident->leave_ns) {
+    if (consensus->role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
+        broker->now_ns < hosted->leave_ns) {
         return false;
     }
-    for (int32_t index = 0; index < resident->wanted.rules.voter_count; index++) {
-        const struct quorum_member *voter = &resident->wanted.voters[index];
-        const struct neighbour *neighbour = station_neighbour(station, voter->node);
-        int32_t number = quorum_set_find(&replica->set, voter);
-        bool is_level = number != QUORUM_NO_MEMBER && neighbour && beats_is_alive(neighbour) &&
-                        replica->matches[number] >= replica->committed;
-        best = is_level ? number : best;
+    for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
+        const struct replica_id *voter = &hosted->wanted.voters[index];
+        const struct peer *peer = broker_find_peer(broker, voter->node);
+        int32_t number = quorum_set_find(&consensus->set, voter);
+        bool is_caught_up = number != QUORUM_NO_MEMBER && peer && peer_is_alive(peer) &&
+                            consensus->matches[number] >= consensus->committed;
+        best = is_caught_up ? number : best;
     }
     if (best == QUORUM_NO_MEMBER) {
         return false;
     }
-    resident->leave_ns = station->now_ns + LEAVE_TIMEOUTS * station->node->timeout_ns;
-    member_hand_over(resident->member, &replica->set.members[best]);
-    resident_wake(resident);
+    hosted->leave_ns = broker->now_ns + LEAVE_TIMEOUTS * broker->node->timeout_ns;
+    replica_transfer_leadership(hosted->replica, &consensus->set.members[best]);
+    hosted_wake(hosted);
     return true;
 }
 
 /* Advance the reassignment if this node leads. Return whether it counts toward CHANGES_MAX: it made
  * progress or is catching up a learner. */
-static bool wish_go_on(struct resident *resident)
+static bool advance_reassignment(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    int64_t end = resident->partition->offset_end;
+    struct broker_shard *broker = hosted->broker;
+    int64_t end = hosted->partition->offset_end;
     struct pyr_error error;
-    ASSERT(resident->has_wish);
+    ASSERT(hosted->has_target);
 
-    if (member_has_config(resident->member, &resident->wanted)) {
-        wish_fulfilled(resident);
+    if (replica_has_config(hosted->replica, &hosted->wanted)) {
+        report_completion(hosted);
         return false;
     }
-    if (lead_leave(resident)) {
+    if (transfer_if_removed(hosted)) {
         return true;
     }
-    enum pyr_err err = member_change(resident->member, &resident->wanted, -1, &error);
+    enum pyr_err err = replica_reconfigure(hosted->replica, &hosted->wanted, -1, &error);
     if (err == PYR_ERR_INVALID) { /* Retrying would not help. */
-        wish_forget(resident);
-        station_tell(station, "members_refused", "%s", error.message);
+        clear_target(hosted);
+        broker_log(broker, "members_refused", "%s", error.message);
     }
     return err == PYR_ERR_BUSY &&
-           (resident->partition->offset_end > end || member_teaches(resident->member));
+           (hosted->partition->offset_end > end || replica_has_lagging_learner(hosted->replica));
 }
 
-void membership_step(struct station *station)
+void reassignment_step(struct broker_shard *broker)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    if (station->wishes == 0 || station->wishes_ns > station->now_ns) {
+    if (broker->reassignment_count == 0 || broker->reassignment_ns > broker->now_ns) {
         return;
     }
-    station->wishes_ns = station->now_ns + LOOK_NS;
-    struct resident *meta = station->office ? station->office->log : NULL;
+    broker->reassignment_ns = broker->now_ns + POLL_NS;
+    struct hosted_partition *meta = broker->manager ? broker->manager->log : NULL;
     int32_t epoch = 0;
-    if (meta && !member_leads(meta->member, &epoch) && !MUTANT(wish_outlives_lead)) {
-        membership_leave(meta); /* Only the leader keeps this target up to date. */
+    if (meta && !replica_leads(meta->replica, &epoch) && !MUTANT(target_outlives_controller)) {
+        reassignment_cancel(meta); /* Only the leader keeps this target up to date. */
     }
     int changes = 0;
-    for (struct resident *one = station->all; one; one = one->all_next) {
-        if (one->has_wish && (changes < CHANGES_MAX || one == meta)) {
-            changes += wish_go_on(one);
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        if (one->has_target && (changes < CHANGES_MAX || one == meta)) {
+            changes += advance_reassignment(one);
         }
     }
 }
 
 /* -- The metadata log -- */
 
-void membership_office(struct office *office)
+void reassignment_update_metadata_log(struct metadata_manager *manager)
 {
-    const struct station_node *self = office->station->node;
-    struct quorum_member members[CLUSTER_SEATS_MAX];
+    const struct broker_node *self = manager->broker->node;
+    struct replica_id members[CLUSTER_SEED_NODES_MAX];
     int32_t epoch = 0;
-    ASSERT(self->seat_count <= CLUSTER_SEATS_MAX);
+    ASSERT(self->seed_count <= CLUSTER_SEED_NODES_MAX);
 
-    if (!member_leads(office->log->member, &epoch)) {
+    if (!replica_leads(manager->log->replica, &epoch)) {
         return;
     }
     uint32_t first = 0;
-    uint32_t last = self->seat_count;
-    for (uint32_t seat = 0; seat < self->seat_count; seat++) {
+    uint32_t last = self->seed_count;
+    for (uint32_t seed = 0; seed < self->seed_count; seed++) {
         struct cluster_node node;
-        if (!cluster_meta_node(office->meta, self->seats[seat].node, &node)) {
+        if (!metadata_image_node(manager->meta, self->seeds[seed].node, &node)) {
             return; /* The node has not registered yet. */
         }
-        members[node.is_leaving ? --last : first++] = (struct quorum_member){node.id, node.storage};
+        members[node.is_decommissioning ? --last : first++] =
+            (struct replica_id){node.id, node.storage};
     }
     if (first == 0) {
         return;
     }
-    const struct quorum_config wanted = office_config(members, self->seat_count, first);
-    membership_want(office->log, &wanted, 0);
+    const struct quorum_config wanted = manager_config(members, self->seed_count, first);
+    reassignment_set_target(manager->log, &wanted, 0);
 }
 
 /* -- Completion reports -- */
 
-void office_arrived(struct office *office, const struct log_id *log, uint32_t move)
+void manager_on_reassigned(struct metadata_manager *manager,
+                           const struct log_id *log,
+                           uint32_t move)
 {
     int32_t epoch = 0;
 
-    if (!office->log) {
+    if (!manager->log) {
         return;
     }
-    if (member_leads(office->log->member, &epoch)) {
+    if (replica_leads(manager->log->replica, &epoch)) {
         /* If full, the leader will report again. */
-        bool has_room = office->arrival_count < OFFICE_ARRIVALS_MAX;
-        if (has_room) {
-            office->arrivals[office->arrival_count++] = (struct cluster_arrival){*log, move};
-            office->chores_ns = 0;
+        bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
+        if (has_space) {
+            manager->completed_moves[manager->completed_move_count++] =
+                (struct cluster_reassignment_done){*log, move};
+            manager->periodic_ns = 0;
         }
         return;
     }
-    struct node_id controller = resident_leader(office->log);
-    if (station_neighbour(office->station, controller)) {
-        struct wire_message message = {.kind = WIRE_ARRIVED, .as.arrived = {*log, move}};
-        station_send(office->station, controller, STATION_PRIORITY_DATA, &message);
+    struct node_id controller = hosted_leader(manager->log);
+    if (broker_find_peer(manager->broker, controller)) {
+        struct wire_message message = {.kind = WIRE_REASSIGNMENT_DONE,
+                                       .as.reassignment_done = {*log, move}};
+        broker_send(manager->broker, controller, BROKER_PRIORITY_DATA, &message);
     }
 }

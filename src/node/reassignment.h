@@ -3,7 +3,7 @@
  * Moves a partition to the target replica set that the metadata assigns to it.
  *
  * Every replica receives the target, so the reassignment survives leader changes. The leader calls
- * member_change until the configuration matches. If the partition moved to other nodes, the leader
+ * replica_reconfigure until the configuration matches. If the partition moved to other nodes, the leader
  * then reports completion to the controller until the metadata records it
  * (metadata/reassignment.h). A leader that is being removed transfers leadership first.
  *
@@ -25,15 +25,17 @@
 
 /** Set the target replica set to @wanted. @move is the number of the unfinished reassignment, or
  * 0. */
-void membership_want(struct resident *resident, const struct quorum_config *wanted, uint32_t move);
+void reassignment_set_target(struct hosted_partition *hosted,
+                             const struct quorum_config *wanted,
+                             uint32_t move);
 
-/** Cancel the pending reassignment of @resident, if any. */
-void membership_leave(struct resident *resident);
+/** Cancel the pending reassignment of @hosted_partition, if any. */
+void reassignment_cancel(struct hosted_partition *hosted);
 
 /** Advance the pending reassignments of the logs that this shard leads. */
-void membership_step(struct station *station);
+void reassignment_step(struct broker_shard *broker);
 
 /** Update the target replica set of the metadata log, if this node leads it. */
-void membership_office(struct office *office);
+void reassignment_update_metadata_log(struct metadata_manager *manager);
 
 #endif /* NODE_REASSIGNMENT_H */

@@ -8,14 +8,14 @@
 #include "partition/cleanup/trash.h"
 
 enum {
-    NOTES_PER_STEP = 8,
-    MAKINGS_MAX = 2, /* Concurrent log creations; other jobs need the pool too. */
+    OPS_PER_STEP = 8,
+    CREATIONS_MAX = 2, /* Concurrent log creations; other jobs need the pool too. */
     END_TURNS_MAX = 100000,
-    STRAY_TURNS = 4, /* A log with a leader is checked once in this many rounds. */
+    STRAY_ROUNDS = 4, /* A log with a leader is checked once in this many rounds. */
 };
 
 /* Time budget per step. Opening a log reads from disk and must not delay heartbeats. */
-#define NOTES_NS UINT64_C(5000000)
+#define STEP_BUDGET_NS UINT64_C(5000000)
 
 #define RETRY_NS       UINT64_C(5000000000)
 #define STOP_NS        UINT64_C(5000000000)
@@ -24,96 +24,95 @@ enum {
 
 /* -- Starting and stopping replicas -- */
 
-/* Delete any other log that has the name in @note, and restore the requested log from the trash if
+/* Delete any other log that has the name in @msg, and restore the requested log from the trash if
  * it is there. */
-static enum pyr_err name_clear(struct station *station,
-                               const struct station_note *note,
+static enum pyr_err name_clear(struct broker_shard *broker,
+                               const struct shard_msg *msg,
                                struct pyr_error *reterr)
 {
-    ASSERT(note->kind == NOTE_HOLD);
+    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
 
-    const struct partition *partition = shard_partition_find(station->shard, note->name);
-    if (partition && log_id_equal(&partition->id, &note->log)) {
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    if (partition && log_id_equal(&partition->id, &msg->log)) {
         return PYR_OK;
     }
     if (partition) { /* Left over from a deleted topic. */
-        struct resident *resident = resident_find(station, &partition->id);
-        if (resident && resident_close(resident) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress",
-                           note->name);
+        struct hosted_partition *hosted = hosted_find(broker, &partition->id);
+        if (hosted && hosted_close(hosted) != PYR_OK) {
+            return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
         }
-        enum pyr_err err = shard_partition_delete(station->shard, note->name, reterr);
+        enum pyr_err err = shard_partition_delete(broker->shard, msg->name, reterr);
         if (err != PYR_OK) {
             return err;
         }
     }
-    enum pyr_err err = shard_partition_restore(station->shard, note->name, &note->log, reterr);
+    enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-static enum pyr_err making_end(struct station *station,
-                               struct station_note *note,
-                               struct pyr_error *reterr)
+static enum pyr_err finish_creation(struct broker_shard *broker,
+                                    struct shard_msg *msg,
+                                    struct pyr_error *reterr)
 {
-    struct opening *making = note->making;
-    ASSERT(station->makings > 0);
+    struct log_load *creation = msg->creation;
+    ASSERT(broker->creating_count > 0);
 
-    note->making = NULL;
-    station->makings--;
-    return shard_making_end(making, reterr);
+    msg->creation = NULL;
+    broker->creating_count--;
+    return shard_create_log_finish(creation, reterr);
 }
 
 /* Ensure that the log exists. Returns PYR_ERR_BUSY while its creation is queued or running. */
-static enum pyr_err log_provide(struct station *station,
-                                struct station_note *note,
-                                struct pyr_error *reterr)
+static enum pyr_err ensure_log(struct broker_shard *broker,
+                               struct shard_msg *msg,
+                               struct pyr_error *reterr)
 {
-    ASSERT(note->kind == NOTE_HOLD);
+    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
 
-    if (note->making && shard_making_is_done(note->making)) {
-        return making_end(station, note, reterr);
+    if (msg->creation && shard_create_log_is_done(msg->creation)) {
+        return finish_creation(broker, msg, reterr);
     }
-    bool is_there = shard_partition_find(station->shard, note->name) != NULL;
-    if (note->making || (!is_there && station->makings == MAKINGS_MAX)) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", note->name);
+    bool is_there = shard_partition_find(broker->shard, msg->name) != NULL;
+    if (msg->creation || (!is_there && broker->creating_count == CREATIONS_MAX)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
     }
-    enum pyr_err err = name_clear(station, note, reterr);
-    if (err != PYR_OK || shard_partition_find(station->shard, note->name)) {
+    enum pyr_err err = name_clear(broker, msg, reterr);
+    if (err != PYR_OK || shard_partition_find(broker->shard, msg->name)) {
         return err;
     }
-    err = shard_making_begin(station->shard, note->name, &note->options, &note->making, reterr);
-    station->makings += err == PYR_OK;
+    err = shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr);
+    broker->creating_count += err == PYR_OK;
     return err != PYR_OK ? err
-                         : err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", note->name);
+                         : err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
 }
 
-/* Delete @partition, which belongs to an earlier assignment than @note. */
-static enum pyr_err stay_end(struct station *station,
-                             const struct station_note *note,
-                             const struct partition *partition,
-                             struct pyr_error *reterr)
+/* Delete @partition, which belongs to an earlier assignment than @msg. */
+static enum pyr_err delete_old_assignment(struct broker_shard *broker,
+                                          const struct shard_msg *msg,
+                                          const struct partition *partition,
+                                          struct pyr_error *reterr)
 {
-    struct resident *resident = resident_find(station, &partition->id);
+    struct hosted_partition *hosted = hosted_find(broker, &partition->id);
     const struct log_id log = partition->id;
     char name[LOG_NAME_BYTES_MAX];
     ASSERT(partition->name[0] != 0);
 
     memcpy(name, partition->name, sizeof name);
-    if (resident && resident_close(resident) != PYR_OK) {
+    if (hosted && hosted_close(hosted) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
     }
-    enum pyr_err err = shard_partition_delete(station->shard, name, reterr);
+    enum pyr_err err = shard_partition_delete(broker->shard, name, reterr);
     if (err == PYR_OK) {
-        shard_deleted_expire(station->shard, &log, note->options.stay - 1);
+        shard_deleted_expire(broker->shard, &log, msg->options.assignment_epoch - 1);
     }
     return err;
 }
 
 /* Return whether an earlier replica of log @id is still being removed. Its WAL entries would be
  * mistaken for the new replica's. */
-static bool is_clearing(const struct station *station, const struct log_id *id)
+static bool is_being_removed(const struct broker_shard *broker, const struct log_id *id)
 {
-    const struct deleted *deleted = shard_deleted_first(station->shard);
+    const struct deleted *deleted = shard_deleted_first(broker->shard);
 
     while (deleted && !(deleted->is_expired && log_id_equal(&deleted->id, id))) {
         deleted = deleted->next;
@@ -121,105 +120,105 @@ static bool is_clearing(const struct station *station, const struct log_id *id)
     return deleted != NULL;
 }
 
-/* Remove any local replica from an earlier assignment. Sets *@ret_is_due to false if @note is
+/* Remove any local replica from an earlier assignment. Sets *@ret_is_due to false if @msg is
  * outdated or premature. */
-static enum pyr_err stay_prepare(struct station *station,
-                                 const struct station_note *note,
-                                 bool *ret_is_due,
-                                 struct pyr_error *reterr)
+static enum pyr_err prepare_assignment(struct broker_shard *broker,
+                                       const struct shard_msg *msg,
+                                       bool *ret_is_due,
+                                       struct pyr_error *reterr)
 {
-    const struct partition *partition = shard_partition_find(station->shard, note->name);
-    bool is_there = partition && log_id_equal(&partition->id, &note->log);
-    ASSERT(note->kind == NOTE_HOLD);
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    bool is_there = partition && log_id_equal(&partition->id, &msg->log);
+    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
 
-    *ret_is_due = note->making || note->is_current ||
-                  (is_there && partition->stay == note->options.stay); /* OFC-3 */
-    if (is_there && partition->stay > note->options.stay) {
+    *ret_is_due =
+        msg->creation || msg->is_current ||
+        (is_there && partition->assignment_epoch == msg->options.assignment_epoch); /* OFC-3 */
+    if (is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
         *ret_is_due = false;
     }
-    if (!*ret_is_due || note->making) {
+    if (!*ret_is_due || msg->creation) {
         return PYR_OK;
     }
-    if (is_there && partition->stay < note->options.stay) {
-        enum pyr_err err = stay_end(station, note, partition, reterr);
+    if (is_there && partition->assignment_epoch < msg->options.assignment_epoch) {
+        enum pyr_err err = delete_old_assignment(broker, msg, partition, reterr);
         return err == PYR_OK ? err_set(reterr, PYR_ERR_BUSY,
-                                       "removing the previous replica of log '%s'", note->name)
+                                       "removing the previous replica of log '%s'", msg->name)
                              : err;
     }
-    return is_clearing(station, &note->log)
-               ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", note->name)
+    return is_being_removed(broker, &msg->log)
+               ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name)
                : PYR_OK;
 }
 
-static enum pyr_err note_hold(struct station *station,
-                              struct station_note *note,
-                              struct pyr_error *reterr)
+static enum pyr_err start_replica(struct broker_shard *broker,
+                                  struct shard_msg *msg,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(note->options.is_replicated);
+    ASSERT(msg->options.is_replicated);
 
     bool is_due = true;
-    enum pyr_err err = stay_prepare(station, note, &is_due, reterr);
+    enum pyr_err err = prepare_assignment(broker, msg, &is_due, reterr);
     if (err != PYR_OK || !is_due) {
         return err;
     }
-    struct resident *resident = resident_find(station, &note->log);
-    err = resident ? PYR_OK : log_provide(station, note, reterr);
-    const struct partition *partition = shard_partition_find(station->shard, note->name);
-    if (err == PYR_OK && !resident && partition->stay != note->options.stay) {
+    struct hosted_partition *hosted = hosted_find(broker, &msg->log);
+    err = hosted ? PYR_OK : ensure_log(broker, msg, reterr);
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    if (err == PYR_OK && !hosted && partition->assignment_epoch != msg->options.assignment_epoch) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s' was restored from a different assignment",
-                      note->name);
+                      msg->name);
     }
-    if (resident) {
-        partition_adjust(resident->partition, &note->options);
+    if (hosted) {
+        partition_update_options(hosted->partition, &msg->options);
     }
-    if (err == PYR_OK && !resident) {
-        err = resident_open(station, note->name, &note->options, &note->config, &resident, reterr);
+    if (err == PYR_OK && !hosted) {
+        err = hosted_open(broker, msg->name, &msg->options, &msg->config, &hosted, reterr);
     }
-    if (err == PYR_OK && note->is_current) {
-        resident->is_confirmed = true; /* NOD-7 */
+    if (err == PYR_OK && msg->is_current) {
+        hosted->is_confirmed = true; /* NOD-7 */
     }
-    if (err == PYR_OK && note->has_wish) {
-        membership_want(resident, &note->wanted, note->move);
+    if (err == PYR_OK && msg->has_target) {
+        reassignment_set_target(hosted, &msg->wanted, msg->move);
     }
     return err;
 }
 
-static enum pyr_err note_leave(struct station *station,
-                               const struct station_note *note,
-                               struct pyr_error *reterr)
+static enum pyr_err stop_replica(struct broker_shard *broker,
+                                 const struct shard_msg *msg,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(note->kind == NOTE_LEAVE);
+    ASSERT(msg->kind == SHARD_MSG_STOP_REPLICA);
 
-    const struct partition *partition = shard_partition_find(station->shard, note->name);
-    bool is_there = partition && log_id_equal(&partition->id, &note->log);
-    if (note->has_moved && is_there && partition->stay > note->options.stay) {
+    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+    bool is_there = partition && log_id_equal(&partition->id, &msg->log);
+    if (msg->has_moved && is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
         return PYR_OK; /* The partition has been assigned here again since. */
     }
-    struct resident *resident = resident_find(station, &note->log);
-    if (resident && resident_close(resident) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", note->name);
+    struct hosted_partition *hosted = hosted_find(broker, &msg->log);
+    if (hosted && hosted_close(hosted) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
     }
     enum pyr_err err = PYR_OK;
     if (is_there) {
-        err = shard_partition_delete(station->shard, note->name, reterr);
+        err = shard_partition_delete(broker->shard, msg->name, reterr);
     }
-    if (err == PYR_OK && is_there && note->has_moved) {
-        station_tell(station, "replica_left",
-                     "log '%s' was reassigned to other nodes; deleting the local replica",
-                     note->name);
+    if (err == PYR_OK && is_there && msg->has_moved) {
+        broker_log(broker, "replica_left",
+                   "log '%s' was reassigned to other nodes; deleting the local replica", msg->name);
     }
-    if (err == PYR_OK && note->is_gone) {
-        shard_deleted_expire(station->shard, &note->log,
-                             note->has_moved ? note->options.stay : UINT32_MAX);
+    if (err == PYR_OK && msg->is_gone) {
+        shard_deleted_expire(broker->shard, &msg->log,
+                             msg->has_moved ? msg->options.assignment_epoch : UINT32_MAX);
     }
     return err;
 }
 
-/* Return whether an operation on the same log id or name is queued between @first and @note. */
-static bool note_is_behind(const struct station_note *first, const struct station_note *note)
+/* Return whether an operation on the same log id or name is queued between @first and @msg. */
+static bool op_is_blocked(const struct shard_msg *first, const struct shard_msg *msg)
 {
-    while (first != note) {
-        if (log_id_equal(&first->log, &note->log) || strcmp(first->name, note->name) == 0) {
+    while (first != msg) {
+        if (log_id_equal(&first->log, &msg->log) || strcmp(first->name, msg->name) == 0) {
             return true;
         }
         first = first->next;
@@ -227,228 +226,227 @@ static bool note_is_behind(const struct station_note *first, const struct statio
     return false;
 }
 
-/* Run @note unless an earlier operation blocks it. PYR_ERR_BUSY keeps it queued. Disk and memory
+/* Run @msg unless an earlier operation blocks it. PYR_ERR_BUSY keeps it queued. Disk and memory
  * errors are retried too, or the replica would be missing until the next restart. */
-static enum pyr_err note_try(struct station *station, struct station_note *note)
+static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 {
     struct pyr_error error = {0};
-    ASSERT(note->retry_ns <= station->now_ns);
+    ASSERT(msg->retry_ns <= broker->now_ns);
 
-    if (note_is_behind(station->holdings, note)) {
+    if (op_is_blocked(broker->replica_ops, msg)) {
         return PYR_ERR_BUSY;
     }
-    enum pyr_err err = note->kind == NOTE_HOLD ? note_hold(station, note, &error)
-                                               : note_leave(station, note, &error);
-    if (err != PYR_OK && err != PYR_ERR_BUSY && note->retry_ns == 0) {
-        station_tell(station, "replica_failed", "%s", error.message);
+    enum pyr_err err = msg->kind == SHARD_MSG_START_REPLICA ? start_replica(broker, msg, &error)
+                                                            : stop_replica(broker, msg, &error);
+    if (err != PYR_OK && err != PYR_ERR_BUSY && msg->retry_ns == 0) {
+        broker_log(broker, "replica_failed", "%s", error.message);
     }
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ||
         err == PYR_ERR_CORRUPT) {
-        note->retry_ns = station->now_ns + RETRY_NS;
+        msg->retry_ns = broker->now_ns + RETRY_NS;
         return PYR_ERR_BUSY;
     }
     return err;
 }
 
-static void notes_step(struct station *station)
+static void run_ops(struct broker_shard *broker)
 {
-    ASSERT(!station->is_stopping);
+    ASSERT(!broker->is_stopping);
 
-    struct station_note **place = &station->holdings;
-    struct station_note *before = NULL;
-    uint64_t end_ns = io_now_mono_ns(station->io) + NOTES_NS;
-    for (int tries = 0; *place && tries < NOTES_PER_STEP;) {
-        if (io_now_mono_ns(station->io) >= end_ns) {
+    struct shard_msg **place = &broker->replica_ops;
+    struct shard_msg *before = NULL;
+    uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
+    for (int tries = 0; *place && tries < OPS_PER_STEP;) {
+        if (io_now_mono_ns(broker->io) >= end_ns) {
             return;
         }
-        struct station_note *note = *place;
-        bool is_due = note->retry_ns <= station->now_ns;
+        struct shard_msg *msg = *place;
+        bool is_due = msg->retry_ns <= broker->now_ns;
         tries += is_due;
-        if (!is_due || note_try(station, note) == PYR_ERR_BUSY) {
-            place = &note->next;
-            before = note;
+        if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
+            place = &msg->next;
+            before = msg;
             continue;
         }
-        *place = note->next;
-        station->holdings_last = note->next ? station->holdings_last : before;
-        station_note_free(station, note);
+        *place = msg->next;
+        broker->replica_ops_last = msg->next ? broker->replica_ops_last : before;
+        shard_msg_free(broker, msg);
     }
 }
 
 /* Return whether to check @partition in this round. Unhosted and leaderless logs are always
  * checked. The others rotate by id, because their list position changes. */
-static bool is_stray(const struct station *station, const struct partition *partition)
+static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     ASSERT(partition->name[0] != 0);
 
     const uint8_t *id = partition->id.value;
-    const struct resident *resident = resident_find(station, &partition->id);
-    return !resident || resident_leader(resident).value == 0 ||
-           (id[0] + id[LOG_ID_BYTES - 1] + station->stray_turn) % STRAY_TURNS == 0;
+    const struct hosted_partition *hosted = hosted_find(broker, &partition->id);
+    return !hosted || hosted_leader(hosted).value == 0 ||
+           (id[0] + id[LOG_ID_BYTES - 1] + broker->stray_round) % STRAY_ROUNDS == 0;
 }
 
 /* Ask shard 0 whether log @id still belongs here. Return false if the message could not be
  * posted. */
-static bool stray_ask(struct station *station, const struct log_id *id, const char *name)
+static bool send_stray_check(struct broker_shard *broker, const struct log_id *id, const char *name)
 {
-    struct station_note *note = io_alloc(station->io, sizeof *note, _Alignof(struct station_note));
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
     ASSERT(name[0] != 0);
 
-    if (!note) {
+    if (!msg) {
         return false;
     }
-    note->kind = NOTE_STRAY;
-    note->log = *id;
-    note->from = station->index;
-    string_take(string_bytes(name), note->name, sizeof note->name);
-    if (station->index == 0) {
-        station_take_note(station, note);
-    } else if (!station->world.note_post(station->world.ctx, 0, note)) {
-        station_note_free(station, note);
+    msg->kind = SHARD_MSG_CHECK_STRAY;
+    msg->log = *id;
+    msg->from = broker->index;
+    string_copy(string_bytes(name), msg->name, sizeof msg->name);
+    if (broker->index == 0) {
+        broker_on_shard_msg(broker, msg);
+    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
+        shard_msg_free(broker, msg);
         return false;
     }
     return true;
 }
 
 /* Run the periodic stray log check. If shard 0's mailbox fills up, resume from there shortly. */
-static void strays_step(struct station *station)
+static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;
-    bool has_room = true;
-    ASSERT(!station->is_stopping);
+    bool has_space = true;
+    ASSERT(!broker->is_stopping);
 
-    if (station->stray_ns > station->now_ns) {
+    if (broker->stray_ns > broker->now_ns) {
         return;
     }
-    const struct partition *partition = shard_partition_first(station->shard);
-    for (; partition && has_room; partition = partition->next, index++) {
-        has_room = index < station->stray_at || !is_stray(station, partition) ||
-                   stray_ask(station, &partition->id, partition->name);
+    const struct partition *partition = shard_partition_first(broker->shard);
+    for (; partition && has_space; partition = partition->next, index++) {
+        has_space = index < broker->stray_at || !should_check_stray(broker, partition) ||
+                    send_stray_check(broker, &partition->id, partition->name);
     }
-    const struct deleted *deleted = shard_deleted_first(station->shard);
-    for (; deleted && has_room; deleted = deleted->next, index++) {
-        has_room = deleted->is_expired || index < station->stray_at ||
-                   stray_ask(station, &deleted->id, deleted->name);
+    const struct deleted *deleted = shard_deleted_first(broker->shard);
+    for (; deleted && has_space; deleted = deleted->next, index++) {
+        has_space = deleted->is_expired || index < broker->stray_at ||
+                    send_stray_check(broker, &deleted->id, deleted->name);
     }
-    station->stray_at = has_room ? 0 : index - 1;
-    station->stray_turn += has_room ? 1 : 0;
-    station->stray_ns = station->now_ns + (has_room ? STRAYS_NS : STRAYS_WAIT_NS);
+    broker->stray_at = has_space ? 0 : index - 1;
+    broker->stray_round += has_space ? 1 : 0;
+    broker->stray_ns = broker->now_ns + (has_space ? STRAYS_NS : STRAYS_WAIT_NS);
 }
 
-void station_take_note(struct station *station, struct station_note *note)
+void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
 {
-    if (note->kind == NOTE_STRAY) {
-        ASSERT(station->office);
-        office_take_stray(station->office, note);
+    if (msg->kind == SHARD_MSG_CHECK_STRAY) {
+        ASSERT(broker->manager);
+        manager_on_stray_check(broker->manager, msg);
         return;
     }
-    if (note->kind == NOTE_LEADS || note->kind == NOTE_ARRIVED) {
-        ASSERT(station->office);
-        if (note->kind == NOTE_LEADS) {
-            office_take_lead(station->office, note);
+    if (msg->kind == SHARD_MSG_LEADER_CHANGED || msg->kind == SHARD_MSG_REASSIGNED) {
+        ASSERT(broker->manager);
+        if (msg->kind == SHARD_MSG_LEADER_CHANGED) {
+            manager_on_leader_changed(broker->manager, msg);
         } else {
-            office_arrived(station->office, &note->log, note->move);
+            manager_on_reassigned(broker->manager, &msg->log, msg->move);
         }
-        station_note_free(station, note);
+        shard_msg_free(broker, msg);
         return;
     }
-    note->next = NULL;
-    if (station->holdings) {
-        station->holdings_last->next = note;
+    msg->next = NULL;
+    if (broker->replica_ops) {
+        broker->replica_ops_last->next = msg;
     } else {
-        station->holdings = note;
+        broker->replica_ops = msg;
     }
-    station->holdings_last = note;
+    broker->replica_ops_last = msg;
 }
 
-void station_note_free(struct station *station, struct station_note *note)
+void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
 {
-    io_free(station->io, note);
+    io_free(broker->io, msg);
 }
 
 /* -- Stopping -- */
 
-void holding_stop(struct station *station)
+void replica_manager_stop(struct broker_shard *broker)
 {
-    ASSERT(station->is_stopping);
+    ASSERT(broker->is_stopping);
 
-    for (struct resident *one = station->all; one; one = one->all_next) {
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         int32_t epoch = 0;
-        if (member_leads(one->member, &epoch)) {
-            resident_hand_over(one);
+        if (replica_leads(one->replica, &epoch)) {
+            hosted_transfer_leadership(one);
         }
     }
 }
 
-/* Return whether this node still leads @resident and another voter could take over. */
-static bool is_handing_over(const struct resident *resident)
+/* Return whether this node still leads @hosted_partition and another voter could take over. */
+static bool is_transferring(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    return member_leads(resident->member, &epoch) &&
-           member_replica(resident->member)->set.member_count > 1;
+    return replica_leads(hosted->replica, &epoch) &&
+           replica_consensus(hosted->replica)->set.member_count > 1;
 }
 
 /* Close the replicas that this node no longer leads, or all if @is_late. Return whether reads in
  * progress kept any open. */
-static bool residents_close(struct station *station, bool is_late)
+static bool close_replicas(struct broker_shard *broker, bool is_late)
 {
     bool has_busy = false;
-    struct resident *next = NULL;
-    ASSERT(is_late || station->is_stopping);
+    struct hosted_partition *next = NULL;
+    ASSERT(is_late || broker->is_stopping);
 
-    for (struct resident *one = station->all; one; one = next) {
+    for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
-        if (is_late || !is_handing_over(one)) {
-            has_busy |= resident_close(one) != PYR_OK;
+        if (is_late || !is_transferring(one)) {
+            has_busy |= hosted_close(one) != PYR_OK;
         }
     }
     return has_busy;
 }
 
-void holding_step(struct station *station)
+void replica_manager_step(struct broker_shard *broker)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    if (station->is_stopping) {
-        station->is_restless |=
-            residents_close(station, station->now_ns - station->stop_ns > STOP_NS);
+    if (broker->is_stopping) {
+        broker->needs_poll |= close_replicas(broker, broker->now_ns - broker->stop_ns > STOP_NS);
         return;
     }
-    notes_step(station);
-    strays_step(station);
+    run_ops(broker);
+    strays_step(broker);
 }
 
-/* Wait for the log creation of @note to finish. The next startup finds the new log. */
-static void making_await(struct station *station, struct station_note *note)
+/* Wait for the log creation of @msg to finish. The next startup finds the new log. */
+static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
 {
-    ASSERT(station->shard);
+    ASSERT(broker->shard);
 
-    while (note->making && !shard_making_is_done(note->making)) {
-        io_loop_wait(station->loop, io_now_mono_ns(station->io) + STATION_LOOK_NS);
-        (void)io_loop_dispatch(station->loop);
+    while (msg->creation && !shard_create_log_is_done(msg->creation)) {
+        io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+        (void)io_loop_dispatch(broker->loop);
     }
-    if (note->making) {
-        (void)making_end(station, note, NULL); /* Errors do not matter during shutdown. */
+    if (msg->creation) {
+        (void)finish_creation(broker, msg, NULL); /* Errors do not matter during shutdown. */
     }
 }
 
-void holding_end(struct station *station)
+void replica_manager_close(struct broker_shard *broker)
 {
-    for (int turns = 0; station->resident_count > 0; turns++) {
+    for (int turns = 0; broker->hosted_count > 0; turns++) {
         ASSERT(turns < END_TURNS_MAX);
-        if (residents_close(station, true)) {
-            shard_kick(station->shard);
-            io_loop_wait(station->loop, io_now_mono_ns(station->io) + STATION_LOOK_NS);
-            (void)io_loop_dispatch(station->loop);
-            shard_step(station->shard);
+        if (close_replicas(broker, true)) {
+            shard_kick(broker->shard);
+            io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+            (void)io_loop_dispatch(broker->loop);
+            shard_step(broker->shard);
         }
     }
-    while (station->holdings) {
-        struct station_note *next = station->holdings->next;
-        making_await(station, station->holdings);
-        station_note_free(station, station->holdings);
-        station->holdings = next;
+    while (broker->replica_ops) {
+        struct shard_msg *next = broker->replica_ops->next;
+        await_creation(broker, broker->replica_ops);
+        shard_msg_free(broker, broker->replica_ops);
+        broker->replica_ops = next;
     }
 }

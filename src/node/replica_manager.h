@@ -2,11 +2,11 @@
 /*
  * Opens, closes and deletes the replicas of a shard as instructed by shard 0.
  *
- * NOTE_HOLD deletes any log with the same name but another id, restores a deleted log with this id,
+ * SHARD_MSG_START_REPLICA deletes any log with the same name but another id, restores a deleted log with this id,
  * and opens it. A missing log is created on the thread pool, so that disk waits do not delay
  * heartbeats.
  *
- * NOTE_LEAVE closes the log and moves it to the trash. It stays there until the metadata says that
+ * SHARD_MSG_STOP_REPLICA closes the log and moves it to the trash. It stays there until the metadata says that
  * the topic is purged, regardless of the local clock, so a restorable topic always has its
  * replicas.
  *
@@ -24,12 +24,12 @@
 #include "node/shard_msg.h"
 
 /** Run some queued operations or, during shutdown, close replicas. */
-void holding_step(struct station *station);
+void replica_manager_step(struct broker_shard *broker);
 
 /** Start transferring all leaderships of this shard. */
-void holding_stop(struct station *station);
+void replica_manager_stop(struct broker_shard *broker);
 
 /** Close all remaining replicas and drop the queued operations. Blocks. */
-void holding_end(struct station *station);
+void replica_manager_close(struct broker_shard *broker);
 
 #endif /* NODE_REPLICA_MANAGER_H */

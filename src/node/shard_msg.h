@@ -2,7 +2,7 @@
 /*
  * Messages between the shards of one node.
  *
- * Shard 0 sends NOTE_HOLD and NOTE_LEAVE to the shard that a log's name hashes to. Any shard sends
+ * Shard 0 sends SHARD_MSG_START_REPLICA and SHARD_MSG_STOP_REPLICA to the shard that a log's name hashes to. Any shard sends
  * the other kinds to shard 0. Messages are allocated with io_alloc, passed through a mailbox, and
  * freed by the receiver.
  */
@@ -11,18 +11,18 @@
 
 #include "node/broker_shard.h"
 
-enum note_kind {
-    NOTE_HOLD,    /* Host a replica of this log. */
-    NOTE_LEAVE,   /* Delete the replica: its topic was deleted or it was reassigned. */
-    NOTE_LEADS,   /* Reports the log's current leader. */
-    NOTE_STRAY,   /* Asks whether a local log was deleted or reassigned. */
-    NOTE_ARRIVED, /* Reports that the log's reassignment is complete. */
+enum shard_msg_kind {
+    SHARD_MSG_START_REPLICA,  /* Host a replica of this log. */
+    SHARD_MSG_STOP_REPLICA,   /* Delete the replica: its topic was deleted or it was reassigned. */
+    SHARD_MSG_LEADER_CHANGED, /* Reports the log's current leader. */
+    SHARD_MSG_CHECK_STRAY,    /* Asks whether a local log was deleted or reassigned. */
+    SHARD_MSG_REASSIGNED,     /* Reports that the log's reassignment is complete. */
 };
 
-struct station_note {
-    enum note_kind kind;
-    struct station_note *next; /* Queue link. */
-    uint64_t retry_ns;         /* Start, stop: earliest retry after a failure. */
+struct shard_msg {
+    enum shard_msg_kind kind;
+    struct shard_msg *next; /* Queue link. */
+    uint64_t retry_ns;      /* Start, stop: earliest retry after a failure. */
     struct log_id log;
     uint32_t from;  /* Stray check: the sending shard. */
     bool is_gone;   /* Stop: the log can no longer be restored. */
@@ -34,9 +34,9 @@ struct station_note {
     struct partition_options options;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
-    bool has_wish;               /* The target differs from the initial configuration. */
+    bool has_target;             /* The target differs from the initial configuration. */
     bool is_current;             /* Based on current metadata, so a missing log may be created. */
-    struct opening *making;      /* Log creation in progress, or NULL. */
+    struct log_load *creation;   /* Log creation in progress, or NULL. */
 
     /* Used only in leader reports. */
     int32_t epoch;

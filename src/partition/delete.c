@@ -30,7 +30,7 @@
 /* -- Delete -- */
 
 /* Start flushing @partition. Return PYR_ERR_BUSY until it is synced and has no I/O in flight. */
-static enum pyr_err delete_settle(struct partition *partition, struct pyr_error *reterr)
+static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->is_deleting);
     ASSERT(!partition->is_deleted);
@@ -40,24 +40,24 @@ static enum pyr_err delete_settle(struct partition *partition, struct pyr_error 
     if (err != PYR_OK) {
         return err;
     }
-    bool is_whole = partition->offset_durable == partition->offset_end &&
-                    partition->offset_synced == flush_end(partition) &&
-                    partition->pending_count == 0;
-    if (!is_whole) {
+    bool is_synced = partition->offset_durable == partition->offset_end &&
+                     partition->offset_synced == flush_end(partition) &&
+                     partition->pending_count == 0;
+    if (!is_synced) {
         err = shard_space(shard, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    bool is_busy = cache_is_reserved(&partition->cached) || !is_whole ||
+    bool is_busy = cache_is_reserved(&partition->cached) || !is_synced ||
                    shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
                    !segment_log_is_idle(partition->segments);
     for (size_t kind = 0; kind < WORK_KINDS; kind++) {
         is_busy |= partition->works[kind];
     }
-    if (!is_whole && !cache_is_reserved(&partition->cached) &&
+    if (!is_synced && !cache_is_reserved(&partition->cached) &&
         shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
-        shard_sync_begin(shard);
+        shard_sync_start(shard);
         shard_checkpoint_request(shard);
     }
     return is_busy ? err_set(reterr, PYR_ERR_BUSY, "log '%s' has I/O in progress; retry",
@@ -73,21 +73,20 @@ static enum pyr_err rename_log(struct shard *shard,
 {
     char path_from[PATH_BYTES_MAX];
     char path_to[PATH_BYTES_MAX];
-    folder_path(shard->folder, from, path_from);
-    folder_path(shard->folder, to, path_to);
+    dir_path(shard->dir, from, path_from);
+    dir_path(shard->dir, to, path_to);
     int error = io_rename(shard->io, path_from, path_to);
     if (error != 0) {
         return err_set_errno(reterr, error, "rename '%s' to '%s'", path_from, path_to);
     }
-    error = io_sync_folder(shard->io, shard->folder->path);
+    error = io_sync_dir(shard->io, shard->dir->path);
     if (error == 0) {
         return PYR_OK;
     }
     /* The state on disk is now unknown, so the shard fails, as after any failed fsync. */
-    enum pyr_err err = err_set_errno(reterr, error, "sync directory '%s'", shard->folder->path);
+    enum pyr_err err = err_set_errno(reterr, error, "sync directory '%s'", shard->dir->path);
     struct pyr_error reason = {.code = err};
-    (void)snprintf(reason.message, sizeof reason.message, "sync directory '%s'",
-                   shard->folder->path);
+    (void)snprintf(reason.message, sizeof reason.message, "sync directory '%s'", shard->dir->path);
     shard_fail(shard, &reason);
     return err;
 }
@@ -98,18 +97,18 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
     ASSERT(!partition->is_dirty);
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
-    scrub_forget(partition);
+    scrub_skip_log(partition);
     compaction_stop(partition);
     logs_remove(shard, partition);
     shard->compactions =
         shard->compactions < shard->partition_count ? shard->compactions : shard->partition_count;
     partition->is_deleted = true;
-    segment_log_leave(partition->segments);
-    if (partition->is_held) {
+    segment_log_detach(partition->segments);
+    if (partition->is_open) {
         partition->next = shard->deleted_held;
         shard->deleted_held = partition;
     } else {
-        logs_close(shard, partition);
+        log_unload(shard, partition);
     }
     shard->progress++;
 }
@@ -122,13 +121,14 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     struct shard *shard = partition->shard;
     char path[PATH_BYTES_MAX];
     char name[DELETED_NAME_BYTES_MAX];
-    deleted_name_put(partition->name, &partition->id, name);
-    folder_path(shard->folder, partition->name, path);
+    deleted_name_format(partition->name, &partition->id, name);
+    dir_path(shard->dir, partition->name, path);
     partition->checkpoint_number = partition->entry_number;
     partition->checkpoint_target = partition->offset_end;
-    enum pyr_err err = shard->notes.is_doubtful ? notes_forget(shard, reterr) : PYR_OK; /* NTE-1 */
+    enum pyr_err err =
+        shard->hints.may_list_live_logs ? hints_remove(shard, reterr) : PYR_OK; /* NTE-1 */
     if (err == PYR_OK) {
-        err = deleted_state_put(partition, path, reterr);
+        err = deleted_state_write(partition, path, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -137,8 +137,8 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     if (!deleted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "delete log '%s'", partition->name);
     }
-    ASSERT(deleted->stay == 0); /* The entry is new. */
-    deleted->stay = partition->stay;
+    ASSERT(deleted->assignment_epoch == 0); /* The entry is new. */
+    deleted->assignment_epoch = partition->assignment_epoch;
     err = rename_log(shard, partition->name, name, reterr);
     if (err != PYR_OK) {
         deleted_remove(shard, deleted);
@@ -151,15 +151,15 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
 
 enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struct pyr_error *reterr)
 {
-    struct partition *partition = logs_named(shard, name);
+    struct partition *partition = logs_find_by_name(shard, name);
     if (!partition) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no log '%s'", name);
     }
-    if (partition->member) { /* A running replica may commit more at any moment. */
+    if (partition->replica) { /* A running replica may commit more at any moment. */
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a running replica; stop it first", name);
     }
     partition->is_deleting = true;
-    enum pyr_err err = delete_settle(partition, reterr);
+    enum pyr_err err = delete_quiesce(partition, reterr);
     if (err == PYR_OK) {
         err = delete_now(partition, reterr);
     }
@@ -184,11 +184,11 @@ static enum pyr_err restore_find(struct shard *shard,
     struct deleted *found = NULL;
     uint32_t count = 0;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
-        bool is_it = strcmp(at->name, name) == 0 && (!id || log_id_equal(&at->id, id));
-        found = is_it ? at : found;
-        count += is_it;
+        bool is_match = strcmp(at->name, name) == 0 && (!id || log_id_equal(&at->id, id));
+        found = is_match ? at : found;
+        count += is_match;
     }
-    if (count == 0 || found->is_clearing || found->is_expired) {
+    if (count == 0 || found->is_removing || found->is_expired) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no deleted log '%s'%s", name,
                        count > 0 ? " any more: its grace period has expired" : "");
     }
@@ -203,7 +203,7 @@ static enum pyr_err restore_find(struct shard *shard,
 /* Return whether the cache has space for the uncommitted batches in @state; if not, request a
  * flush. If nothing can be flushed, the cache grows instead: waiting for a quorum could deadlock
  * with a replica that is also waiting. */
-static bool restore_has_room(struct shard *shard, const struct log_state *state)
+static bool restore_has_space(struct shard *shard, const struct log_state *state)
 {
     ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
     ASSERT(state->cached.count == 0 || state->is_replicated);
@@ -212,7 +212,7 @@ static bool restore_has_room(struct shard *shard, const struct log_state *state)
     if (state->cached.count == 0 || !shard->dirty_first || bytes <= shard->cache.bytes_max / 2) {
         return true;
     }
-    shard_flush_urge(shard);
+    shard_flush_request(shard);
     return false;
 }
 
@@ -226,15 +226,15 @@ static enum pyr_err restore_now(struct shard *shard,
     ASSERT(log_id_equal(&deleted->id, &state->id));
 
     char name[DELETED_NAME_BYTES_MAX];
-    deleted_name_put(deleted->name, &deleted->id, name);
+    deleted_name_format(deleted->name, &deleted->id, name);
     enum pyr_err err = rename_log(shard, name, deleted->name, reterr);
     if (err != PYR_OK) {
         return err;
     }
     struct shard_report report = {0};
     struct partition *partition = NULL;
-    err = opening_add(shard, state, &report, &partition, reterr);
-    recovery_settle_cache(shard);
+    err = log_load_now(shard, state, &report, &partition, reterr);
+    recovery_add_cache_headroom(shard);
     if (err != PYR_OK) {
         /* Left in place, the directory would make the next startup fail. */
         enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
@@ -260,25 +260,25 @@ enum pyr_err shard_partition_restore(struct shard *shard,
     ASSERT(deleted);
     char path[PATH_BYTES_MAX];
     struct io_stat stat;
-    folder_path(shard->folder, name, path);
-    if (logs_named(shard, name) || io_stat(shard->io, path, &stat) != ENOENT) {
+    dir_path(shard->dir, name, path);
+    if (logs_find_by_name(shard, name) || io_stat(shard->io, path, &stat) != ENOENT) {
         return err_set(reterr, PYR_ERR_EXISTS, "another log named '%s' already exists", name);
     }
     if (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
     }
-    char folder[DELETED_NAME_BYTES_MAX];
+    char dir[DELETED_NAME_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
     struct log_state state;
-    deleted_name_put(name, &deleted->id, folder);
-    folder_path(shard->folder, folder, path);
-    err = notes_forget(shard, reterr); /* NTE-1 */
+    deleted_name_format(name, &deleted->id, dir);
+    dir_path(shard->dir, dir, path);
+    err = hints_remove(shard, reterr); /* NTE-1 */
     if (err == PYR_OK) {
-        err = deleted_state_get(shard->io, path, &deleted->id, &body, &state, reterr);
+        err = deleted_state_read(shard->io, path, &deleted->id, &body, &state, reterr);
     }
     if (err == PYR_OK) {
         err =
-            restore_has_room(shard, &state)
+            restore_has_space(shard, &state)
                 ? restore_now(shard, deleted, &state, reterr)
                 : err_set(reterr, PYR_ERR_BUSY, "the write cache is full of unflushed data; retry");
     }
@@ -300,13 +300,13 @@ const struct deleted *shard_deleted_first(const struct shard *shard)
     return shard->deleted;
 }
 
-void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t stay)
+void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch)
 {
     struct deleted *deleted = shard->deleted;
     while (deleted && !log_id_equal(&deleted->id, id)) {
         deleted = deleted->next;
     }
-    if (deleted && deleted->stay <= stay) {
+    if (deleted && deleted->assignment_epoch <= assignment_epoch) {
         deleted->is_expired = true;
     }
 }

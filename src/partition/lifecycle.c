@@ -14,44 +14,44 @@
 
 static void shard_free(struct shard *shard)
 {
-    io_timer_stop(shard->loop, &shard->notes.timer);
-    shard_scrub_end(shard);
-    shard_idle_end(shard);
+    io_timer_stop(shard->loop, &shard->hints.timer);
+    shard_scrub_stop(shard);
+    shard_idle_stop(shard);
     deleted_free(shard);
     while (shard->deleted_held) {
         struct partition *partition = shard->deleted_held;
         shard->deleted_held = partition->next;
-        logs_close(shard, partition);
+        log_unload(shard, partition);
     }
     while (shard->partitions) {
         struct partition *partition = shard->partitions;
         logs_remove(shard, partition);
-        logs_close(shard, partition);
+        log_unload(shard, partition);
     }
     io_timer_stop(shard->loop, &shard->flush_timer); /* A failed replay may have started it. */
     wal_destroy(shard->wal);
-    warm_end(&shard->warm);
+    prefault_wait(&shard->prefault);
     cache_deinit(&shard->cache);
-    segment_files_deinit(&shard->files);
-    io_free(shard->io, shard->strangers.rows);
+    file_cache_deinit(&shard->files);
+    io_free(shard->io, shard->orphans.rows);
     io_free(shard->io, shard->pending);
     io_free(shard->io, shard->effects);
     io_free(shard->io, shard);
 }
 
-enum pyr_err shard_journal_open(struct io_loop *loop,
-                                const struct shard_options *given,
-                                uint32_t journals,
-                                bool may_create,
-                                struct wal **ret_wal,
-                                struct pyr_error *reterr)
+enum pyr_err shard_wal_open(struct io_loop *loop,
+                            const struct shard_options *given,
+                            uint32_t wal_generation,
+                            bool may_create,
+                            struct wal **ret_wal,
+                            struct pyr_error *reterr)
 {
-    ASSERT(journals > 0);
-    ASSERT(given->index < FOLDER_SHARDS_MAX);
+    ASSERT(wal_generation > 0);
+    ASSERT(given->index < DIR_SHARDS_MAX);
 
     char path[PATH_BYTES_MAX];
-    folder_journal_path(given->folder, journals, given->index, path);
-    struct wal_options options = {.folder = path,
+    dir_wal_path(given->dir, wal_generation, given->index, path);
+    struct wal_options options = {.dir = path,
                                   .shard = given->index,
                                   .may_create = may_create,
                                   .file_bytes = given->wal_file_bytes,
@@ -60,19 +60,19 @@ enum pyr_err shard_journal_open(struct io_loop *loop,
                                   .flush_ns = given->flush_ns,
                                   .without_direct = given->without_direct,
                                   .verify = recovery_verify};
-    memcpy(options.storage_id, given->folder->storage_id, sizeof options.storage_id);
+    memcpy(options.storage_id, given->dir->storage_id, sizeof options.storage_id);
     return wal_open(loop, &options, ret_wal, reterr);
 }
 
 void shard_report_add(struct shard_report *sum, const struct shard_report *report)
 {
     ASSERT(sum != report);
-    ASSERT(!report->has_changed);
+    ASSERT(!report->was_resharded);
 
     sum->partitions += report->partitions;
     sum->segments += report->segments;
-    sum->batches += sum->has_changed ? 0 : report->batches;
-    sum->records += sum->has_changed ? 0 : report->records;
+    sum->batches += sum->was_resharded ? 0 : report->batches;
+    sum->records += sum->was_resharded ? 0 : report->records;
     sum->bytes_scanned += report->bytes_scanned;
     sum->bytes_cut += report->bytes_cut;
     sum->indexes_rebuilt += report->indexes_rebuilt;
@@ -103,20 +103,20 @@ enum pyr_err shard_open(struct io_loop *loop,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
     }
     shard->io = io;
-    shard->slept_ns = io_slept_ns(io);
+    shard->slept_ns = io_suspended_ns(io);
     shard->loop = loop;
-    shard->folder = options->folder;
+    shard->dir = options->dir;
     shard->options = *options;
-    list_init(&shard->news);
+    list_init(&shard->scheduled);
     shard->flush_timer.deadline_ns = IO_TIME_NEVER;
     shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
     shard->idle_timer.deadline_ns = IO_TIME_NEVER;
-    shard->notes.timer.deadline_ns = IO_TIME_NEVER;
+    shard->hints.timer.deadline_ns = IO_TIME_NEVER;
     cache_init(&shard->cache, io, options->cache_bytes_max);
-    warm_init(&shard->warm, loop, &shard->cache);
-    segment_files_init(&shard->files, io,
-                       options->segment_handles_max > 0 ? options->segment_handles_max
-                                                        : SHARD_SEGMENT_HANDLES_MAX);
+    prefault_init(&shard->prefault, loop, &shard->cache);
+    file_cache_init(&shard->files, io,
+                    options->segment_handles_max > 0 ? options->segment_handles_max
+                                                     : SHARD_SEGMENT_HANDLES_MAX);
     if (options->direct_batch_bytes > 0) {
         shard->files.direct_batch_bytes = options->direct_batch_bytes;
         shard->files.direct_buffer_bytes = options->direct_buffer_bytes;
@@ -131,9 +131,8 @@ enum pyr_err shard_open(struct io_loop *loop,
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
     }
     if (err == PYR_OK) {
-        const struct folder *folder = options->folder;
-        err = shard_journal_open(loop, options, folder->journals, folder->is_new, &shard->wal,
-                                 reterr);
+        const struct dir *dir = options->dir;
+        err = shard_wal_open(loop, options, dir->wal_generation, dir->is_new, &shard->wal, reterr);
     }
     if (err == PYR_OK) {
         err = recovery_run(shard, &report, reterr);
@@ -146,9 +145,9 @@ enum pyr_err shard_open(struct io_loop *loop,
         return err;
     }
     shard_describe_build(shard);
-    notes_load(shard);
-    shard_scrub_begin(shard);
-    shard_idle_begin(shard);
+    hints_load(shard);
+    shard_scrub_start(shard);
+    shard_idle_start(shard);
     *ret_report = report;
     *ret_shard = shard;
     return PYR_OK;
@@ -168,22 +167,22 @@ void shard_step(struct shard *shard)
     shard_checkpoint_step(shard);
     shard_deleted_step(shard);
     shard_scrub_step(shard);
-    shard_notes_step(shard);
+    shard_hints_step(shard);
     shard_idle_step(shard);
     if (!shard->is_stopping) {
-        warm_step(&shard->warm);
+        prefault_step(&shard->prefault);
     }
 }
 
 /* -- Saving and closing -- */
 
-/* Run the event loop until @is_over returns true. No other caller may be running it. */
-static void shard_turn_until(struct shard *shard, bool (*is_over)(const struct shard *shard))
+/* Run the event loop until @is_done returns true. No other caller may be running it. */
+static void shard_run_until(struct shard *shard, bool (*is_done)(const struct shard *shard))
 {
     shard_step(shard);
-    while (!is_over(shard)) {
+    while (!is_done(shard)) {
         /* The wait is bounded because time-based retries do not wake the loop. */
-        io_loop_wait(shard->loop, io_now_mono_ns(shard->io) + ROOM_RETRY_NS);
+        io_loop_wait(shard->loop, io_now_mono_ns(shard->io) + SPACE_RETRY_NS);
         (void)io_loop_dispatch(shard->loop);
         shard_step(shard);
     }
@@ -198,30 +197,30 @@ static bool shard_is_saved(const struct shard *shard)
         return true;
     }
     return shard->pending_count == 0 && shard->checkpoint_state == SHARD_CHECKPOINT_IDLE &&
-           (!shard->is_checkpoint_urged || shard->checkpoint_retry_ns != 0);
+           (!shard->is_checkpoint_requested || shard->checkpoint_retry_ns != 0);
 }
 
 static bool shard_is_quiet(const struct shard *shard)
 {
-    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         if (shard->works[index].state != WORK_STATE_FREE) {
             return false;
         }
     }
-    return wal_is_quiet(shard->wal);
+    return wal_is_stopped(shard->wal);
 }
 
 enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
 {
-    shard_sync_begin(shard);
+    shard_sync_start(shard);
     shard_checkpoint_request(shard);
-    shard_turn_until(shard, shard_is_saved);
+    shard_run_until(shard, shard_is_saved);
     enum pyr_err err = shard_health(shard, reterr);
     ASSERT(err != PYR_OK || shard->is_disk_full || shard->pending_count == 0);
     if (err == PYR_OK) {
         err = shard_space(shard, reterr);
     }
-    if (err == PYR_OK && shard->is_checkpoint_urged) {
+    if (err == PYR_OK && shard->is_checkpoint_requested) {
         err = wal_checkpoint_result(shard->wal, reterr);
         /* A checkpoint that could not start leaves no result. */
         err =
@@ -237,13 +236,13 @@ void shard_close(struct shard *shard)
     }
     shard->is_stopping = true;
     if (shard->position_end > 0) {
-        shard_sync_begin(shard);
+        shard_sync_start(shard);
         shard_checkpoint_request(shard);
     }
-    shard_turn_until(shard, shard_is_saved);
+    shard_run_until(shard, shard_is_saved);
     wal_stop(shard->wal);
-    shard_turn_until(shard, shard_is_quiet);
-    notes_save(shard);
+    shard_run_until(shard, shard_is_quiet);
+    hints_save(shard);
     io_timer_stop(shard->loop, &shard->flush_timer);
     shard_free(shard);
 }

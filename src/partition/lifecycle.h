@@ -13,7 +13,7 @@
 #include "partition/shard/shard.h"
 
 struct deleted;
-struct opening;
+struct log_load;
 struct wal;
 
 /** Add one shard's recovery @report to the total @sum. A zeroed @sum counts as an unclean
@@ -53,22 +53,23 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
  * Start creating the new log @name on the thread pool, so that the shard keeps running while it
  * creates thousands. No other call may create that name meanwhile.
  *
- * The caller must call shard_making_end() before closing the shard. Errors are those of
+ * The caller must call shard_create_log_finish() before closing the shard. Errors are those of
  * shard_partition_open().
  */
-MUST_CHECK enum pyr_err shard_making_begin(struct shard *shard,
-                                           const char *name,
-                                           const struct partition_options *options,
-                                           struct opening **ret_making,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err shard_create_log_start(struct shard *shard,
+                                               const char *name,
+                                               const struct partition_options *options,
+                                               struct log_load **ret_creation,
+                                               struct pyr_error *reterr);
 
-/** Return whether @making has finished. The result changes only during a dispatch of the shard's
+/** Return whether @creation has finished. The result changes only during a dispatch of the shard's
  * event loop. */
-bool shard_making_is_done(const struct opening *making);
+bool shard_create_log_is_done(const struct log_load *creation);
 
-/** Add the log of the finished @making to the shard, and free @making. Errors are those of
+/** Add the log of the finished @creation to the shard, and free @creation. Errors are those of
  * shard_partition_open(). */
-MUST_CHECK enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err shard_create_log_finish(struct log_load *creation,
+                                                struct pyr_error *reterr);
 
 /** Return the log @name, open or not, or NULL if it does not exist. The shard owns the result. */
 const struct partition *shard_partition_find(struct shard *shard, const char *name);
@@ -103,25 +104,25 @@ MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
 const struct deleted *shard_deleted_first(const struct shard *shard);
 
 /** End the grace period of the deleted log @id now, if its assignment epoch (base/node_id.h) is at
- * most @stay. */
-void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t stay);
+ * most @assignment_epoch. */
+void shard_deleted_expire(struct shard *shard, const struct log_id *id, uint32_t assignment_epoch);
 
 /** Process completed I/O and start any work that is due. Call after every io_loop_dispatch(). */
 void shard_step(struct shard *shard);
 
 /** Apply the segment, retention and compaction settings of @options to the open @partition, and the
  * sync policy if it is replicated. Other options are unchanged. */
-void partition_adjust(struct partition *partition, const struct partition_options *options);
+void partition_update_options(struct partition *partition, const struct partition_options *options);
 
-/** Open the WAL of shard options->index in WAL generation @journals, creating it if it is missing
+/** Open the WAL of shard options->index in WAL generation @wal_generation, creating it if it is missing
  * and @may_create is set. The caller must free it with wal_destroy(). Blocks. Errors are those of
  * wal_open(). */
-MUST_CHECK enum pyr_err shard_journal_open(struct io_loop *loop,
-                                           const struct shard_options *given,
-                                           uint32_t journals,
-                                           bool may_create,
-                                           struct wal **ret_wal,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
+                                       const struct shard_options *given,
+                                       uint32_t wal_generation,
+                                       bool may_create,
+                                       struct wal **ret_wal,
+                                       struct pyr_error *reterr);
 
 /**
  * Flush and sync all logs of @shard, then take a checkpoint. Blocks while running the event loop.

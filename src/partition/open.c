@@ -16,7 +16,7 @@
 #include "partition/recovery/load.h"
 
 /* A valid name is a Kafka topic name followed by "-<partition>". */
-static bool name_is_good(const char *name)
+static bool name_is_valid(const char *name)
 {
     size_t bytes = strlen(name);
     if (bytes < 3 || bytes >= LOG_NAME_BYTES_MAX) {
@@ -32,9 +32,9 @@ static bool name_is_good(const char *name)
         }
     }
     for (const char *at = name; at < dash; at++) {
-        bool is_letter = (*at >= 'a' && *at <= 'z') || (*at >= 'A' && *at <= 'Z');
+        bool is_alpha = (*at >= 'a' && *at <= 'z') || (*at >= 'A' && *at <= 'Z');
         bool is_other = (*at >= '0' && *at <= '9') || *at == '.' || *at == '_' || *at == '-';
-        if (!is_letter && !is_other) {
+        if (!is_alpha && !is_other) {
             return false;
         }
     }
@@ -49,7 +49,7 @@ static struct log_state log_state_of(struct shard *shard,
     struct log_state state = {.epoch_last = -1, .is_replicated = options->is_replicated};
     if (options->is_replicated) {
         state.id = options->id;
-        state.stay = options->stay;
+        state.assignment_epoch = options->assignment_epoch;
     } else {
         uint64_t random[2] = {io_random_seed(shard->io), io_random_seed(shard->io)};
         memcpy(state.id.value, random, sizeof state.id.value);
@@ -59,127 +59,127 @@ static struct log_state log_state_of(struct shard *shard,
 }
 
 /* Create the directory of a new log. Safe on any thread (PAR-7). */
-static enum pyr_err log_make_folder(const struct shard *shard,
-                                    const struct log_state *state,
-                                    struct pyr_error *reterr)
+static enum pyr_err log_create_dir(const struct shard *shard,
+                                   const struct log_state *state,
+                                   struct pyr_error *reterr)
 {
     ASSERT(state->offset_end == 0);
 
     char path[PATH_BYTES_MAX];
-    folder_path(shard->folder, state->name, path);
+    dir_path(shard->dir, state->name, path);
     const struct segment_metadata metadata = {.log = state->id,
                                               .topic = state->id,
-                                              .stay = state->stay};
+                                              .assignment_epoch = state->assignment_epoch};
     enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "create log '%s'", state->name);
         return err;
     }
-    int error = io_sync_folder(shard->io, shard->folder->path);
+    int error = io_sync_dir(shard->io, shard->dir->path);
     if (error != 0) {
         return err_set_errno(reterr, error, "create log '%s': sync directory '%s'", state->name,
-                             shard->folder->path);
+                             shard->dir->path);
     }
     return PYR_OK;
 }
 
 /* Remove the metadata file of a new log that failed to open, so that creation can be retried. */
-static void log_unmake(struct shard *shard, const char *name)
+static void log_undo_create(struct shard *shard, const char *name)
 {
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(name[0] != 0);
 
-    folder_path(shard->folder, name, folder);
-    if (segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
+    dir_path(shard->dir, name, dir);
+    if (segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
         (void)!io_remove(shard->io, path); /* On failure, the retry reports that the log exists. */
     }
 }
 
-static enum pyr_err log_make(struct shard *shard,
-                             const char *name,
-                             const struct partition_options *options,
-                             struct partition **ret_partition,
-                             struct pyr_error *reterr)
+static enum pyr_err log_create(struct shard *shard,
+                               const char *name,
+                               const struct partition_options *options,
+                               struct partition **ret_partition,
+                               struct pyr_error *reterr)
 {
     const struct log_state state = log_state_of(shard, name, options);
-    enum pyr_err err = log_make_folder(shard, &state, reterr);
+    enum pyr_err err = log_create_dir(shard, &state, reterr);
     bool is_own = err != PYR_ERR_EXISTS;
     if (err == PYR_OK) {
         struct shard_report report = {0};
-        err = opening_add(shard, &state, &report, ret_partition, reterr);
+        err = log_load_now(shard, &state, &report, ret_partition, reterr);
     }
-    if (err != PYR_OK && is_own && !logs_named(shard, name)) {
-        log_unmake(shard, name);
+    if (err != PYR_OK && is_own && !logs_find_by_name(shard, name)) {
+        log_undo_create(shard, name);
     }
     return err;
 }
 
-/* Runs on the thread pool; see struct opening. */
-static bool making_look(struct opening *opening)
+/* Runs on the thread pool; see struct log_load. */
+static bool create_log_job(struct log_load *opening)
 {
     ASSERT(opening->err == PYR_OK);
     ASSERT(!opening->partition);
 
-    opening->err = log_make_folder(opening->shard, &opening->state, &opening->error);
+    opening->err = log_create_dir(opening->shard, &opening->state, &opening->error);
     /* Non-NULL means that this job created the directory. */
     opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
     return opening->err == PYR_OK;
 }
 
-enum pyr_err shard_making_begin(struct shard *shard,
-                                const char *name,
-                                const struct partition_options *options,
-                                struct opening **ret_making,
-                                struct pyr_error *reterr)
+enum pyr_err shard_create_log_start(struct shard *shard,
+                                    const char *name,
+                                    const struct partition_options *options,
+                                    struct log_load **ret_creation,
+                                    struct pyr_error *reterr)
 {
-    ASSERT(!logs_named(shard, name));
+    ASSERT(!logs_find_by_name(shard, name));
 
     enum pyr_err err = shard_health(shard, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (!name_is_good(name)) {
+    if (!name_is_valid(name)) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
-    struct opening *making = io_alloc(shard->io, sizeof *making, _Alignof(struct opening));
-    if (!making) {
+    struct log_load *creation = io_alloc(shard->io, sizeof *creation, _Alignof(struct log_load));
+    if (!creation) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "create log '%s'", name);
     }
-    *making = (struct opening){.shard = shard,
-                               .state = log_state_of(shard, name, options),
-                               .look = making_look};
-    opening_start(making);
-    *ret_making = making;
+    *creation = (struct log_load){.shard = shard,
+                                  .state = log_state_of(shard, name, options),
+                                  .prepare = create_log_job};
+    log_load_start(creation);
+    *ret_creation = creation;
     return PYR_OK;
 }
 
-bool shard_making_is_done(const struct opening *making)
+bool shard_create_log_is_done(const struct log_load *creation)
 {
-    ASSERT(making->shard);
-    ASSERT(making->look == making_look);
+    ASSERT(creation->shard);
+    ASSERT(creation->prepare == create_log_job);
 
-    return !making->is_running;
+    return !creation->is_running;
 }
 
-enum pyr_err shard_making_end(struct opening *making, struct pyr_error *reterr)
+enum pyr_err shard_create_log_finish(struct log_load *creation, struct pyr_error *reterr)
 {
-    ASSERT(!making->is_running);
-    ASSERT(making->look == making_look);
+    ASSERT(!creation->is_running);
+    ASSERT(creation->prepare == create_log_job);
 
-    struct shard *shard = making->shard;
+    struct shard *shard = creation->shard;
     struct shard_report report = {0};
-    enum pyr_err err = making->err;
+    enum pyr_err err = creation->err;
     if (err == PYR_OK) {
-        err = opening_take(making, &report, reterr);
+        err = log_load_add_to_shard(creation, &report, reterr);
     } else if (reterr) {
-        *reterr = making->error;
+        *reterr = creation->error;
     }
-    if (making->err != PYR_OK && making->ctx) {
-        log_unmake(shard, making->state.name);
+    if (creation->err != PYR_OK && creation->ctx) {
+        log_undo_create(shard, creation->state.name);
     }
-    opening_deinit(making);
-    io_free(shard->io, making);
+    log_load_deinit(creation);
+    io_free(shard->io, creation);
     return err;
 }
 
@@ -257,27 +257,27 @@ enum pyr_err shard_partition_open(struct shard *shard,
     if (err != PYR_OK) {
         return err;
     }
-    if (!name_is_good(name)) {
+    if (!name_is_valid(name)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid log name '%s': use a-z, A-Z, digits, '.', '_' and '-', followed by "
                        "'-' and a number",
                        name);
     }
-    struct partition *partition = logs_named(shard, name);
+    struct partition *partition = logs_find_by_name(shard, name);
     if (partition && partition->is_deleting) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being deleted", name);
     }
-    if (partition && partition->is_held) {
+    if (partition && partition->is_open) {
         return err_set(reterr, PYR_ERR_LOCKED, "log '%s' is open already", name);
     }
     if (!partition) {
-        err = log_make(shard, name, options, &partition, reterr);
+        err = log_create(shard, name, options, &partition, reterr);
     }
     if (err == PYR_OK) {
         err = options_check(partition, options, reterr);
     }
     if (err == PYR_OK) {
-        err = options->is_replicated ? promise_first(partition, reterr)
+        err = options->is_replicated ? promise_write_initial(partition, reterr)
                                      : log_begin_epoch(partition, reterr);
     }
     if (err != PYR_OK) {
@@ -286,14 +286,14 @@ enum pyr_err shard_partition_open(struct shard *shard,
     partition->options = *options;
     segment_log_configure(partition->segments, retention_limit(options->segment_bytes),
                           retention_limit(options->segment_age_ms), options->use_mmap);
-    clock_begin(partition, shard->options.accepts_clock_step);
-    partition->is_held = true;
-    shard_look_soon(shard); /* The new options may make maintenance due. */
+    clock_start(partition, shard->options.accepts_clock_step);
+    partition->is_open = true;
+    shard_check_soon(shard); /* The new options may make maintenance due. */
     *ret_partition = partition;
     return PYR_OK;
 }
 
-void partition_adjust(struct partition *partition, const struct partition_options *options)
+void partition_update_options(struct partition *partition, const struct partition_options *options)
 {
     ASSERT(partition->segments);
     ASSERT(partition->is_replicated == options->is_replicated);
@@ -310,18 +310,18 @@ void partition_adjust(struct partition *partition, const struct partition_option
     partition->options.retention_bytes = options->retention_bytes;
     segment_log_configure(partition->segments, retention_limit(options->segment_bytes),
                           retention_limit(options->segment_age_ms), partition->options.use_mmap);
-    shard_look_soon(partition->shard);
+    shard_check_soon(partition->shard);
 }
 
 const struct partition *shard_partition_find(struct shard *shard, const char *name)
 {
-    return logs_named(shard, name);
+    return logs_find_by_name(shard, name);
 }
 
 void shard_partition_release(struct partition *partition)
 {
-    ASSERT(partition->is_held);
-    partition->is_held = false;
+    ASSERT(partition->is_open);
+    partition->is_open = false;
     if (!partition->is_deleted) {
         return;
     }
@@ -331,5 +331,5 @@ void shard_partition_release(struct partition *partition)
         link = &(*link)->next;
     }
     *link = partition->next;
-    logs_close(partition->shard, partition);
+    log_unload(partition->shard, partition);
 }

@@ -19,7 +19,7 @@
 struct table {
     uint8_t *data;
     size_t bytes;
-    size_t room;
+    size_t capacity;
     uint32_t rows;
 };
 
@@ -30,20 +30,20 @@ struct change {
     struct shard_options options; /* Reused for each shard. */
     struct table *tables;         /* One per new WAL. */
     uint32_t shards;              /* The new shard count. */
-    uint32_t journals;            /* The new WAL generation. */
+    uint32_t wal_generation;      /* The new WAL generation. */
 };
 
 /* -- Step 1: collect the checkpoint entries -- */
 
 static bool table_grow(struct io *io, struct table *table, size_t bytes)
 {
-    ASSERT(table->bytes <= table->room);
+    ASSERT(table->bytes <= table->capacity);
 
-    if (table->room - table->bytes >= bytes) {
+    if (table->capacity - table->bytes >= bytes) {
         return true;
     }
-    size_t room = 2 * table->room + bytes;
-    uint8_t *data = io_alloc(io, room, 16);
+    size_t capacity = 2 * table->capacity + bytes;
+    uint8_t *data = io_alloc(io, capacity, 16);
     if (!data) {
         return false;
     }
@@ -52,47 +52,47 @@ static bool table_grow(struct io *io, struct table *table, size_t bytes)
     }
     io_free(io, table->data);
     table->data = data;
-    table->room = room;
-    ASSERT(table->room - table->bytes >= bytes);
+    table->capacity = capacity;
+    ASSERT(table->capacity - table->bytes >= bytes);
     return true;
 }
 
 /* Add the checkpoint entry of @partition to the table of its new shard. */
-static enum pyr_err row_take(struct change *change,
-                             const struct partition *partition,
-                             struct pyr_error *reterr)
+static enum pyr_err collect_entry(struct change *change,
+                                  const struct partition *partition,
+                                  struct pyr_error *reterr)
 {
     /* Its WAL entries are no longer needed. */
     ASSERT(partition->offset_synced == flush_end(partition));
     ASSERT(change->shards > 0);
 
     struct log_state state;
-    checkpoint_row_fill(partition, &state);
+    checkpoint_entry_fill(partition, &state);
     ASSERT(state.offset_end == flush_end(partition));
-    struct table *table = &change->tables[folder_shard_of(state.name, change->shards)]; /* RSH-3 */
+    struct table *table = &change->tables[dir_shard_of(state.name, change->shards)]; /* RSH-3 */
     if (table->rows == SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "with %" PRIu32 " shards, one would have more than %d logs", change->shards,
                        SHARD_PARTITIONS_MAX);
     }
-    if (!table_grow(change->io, table, state_row_bytes(&state))) {
+    if (!table_grow(change->io, table, checkpoint_entry_bytes(&state))) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory for the checkpoint entries of all logs");
     }
-    table->bytes += checkpoint_row_put(partition, &state, table->data + table->bytes);
-    ASSERT(table->bytes <= table->room);
+    table->bytes += checkpoint_entry_write(partition, &state, table->data + table->bytes);
+    ASSERT(table->bytes <= table->capacity);
     table->rows++;
     return PYR_OK;
 }
 
 /* Recover and checkpoint the old shard @index, and collect its checkpoint entries. */
-static enum pyr_err shard_take(struct change *change,
-                               uint32_t index,
-                               struct shard_report *report,
-                               struct pyr_error *reterr)
+static enum pyr_err collect_shard(struct change *change,
+                                  uint32_t index,
+                                  struct shard_report *report,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(index < change->options.folder->shards);
-    ASSERT(!report->has_changed);
+    ASSERT(index < change->options.dir->shards);
+    ASSERT(!report->was_resharded);
 
     struct shard *shard = NULL;
     struct shard_report found;
@@ -108,7 +108,7 @@ static enum pyr_err shard_take(struct change *change,
     shard_report_add(report, &found);
     err = shard_save(shard, reterr);
     for (struct partition *at = shard->partitions; err == PYR_OK && at; at = at->next) {
-        err = row_take(change, at, reterr);
+        err = collect_entry(change, at, reterr);
     }
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
@@ -120,20 +120,20 @@ static enum pyr_err shard_take(struct change *change,
     return err;
 }
 
-static enum pyr_err shards_take(struct change *change,
-                                struct shard_report *report,
-                                struct pyr_error *reterr)
+static enum pyr_err collect_shards(struct change *change,
+                                   struct shard_report *report,
+                                   struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < change->shards; index++) {
         struct table *table = &change->tables[index];
-        if (!table_grow(change->io, table, state_header_bytes())) {
+        if (!table_grow(change->io, table, checkpoint_header_bytes())) {
             return err_set(reterr, PYR_ERR_NO_MEMORY,
                            "out of memory for the checkpoint entries of all logs");
         }
-        table->bytes = state_header_bytes();
+        table->bytes = checkpoint_header_bytes();
     }
-    for (uint32_t index = 0; index < change->options.folder->shards; index++) {
-        enum pyr_err err = shard_take(change, index, report, reterr);
+    for (uint32_t index = 0; index < change->options.dir->shards; index++) {
+        enum pyr_err err = collect_shard(change, index, report, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -144,7 +144,7 @@ static enum pyr_err shards_take(struct change *change,
 /* -- Steps 2 and 5: remove unused WALs -- */
 
 /* Parse a WAL directory name, "<generation>.<shard>". */
-static bool journal_name_parse(const char *name, uint32_t *ret_journals)
+static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 {
     char text[64];
     const char *dot = strchr(name, '.');
@@ -153,25 +153,25 @@ static bool journal_name_parse(const char *name, uint32_t *ret_journals)
     }
     (void)snprintf(text, sizeof text, "%s", name);
     text[dot - name] = '\0';
-    int64_t journals = 0;
+    int64_t wal_generation = 0;
     int64_t index = 0;
     const struct parse_range range = {0, UINT32_MAX};
-    bool is_pair = parse_number(text, range, &journals, NULL) == PYR_OK &&
+    bool is_pair = parse_number(text, range, &wal_generation, NULL) == PYR_OK &&
                    parse_number(dot + 1, range, &index, NULL) == PYR_OK;
     if (!is_pair) {
         return false;
     }
-    (void)snprintf(text, sizeof text, "%" PRId64 ".%" PRId64, journals, index);
-    *ret_journals = (uint32_t)journals;
+    (void)snprintf(text, sizeof text, "%" PRId64 ".%" PRId64, wal_generation, index);
+    *ret_generation = (uint32_t)wal_generation;
     return strcmp(name, text) == 0;
 }
 
 /* Return whether @name is a file that belongs to a WAL; see docs/reference/formats/wal.md. */
-static bool is_journal_file(const char *name)
+static bool is_wal_file(const char *name)
 {
     static const char *const endings[] = {".wal", ".new"};
     static const char *const names[] = {"checkpoint", "checkpoint.new", "run",
-                                        "run.new",    NOTES_FILE_NAME,  NOTES_NEW_FILE_NAME};
+                                        "run.new",    HINTS_FILE_NAME,  HINTS_NEW_FILE_NAME};
     size_t digits = strspn(name, "0123456789");
     for (size_t index = 0; digits > 0 && index < sizeof endings / sizeof *endings; index++) {
         if (strcmp(name + digits, endings[index]) == 0) {
@@ -187,110 +187,111 @@ static bool is_journal_file(const char *name)
 }
 
 /* Remove the WAL in wal/@name. Unknown files are kept, along with the directory. */
-static void journal_remove(struct folder *folder, const char *name)
+static void remove_wal(struct dir *dir, const char *name)
 {
     char wal[64 + 256];
     char path[PATH_BYTES_MAX];
     char file[PATH_BYTES_MAX + 256];
     (void)snprintf(wal, sizeof wal, "wal/%s", name);
-    folder_path(folder, wal, path);
+    dir_path(dir, wal, path);
     struct io_entries entries;
-    if (io_list(folder->io, path, &entries) != 0) {
+    if (io_list(dir->io, path, &entries) != 0) {
         return;
     }
     for (size_t index = 0; index < entries.count; index++) {
-        if (is_journal_file(entries.rows[index].name)) {
+        if (is_wal_file(entries.rows[index].name)) {
             (void)snprintf(file, sizeof file, "%s/%s", path, entries.rows[index].name);
-            int error = io_remove(folder->io, file);
+            int error = io_remove(dir->io, file);
             (void)error; /* The next cleanup retries. */
         }
     }
-    io_entries_free(folder->io, &entries);
-    int error = io_remove(folder->io, path);
+    io_entries_free(dir->io, &entries);
+    int error = io_remove(dir->io, path);
     (void)error; /* The directory contains unknown files. RSH-2 */
 }
 
-void reshard_sweep(struct folder *folder)
+void reshard_remove_old_wals(struct dir *dir)
 {
-    ASSERT(folder->journals > 0);
+    ASSERT(dir->wal_generation > 0);
 
     char path[PATH_BYTES_MAX];
-    folder_path(folder, "wal", path);
+    dir_path(dir, "wal", path);
     struct io_entries entries;
-    if (io_list(folder->io, path, &entries) != 0) {
+    if (io_list(dir->io, path, &entries) != 0) {
         return;
     }
     bool has_removed = false;
     for (size_t index = 0; index < entries.count; index++) {
         const struct io_entry *entry = &entries.rows[index];
-        uint32_t journals = 0;
-        bool is_other = entry->kind == IO_KIND_FOLDER &&
-                        journal_name_parse(entry->name, &journals) && journals != folder->journals;
+        uint32_t wal_generation = 0;
+        bool is_other = entry->kind == IO_KIND_DIR &&
+                        parse_wal_name(entry->name, &wal_generation) &&
+                        wal_generation != dir->wal_generation;
         if (is_other) {
-            journal_remove(folder, entry->name); /* RSH-2 */
+            remove_wal(dir, entry->name); /* RSH-2 */
             has_removed = true;
         }
     }
-    io_entries_free(folder->io, &entries);
+    io_entries_free(dir->io, &entries);
     if (has_removed) {
-        int error = io_sync_folder(folder->io, path);
+        int error = io_sync_dir(dir->io, path);
         (void)error; /* If a crash undoes the removal, the next startup repeats it. */
     }
 }
 
 /* Choose a generation number that no directory in wal/ uses. */
-static enum pyr_err journals_number(struct change *change, struct pyr_error *reterr)
+static enum pyr_err choose_wal_generation(struct change *change, struct pyr_error *reterr)
 {
-    const struct folder *folder = change->options.folder;
-    ASSERT(!folder->is_new);
+    const struct dir *dir = change->options.dir;
+    ASSERT(!dir->is_new);
 
     char path[PATH_BYTES_MAX];
-    folder_path(folder, "wal", path);
+    dir_path(dir, "wal", path);
     struct io_entries entries;
     int error = io_list(change->io, path, &entries);
     if (error != 0) {
         return err_set_errno(reterr, error, "list directory '%s'", path);
     }
-    uint32_t last = folder->journals;
+    uint32_t last = dir->wal_generation;
     for (size_t index = 0; index < entries.count; index++) {
-        uint32_t journals = 0;
-        if (journal_name_parse(entries.rows[index].name, &journals) && journals > last) {
-            last = journals;
+        uint32_t wal_generation = 0;
+        if (parse_wal_name(entries.rows[index].name, &wal_generation) && wal_generation > last) {
+            last = wal_generation;
         }
     }
     io_entries_free(change->io, &entries);
     if (last == UINT32_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has run out of WAL generation numbers", path);
     }
-    change->journals = last + 1;
+    change->wal_generation = last + 1;
     return PYR_OK;
 }
 
 /* -- Step 3: create the new WALs -- */
 
-static void turn_until(struct change *change, struct wal *wal, bool (*is_over)(const struct wal *))
+static void run_until(struct change *change, struct wal *wal, bool (*is_done)(const struct wal *))
 {
     ASSERT(change->loop);
 
-    while (!is_over(wal)) {
-        io_loop_wait(change->loop, io_now_mono_ns(change->io) + ROOM_RETRY_NS);
+    while (!is_done(wal)) {
+        io_loop_wait(change->loop, io_now_mono_ns(change->io) + SPACE_RETRY_NS);
         (void)io_loop_dispatch(change->loop);
     }
 }
 
-static bool checkpoint_is_over(const struct wal *wal)
+static bool checkpoint_is_done(const struct wal *wal)
 {
     return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
 }
 
 /* Start the empty @wal and write @table as its checkpoint. */
-static enum pyr_err journal_fill(struct change *change,
-                                 struct wal *wal,
-                                 const struct table *table,
-                                 struct pyr_error *reterr)
+static enum pyr_err write_first_checkpoint(struct change *change,
+                                           struct wal *wal,
+                                           const struct table *table,
+                                           struct pyr_error *reterr)
 {
     ASSERT(wal_state(wal, NULL) == WAL_STATE_REPLAYING);
-    ASSERT(table->bytes >= state_header_bytes());
+    ASSERT(table->bytes >= checkpoint_header_bytes());
     ASSERT(table->rows <= SHARD_PARTITIONS_MAX);
 
     const struct wal_replay_entry *entry = NULL;
@@ -307,12 +308,12 @@ static enum pyr_err journal_fill(struct change *change,
     struct bytes body = {table->data, table->bytes};
     err = wal_checkpoint_begin(wal, body, wal_durable_position(wal), reterr);
     if (err == PYR_OK) {
-        turn_until(change, wal, checkpoint_is_over);
+        run_until(change, wal, checkpoint_is_done);
         err = wal_state(wal, reterr) == WAL_STATE_FAILED ? PYR_ERR_FAILED
                                                          : wal_checkpoint_result(wal, reterr);
     }
     wal_stop(wal);
-    turn_until(change, wal, wal_is_quiet);
+    run_until(change, wal, wal_is_stopped);
     if (err == PYR_OK && wal_state(wal, reterr) == WAL_STATE_FAILED) {
         err = PYR_ERR_FAILED;
     }
@@ -320,21 +321,21 @@ static enum pyr_err journal_fill(struct change *change,
 }
 
 /* Durably create WAL @index of the new generation. */
-static enum pyr_err journal_make(struct change *change, uint32_t index, struct pyr_error *reterr)
+static enum pyr_err create_wal(struct change *change, uint32_t index, struct pyr_error *reterr)
 {
     ASSERT(index < change->shards);
-    ASSERT(change->journals > 1);
+    ASSERT(change->wal_generation > 1);
 
     struct table *table = &change->tables[index];
-    state_header_put(table->data, table->rows);
+    checkpoint_header_encode(table->data, table->rows);
     struct wal *wal = NULL;
     change->options.index = index;
     enum pyr_err err =
-        shard_journal_open(change->loop, &change->options, change->journals, true, &wal, reterr);
+        shard_wal_open(change->loop, &change->options, change->wal_generation, true, &wal, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    err = journal_fill(change, wal, table, reterr);
+    err = write_first_checkpoint(change, wal, table, reterr);
     wal_destroy(wal);
     return err;
 }
@@ -355,8 +356,8 @@ static enum pyr_err change_prepare(struct change *change,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
 {
-    struct folder *folder = change->options.folder;
-    ASSERT(folder->shards != change->shards);
+    struct dir *dir = change->options.dir;
+    ASSERT(dir->shards != change->shards);
 
     change->tables =
         io_alloc(change->io, change->shards * sizeof *change->tables, _Alignof(struct table));
@@ -364,24 +365,24 @@ static enum pyr_err change_prepare(struct change *change,
                                       : err_set(reterr, PYR_ERR_NO_MEMORY,
                                                 "out of memory for the checkpoint entries");
     if (err == PYR_OK) {
-        err = shards_take(change, report, reterr);
+        err = collect_shards(change, report, reterr);
     }
     if (err == PYR_OK) {
-        reshard_sweep(folder);
-        err = journals_number(change, reterr);
+        reshard_remove_old_wals(dir);
+        err = choose_wal_generation(change, reterr);
     }
     return err;
 }
 
 /* Step 3. */
-static enum pyr_err journals_make(struct change *change, struct pyr_error *reterr)
+static enum pyr_err create_wals(struct change *change, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; err == PYR_OK && index < change->shards; index++) {
-        err = journal_make(change, index, reterr);
+        err = create_wal(change, index, reterr);
     }
     if (err != PYR_OK) {
-        reshard_sweep(change->options.folder); /* Remove the partial new generation. */
+        reshard_remove_old_wals(change->options.dir); /* Remove the partial new generation. */
     }
     return err;
 }
@@ -392,47 +393,47 @@ enum pyr_err reshard_run(struct io_loop *loop,
                          struct shard_report *report,
                          struct pyr_error *reterr)
 {
-    struct folder *folder = options->folder;
-    ASSERT(folder->shards > 0);
+    struct dir *dir = options->dir;
+    ASSERT(dir->shards > 0);
 
-    if (shards == 0 || shards == folder->shards) {
+    if (shards == 0 || shards == dir->shards) {
         return PYR_OK;
     }
-    if (shards > FOLDER_SHARDS_MAX) {
+    if (shards > DIR_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "shards: %" PRIu32 " is above %d", shards,
-                       FOLDER_SHARDS_MAX);
+                       DIR_SHARDS_MAX);
     }
     struct change change = {.io = io_loop_io(loop),
                             .loop = loop,
                             .options = *options,
                             .shards = shards,
-                            .journals = folder->journals + 1};
+                            .wal_generation = dir->wal_generation + 1};
     change.options.scrub_bytes_per_s = 0;
     enum pyr_err err = PYR_OK;
     bool is_stored = false;
-    if (!folder->is_new) { /* A new directory has no WALs or logs yet. */
+    if (!dir->is_new) { /* A new directory has no WALs or logs yet. */
         err = change_prepare(&change, report, reterr);
         if (err == PYR_OK && MUTANT(shards_stored_first)) {
             is_stored = true;
-            err = folder_set_shards(folder, shards, change.journals, reterr);
+            err = dir_set_shards(dir, shards, change.wal_generation, reterr);
         }
         if (err == PYR_OK) {
-            err = journals_make(&change, reterr);
+            err = create_wals(&change, reterr);
         }
         tables_free(&change);
     }
     if (err == PYR_OK && !is_stored) {
         /* If this fails, either count may be on disk, so both generations are kept. */
-        err = folder_set_shards(folder, shards, change.journals, reterr); /* RSH-1 */
+        err = dir_set_shards(dir, shards, change.wal_generation, reterr); /* RSH-1 */
     }
     if (err != PYR_OK) {
-        ASSERT(folder->shards != shards || is_stored);
+        ASSERT(dir->shards != shards || is_stored);
         err_wrap(reterr, "change the number of shards to %" PRIu32, shards);
         return err;
     }
-    ASSERT(folder->shards == shards);
-    ASSERT(folder->journals == change.journals);
-    reshard_sweep(folder);
-    report->has_changed = true;
+    ASSERT(dir->shards == shards);
+    ASSERT(dir->wal_generation == change.wal_generation);
+    reshard_remove_old_wals(dir);
+    report->was_resharded = true;
     return PYR_OK;
 }

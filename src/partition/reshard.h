@@ -31,12 +31,12 @@
 #include "partition/lifecycle.h"
 
 /**
- * Change options->folder to @shards shards. Does nothing if @shards is 0 or the current count.
+ * Change options->dir to @shards shards. Does nothing if @shards is 0 or the current count.
  * Blocks.
  *
  * No shard may be open. @options are as for shard_open(); their index is ignored. Recovery results
  * are added to @report, except the log and segment counts, which the following open reports.
- * Returns PYR_ERR_INVALID above FOLDER_SHARDS_MAX, PYR_ERR_TOO_LARGE if a shard would have too many
+ * Returns PYR_ERR_INVALID above DIR_SHARDS_MAX, PYR_ERR_TOO_LARGE if a shard would have too many
  * logs, or an error of shard_open().
  */
 MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
@@ -47,6 +47,6 @@ MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
 
 /** Remove WALs left over from an earlier reshard, on a best-effort basis. Call only after all
  * current WALs have been opened. Blocks. */
-void reshard_sweep(struct folder *folder);
+void reshard_remove_old_wals(struct dir *dir);
 
 #endif /* PARTITION_RESHARD_H */

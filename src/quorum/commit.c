@@ -17,10 +17,10 @@ static int64_t reached_by(const struct quorum_half *half,
         ASSERT(end >= QUORUM_END_UNKNOWN);
         reached[voter] = (uint64_t)end + 1;
     }
-    return (int64_t)(quorum_ranked(reached, half->voter_count, needed) - 1);
+    return (int64_t)(quorum_kth_largest(reached, half->voter_count, needed) - 1);
 }
 
-int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_ends)
+int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durable_ends)
 {
     ASSERT(set->half_count >= 1);
 
@@ -35,7 +35,7 @@ int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_
 }
 
 /* Return the highest offset that is durable on a commit quorum of every configuration. */
-static int64_t settled_end(const struct quorum_set *set, const int64_t *durable_ends)
+static int64_t commit_quorum_offset(const struct quorum_set *set, const int64_t *durable_ends)
 {
     ASSERT(set->half_count >= 1);
 
@@ -69,7 +69,7 @@ static int64_t durable_of_three(const struct quorum_half *half, const int64_t *d
 }
 
 /* Return the highest offset that is durable on a commit quorum of every configuration. Returns
- * @commit_end early if too few voters are past it, which is true of most acknowledgements. */
+ * @commit_offset early if too few voters are past it, which is true of most acknowledgements. */
 static int64_t durable_above(const struct quorum_set *set,
                              const int64_t *durable_ends,
                              int64_t commit_end)
@@ -77,36 +77,36 @@ static int64_t durable_above(const struct quorum_set *set,
     const struct quorum_half *half = &set->halves[0];
     ASSERT(half->commit >= 1);
 
-    int32_t further = 0;
+    int32_t ahead_count = 0;
     int64_t lowest = INT64_MAX; /* Among the voters that are past the commit offset. */
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
         int64_t end = durable_ends[half->members[voter]];
-        bool is_further = end > commit_end;
-        further += is_further;
-        lowest = is_further && end < lowest ? end : lowest;
+        bool is_ahead = end > commit_end;
+        ahead_count += is_ahead;
+        lowest = is_ahead && end < lowest ? end : lowest;
     }
-    if (further < half->commit) {
+    if (ahead_count < half->commit) {
         return commit_end;
     }
-    bool is_known = further == half->commit && set->half_count == 1;
-    return is_known ? lowest : settled_end(set, durable_ends);
+    bool is_known = ahead_count == half->commit && set->half_count == 1;
+    return is_known ? lowest : commit_quorum_offset(set, durable_ends);
 }
 
-int64_t quorum_commit_end(const struct quorum_set *set,
-                          const int64_t *durable_ends,
-                          int64_t own_first,
-                          int64_t commit_end)
+int64_t quorum_commit_offset(const struct quorum_set *set,
+                             const int64_t *durable_ends,
+                             int64_t epoch_start_offset,
+                             int64_t commit_offset)
 {
-    ASSERT(own_first >= 0);
-    ASSERT(commit_end >= 0);
+    ASSERT(epoch_start_offset >= 0);
+    ASSERT(commit_offset >= 0);
 
     bool is_three = set->half_count == 1 && set->halves[0].voter_count == 3;
     int64_t durable_end = is_three ? durable_of_three(&set->halves[0], durable_ends)
-                                   : durable_above(set, durable_ends, commit_end);
-    bool is_own = durable_end > own_first || MUTANT(commit_counts_old_epoch);
-    if (!is_own || durable_end <= commit_end) {
-        return commit_end;
+                                   : durable_above(set, durable_ends, commit_offset);
+    bool is_current_epoch = durable_end > epoch_start_offset || MUTANT(commit_counts_old_epoch);
+    if (!is_current_epoch || durable_end <= commit_offset) {
+        return commit_offset;
     }
-    ASSERT(durable_end > commit_end); /* QUO-10 */
+    ASSERT(durable_end > commit_offset); /* QUO-10 */
     return durable_end;
 }

@@ -62,19 +62,19 @@
 
 /** Return the highest offset that is durable on W voters of each configuration of @set, or
  * QUORUM_END_UNKNOWN if there is none. @durable_ends is indexed by voter. A leader may acknowledge
- * its own appends up to this offset; for the commit offset, use quorum_commit_end. */
-int64_t quorum_durable_end(const struct quorum_set *set, const int64_t *durable_ends);
+ * its own appends up to this offset; for the commit offset, use quorum_commit_offset. */
+int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durable_ends);
 
 /**
  * Return the leader's new commit offset.
  *
  * @durable_ends holds, for each voter, the offset up to which its log matches the leader's and is
- * durable, or QUORUM_END_UNKNOWN. @own_first is the offset of the leader's epoch-start batch.
- * @commit_end is the current commit offset (at least 0); the result is never lower.
+ * durable, or QUORUM_END_UNKNOWN. @epoch_start_offset is the offset of the leader's epoch-start batch.
+ * @commit_offset is the current commit offset (at least 0); the result is never lower.
  */
-int64_t quorum_commit_end(const struct quorum_set *set,
-                          const int64_t *durable_ends,
-                          int64_t own_first,
-                          int64_t commit_end);
+int64_t quorum_commit_offset(const struct quorum_set *set,
+                             const int64_t *durable_ends,
+                             int64_t epoch_start_offset,
+                             int64_t commit_offset);
 
 #endif /* QUORUM_COMMIT_H */

@@ -7,7 +7,7 @@
 #include "quorum/epoch.h"
 
 /* @role is "voter" or "learner", for the error message. */
-static enum pyr_err check_member(const struct quorum_member *member,
+static enum pyr_err check_member(const struct replica_id *member,
                                  const char *role,
                                  struct pyr_error *reterr)
 {
@@ -24,8 +24,8 @@ static enum pyr_err check_member(const struct quorum_member *member,
 
 /* Check that none of the @count members at @others has the storage id of @member or, if @by_node,
  * its node id. */
-static enum pyr_err check_single(const struct quorum_member *member,
-                                 const struct quorum_member *others,
+static enum pyr_err check_unique(const struct replica_id *member,
+                                 const struct replica_id *others,
                                  int32_t count,
                                  bool by_node,
                                  struct pyr_error *reterr)
@@ -52,12 +52,12 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
     ASSERT(config->rules.voter_count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
-        const struct quorum_member *voter = &config->voters[index];
+        const struct replica_id *voter = &config->voters[index];
         enum pyr_err err = check_member(voter, "voter", reterr);
         if (err != PYR_OK) {
             return err;
         }
-        err = check_single(voter, config->voters, index, true, reterr);
+        err = check_unique(voter, config->voters, index, true, reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "voters");
             return err;
@@ -71,14 +71,14 @@ static enum pyr_err check_learners(const struct quorum_config *config, struct py
     ASSERT(config->learner_count <= QUORUM_LEARNERS_MAX);
 
     for (int32_t index = 0; index < config->learner_count; index++) {
-        const struct quorum_member *learner = &config->learners[index];
+        const struct replica_id *learner = &config->learners[index];
         enum pyr_err err = check_member(learner, "learner", reterr);
         if (err != PYR_OK) {
             return err;
         }
-        err = check_single(learner, config->learners, index, true, reterr);
+        err = check_unique(learner, config->learners, index, true, reterr);
         if (err == PYR_OK) {
-            err = check_single(learner, config->voters, config->rules.voter_count, false, reterr);
+            err = check_unique(learner, config->voters, config->rules.voter_count, false, reterr);
         }
         if (err != PYR_OK) {
             err_wrap(reterr, "learners");

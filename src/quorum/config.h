@@ -32,7 +32,7 @@
 #include "quorum/sizes.h"
 
 /* A replica's identity. */
-struct quorum_member {
+struct replica_id {
     struct node_id node;
     struct storage_id storage;
 };
@@ -41,13 +41,12 @@ struct quorum_member {
 struct quorum_config {
     struct quorum_rules rules; /* rules.voter_count is the number of elements used in `voters`. */
     int32_t learner_count;     /* From 0 to QUORUM_LEARNERS_MAX. */
-    struct quorum_member voters[QUORUM_VOTERS_MAX];
-    struct quorum_member learners[QUORUM_LEARNERS_MAX];
+    struct replica_id voters[QUORUM_VOTERS_MAX];
+    struct replica_id learners[QUORUM_LEARNERS_MAX];
 };
 
 /** Return whether @left and @right have the same node id and storage id. */
-static inline bool quorum_member_equal(const struct quorum_member *left,
-                                       const struct quorum_member *right)
+static inline bool replica_id_equal(const struct replica_id *left, const struct replica_id *right)
 {
     return node_id_equal(left->node, right->node) &&
            storage_id_equal(&left->storage, &right->storage);

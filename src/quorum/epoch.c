@@ -37,7 +37,7 @@ enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *ret_epoch)
     return PYR_OK;
 }
 
-bool epoch_is_credible(int32_t epoch, int32_t own)
+bool epoch_is_plausible(int32_t epoch, int32_t own)
 {
     ASSERT(own == EPOCH_NONE || epoch_is_valid(own));
 
@@ -45,11 +45,11 @@ bool epoch_is_credible(int32_t epoch, int32_t own)
         return false;
     }
     ASSERT(epoch_round(epoch) >= 1);
-    bool is_credible = epoch_round(epoch) - epoch_round(own) <= EPOCH_ROUNDS_AHEAD_MAX;
-    if (is_credible) {
+    bool is_plausible = epoch_round(epoch) - epoch_round(own) <= EPOCH_ROUNDS_AHEAD_MAX;
+    if (is_plausible) {
         ASSERT(epoch_is_valid(epoch)); /* QUO-2 */
     }
-    return is_credible;
+    return is_plausible;
 }
 
 void epoch_put_text(struct text *text, int32_t epoch)
@@ -61,5 +61,5 @@ void epoch_put_text(struct text *text, int32_t epoch)
     } else {
         text_format(text, "invalid epoch %" PRId32, epoch);
     }
-    ASSERT(text->count < text->bytes_room);
+    ASSERT(text->count < text->capacity);
 }

@@ -79,7 +79,7 @@ MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *
 
 /** Return whether @epoch, received in a message, is valid and not implausibly far ahead of @own,
  * the receiver's highest epoch. It may be lower than @own. */
-bool epoch_is_credible(int32_t epoch, int32_t own);
+bool epoch_is_plausible(int32_t epoch, int32_t own);
 
 /** Append @epoch to @text as `round.node`, or `none`. An invalid epoch is printed as a plain
  * number. */

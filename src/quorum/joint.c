@@ -5,7 +5,7 @@
 
 ASSERT_STATIC(QUORUM_MEMBERS_MAX <= UINT8_MAX, "a voter index must fit in a byte");
 
-static int32_t number_of(struct quorum_set *set, const struct quorum_member *member)
+static int32_t find_or_add_voter(struct quorum_set *set, const struct replica_id *member)
 {
     int32_t number = quorum_set_find(set, member);
     if (number != QUORUM_NO_MEMBER) {
@@ -33,7 +33,7 @@ static struct quorum_half half_of(const struct quorum_rules *rules)
         .election = quorum_election(rules),
         .prevote = quorum_prevote(rules),
         .lease = quorum_lease(rules),
-        .reach = quorum_reach(rules),
+        .check_quorum = quorum_voters_to_keep_leading(rules),
         .reads_allowed = quorum_reads_allowed(rules),
     };
 }
@@ -46,13 +46,13 @@ static void add_half(struct quorum_set *set, const struct quorum_config *config)
     const struct quorum_rules *rules = &config->rules;
     struct quorum_half half = half_of(rules);
     for (int32_t index = 0; index < rules->voter_count; index++) {
-        half.members[index] = (uint8_t)number_of(set, &config->voters[index]);
+        half.members[index] = (uint8_t)find_or_add_voter(set, &config->voters[index]);
         ASSERT(half.members[index] < set->member_count);
     }
     if (MUTANT(learner_counts) && config->learner_count > 0) {
-        half.members[half.voter_count++] = (uint8_t)number_of(set, &config->learners[0]);
+        half.members[half.voter_count++] = (uint8_t)find_or_add_voter(set, &config->learners[0]);
         half.lease++; /* Keep the quorum-size assertions from catching this mutant. */
-        half.reach++;
+        half.check_quorum++;
     }
     set->halves[set->half_count] = half;
     set->half_count++;
@@ -75,19 +75,19 @@ void quorum_set_init(struct quorum_set *set,
     ASSERT(set->member_count >= config->rules.voter_count);
 }
 
-/* Remove the voters in @gone from @half. Returns false if @half was left unchanged. */
-static bool half_bury(struct quorum_half *half, uint32_t gone)
+/* Remove the voters in @excluded from @half. Returns false if @half was left unchanged. */
+static bool half_exclude_voters(struct quorum_half *half, uint32_t excluded)
 {
     uint8_t left[QUORUM_VOTERS_MAX] = {0};
     int32_t count = 0;
     ASSERT(half->prevote >= half->write_quorum);
 
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
-        if ((gone >> half->members[voter] & 1) == 0) {
+        if ((excluded >> half->members[voter] & 1) == 0) {
             left[count++] = half->members[voter];
         }
     }
-    if (count == 0 || (count >= half->prevote && !MUTANT(buries_unneeded))) { /* max(E, W) */
+    if (count == 0 || (count >= half->prevote && !MUTANT(force_shrinks_quorum))) { /* max(E, W) */
         return false;
     }
     int32_t write = half->write_quorum < count ? half->write_quorum : count;
@@ -98,14 +98,14 @@ static bool half_bury(struct quorum_half *half, uint32_t gone)
     return true;
 }
 
-bool quorum_set_bury(struct quorum_set *set, uint32_t gone)
+bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded)
 {
     bool is_needed = false;
     ASSERT(set->half_count >= 1);
     ASSERT(set->member_count <= 32);
 
     for (int32_t index = 0; index < set->half_count; index++) {
-        is_needed |= half_bury(&set->halves[index], gone);
+        is_needed |= half_exclude_voters(&set->halves[index], excluded);
     }
     return is_needed;
 }

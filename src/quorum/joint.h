@@ -50,7 +50,7 @@ struct quorum_half {
     int32_t election;
     int32_t prevote;
     int32_t lease;
-    int32_t reach;
+    int32_t check_quorum;
     bool reads_allowed;
     uint8_t members[QUORUM_VOTERS_MAX]; /* The indexes of its voters in the set. */
 };
@@ -60,7 +60,7 @@ struct quorum_set {
     int32_t half_count;   /* 1, or 2 during a membership change. */
     int32_t member_count; /* From 1 to QUORUM_MEMBERS_MAX. */
     struct quorum_half halves[QUORUM_CONFIGURATIONS_MAX];
-    struct quorum_member members[QUORUM_MEMBERS_MAX];
+    struct replica_id members[QUORUM_MEMBERS_MAX];
 };
 
 /** Initialize @set from the validated @config. During a membership change @next is the target
@@ -70,13 +70,12 @@ void quorum_set_init(struct quorum_set *set,
                      const struct quorum_config *next);
 
 /** Return the index of @member in @set, or QUORUM_NO_MEMBER if it is not a voter. */
-static inline int32_t quorum_set_find(const struct quorum_set *set,
-                                      const struct quorum_member *member)
+static inline int32_t quorum_set_find(const struct quorum_set *set, const struct replica_id *member)
 {
     ASSERT(set->member_count <= QUORUM_MEMBERS_MAX);
 
     for (int32_t number = 0; number < set->member_count; number++) {
-        if (quorum_member_equal(&set->members[number], member)) {
+        if (replica_id_equal(&set->members[number], member)) {
             return number;
         }
     }
@@ -94,12 +93,12 @@ static inline bool quorum_set_may_lose(const struct quorum_set *set)
 }
 
 /**
- * Exclude the voters in the bitmask @gone from all quorums of @set, and recompute the quorum sizes
+ * Exclude the voters in the bitmask @excluded from all quorums of @set, and recompute the quorum sizes
  * for the remaining voters, capping W at their number. A configuration is left unchanged if its
  * remaining voters can elect and commit anyway, or if none remain. Returns whether anything
  * changed.
  */
-bool quorum_set_bury(struct quorum_set *set, uint32_t gone);
+bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded);
 
 /** Return whether every configuration of @set allows quorum reads. */
 bool quorum_set_reads_allowed(const struct quorum_set *set);

@@ -16,7 +16,7 @@ static uint64_t confirmed_by(const struct quorum_half *half,
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
         times[voter] = confirmed_ns[half->members[voter]];
     }
-    return quorum_ranked(times, half->voter_count, needed); /* QUO-14 */
+    return quorum_kth_largest(times, half->voter_count, needed); /* QUO-14 */
 }
 
 uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns)
@@ -32,14 +32,14 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
     return earliest;
 }
 
-uint64_t quorum_reach_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns)
+uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns)
 {
     ASSERT(set->half_count >= 1);
 
     uint64_t earliest = UINT64_MAX;
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
-        uint64_t since = confirmed_by(half, confirmed_ns, half->reach);
+        uint64_t since = confirmed_by(half, confirmed_ns, half->check_quorum);
         earliest = since < earliest ? since : earliest; /* QUO-7 */
     }
     return earliest;

@@ -48,6 +48,6 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
 
 /** Return the latest send time confirmed by enough voters for the leader to keep leading
  * (check-quorum), or 0 if there is none. @confirmed_ns is as for quorum_lease_since_ns. */
-uint64_t quorum_reach_since_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
+uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
 
 #endif /* QUORUM_LEASE_H */

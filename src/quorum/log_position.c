@@ -18,7 +18,7 @@ int quorum_position_compare(struct quorum_position left, struct quorum_position 
     return (left.end > right.end) - (left.end < right.end);
 }
 
-bool quorum_candidate_is_level(struct quorum_position candidate, struct quorum_position own)
+bool quorum_candidate_is_up_to_date(struct quorum_position candidate, struct quorum_position own)
 {
     int order = quorum_position_compare(candidate, own);
     ASSERT(order == -quorum_position_compare(own, candidate));
@@ -26,26 +26,26 @@ bool quorum_candidate_is_level(struct quorum_position candidate, struct quorum_p
 }
 
 bool quorum_read_target(const struct quorum_set *set,
-                        const struct quorum_position *answers,
+                        const struct quorum_position *responses,
                         struct quorum_position *ret_target)
 {
     ASSERT(quorum_set_reads_allowed(set)); /* QUO-4 */
 
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
-        int32_t answered = 0;
+        int32_t response_count = 0;
         for (int32_t voter = 0; voter < half->voter_count; voter++) {
-            answered += answers[half->members[voter]].end != QUORUM_END_UNKNOWN;
+            response_count += responses[half->members[voter]].end != QUORUM_END_UNKNOWN;
         }
-        if (answered < half->read_quorum) {
+        if (response_count < half->read_quorum) {
             return false; /* QUO-7 */
         }
     }
     struct quorum_position target = {.epoch = INT32_MIN, .end = 0};
     for (int32_t member = 0; member < set->member_count; member++) {
-        bool has_answered = answers[member].end != QUORUM_END_UNKNOWN;
-        if (has_answered && quorum_position_compare(answers[member], target) > 0) {
-            target = answers[member];
+        bool has_responded = responses[member].end != QUORUM_END_UNKNOWN;
+        if (has_responded && quorum_position_compare(responses[member], target) > 0) {
+            target = responses[member];
         }
     }
     ASSERT(target.epoch != INT32_MIN); /* QUO-13: R is at least 1. */

@@ -47,16 +47,16 @@ int quorum_position_compare(struct quorum_position left, struct quorum_position 
 
 /** Return whether a candidate's log, ending at @candidate, is at least as up to date as the
  * voter's, ending at @own. */
-bool quorum_candidate_is_level(struct quorum_position candidate, struct quorum_position own);
+bool quorum_candidate_is_up_to_date(struct quorum_position candidate, struct quorum_position own);
 
 /**
  * Set @ret_target to the position that a quorum read must wait for. Returns false until R voters of
  * every configuration have responded. @set must allow quorum reads.
  *
- * @answers holds the log position reported by each voter. Recovering replicas do not respond.
+ * @responses holds the log position reported by each voter. Recovering replicas do not respond.
  */
 bool quorum_read_target(const struct quorum_set *set,
-                        const struct quorum_position *answers,
+                        const struct quorum_position *responses,
                         struct quorum_position *ret_target);
 
 /** Append @position to @text as `round.node:offset`. */

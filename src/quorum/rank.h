@@ -19,7 +19,7 @@
 #include "base/limits.h"
 
 /** Return the @rank-th largest of the @count numbers at @values. */
-static inline uint64_t quorum_ranked(const uint64_t *values, int32_t count, int32_t rank)
+static inline uint64_t quorum_kth_largest(const uint64_t *values, int32_t count, int32_t rank)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
     ASSERT(rank >= 1);

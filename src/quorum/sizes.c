@@ -154,17 +154,17 @@ int32_t quorum_lease(const struct quorum_rules *rules)
     return lease;
 }
 
-int32_t quorum_reach(const struct quorum_rules *rules)
+int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
 {
     assert_valid(rules);
 
     /* E <= N - W + 1, so N - E + 1 >= W and already equals max(W, N - E + 1). */
-    int32_t reach = quorum_lease(rules);
-    ASSERT(reach >= rules->write_quorum);
+    int32_t needed = quorum_lease(rules);
+    ASSERT(needed >= rules->write_quorum);
     if (rules->write_quorum == 1 && quorum_is_unclean(rules)) {
-        reach = max_of(reach, quorum_majority(rules));
+        needed = max_of(needed, quorum_majority(rules));
     }
-    ASSERT(reach <= rules->voter_count);
-    ASSERT(reach + quorum_election(rules) > rules->voter_count); /* QUO-5 */
-    return reach;
+    ASSERT(needed <= rules->voter_count);
+    ASSERT(needed + quorum_election(rules) > rules->voter_count); /* QUO-5 */
+    return needed;
 }

@@ -91,6 +91,6 @@ int32_t quorum_lease(const struct quorum_rules *rules);
 
 /** Return how many voters, including itself, a leader must be in contact with to keep leading
  * (check-quorum). */
-int32_t quorum_reach(const struct quorum_rules *rules);
+int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules);
 
 #endif /* QUORUM_SIZES_H */

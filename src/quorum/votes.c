@@ -4,51 +4,51 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-ASSERT_STATIC((int)QUORUM_ANSWER_UNREADABLE < (int)QUORUM_ANSWER_GRANTED,
+ASSERT_STATIC((int)QUORUM_RESPONSE_UNREADABLE < (int)QUORUM_RESPONSE_GRANTED,
               "a definite response must override UNREADABLE");
-ASSERT_STATIC((int)QUORUM_ANSWER_NEVER_HAD_IT < (int)QUORUM_ANSWER_REFUSED,
+ASSERT_STATIC((int)QUORUM_RESPONSE_NEVER_HAD_IT < (int)QUORUM_RESPONSE_REFUSED,
               "a negative response must override a positive one");
 
-static bool is_definite(enum quorum_answer answer)
+static bool is_definite(enum quorum_response response)
 {
-    return answer >= QUORUM_ANSWER_GRANTED;
+    return response >= QUORUM_RESPONSE_GRANTED;
 }
 
-bool quorum_answer_put(const struct quorum_set *set,
-                       enum quorum_answer *answers,
-                       int32_t member,
-                       enum quorum_answer answer)
+bool quorum_record_response(const struct quorum_set *set,
+                            enum quorum_response *responses,
+                            int32_t member,
+                            enum quorum_response response)
 {
     ASSERT(member >= 0); /* QUO-8: only voters are counted. */
     ASSERT(member < set->member_count);
-    ASSERT(answer != QUORUM_ANSWER_NONE);
-    ASSERT(answer <= QUORUM_ANSWER_MAY_HAVE_HAD);
+    ASSERT(response != QUORUM_RESPONSE_NONE);
+    ASSERT(response <= QUORUM_RESPONSE_MAY_HAVE_HAD);
 
-    enum quorum_answer before = answers[member];
-    if (answer > before) {
-        answers[member] = answer;
+    enum quorum_response before = responses[member];
+    if (response > before) {
+        responses[member] = response;
     }
-    ASSERT(answers[member] >= before);
-    return !is_definite(before) || !is_definite(answer) || before == answer;
+    ASSERT(responses[member] >= before);
+    return !is_definite(before) || !is_definite(response) || before == response;
 }
 
-static bool is_positive(enum quorum_answer answer, enum quorum_answer positive)
+static bool is_positive(enum quorum_response response, enum quorum_response positive)
 {
-    ASSERT(positive == QUORUM_ANSWER_GRANTED || positive == QUORUM_ANSWER_NEVER_HAD_IT);
+    ASSERT(positive == QUORUM_RESPONSE_GRANTED || positive == QUORUM_RESPONSE_NEVER_HAD_IT);
 
-    if (MUTANT(refusal_is_positive) && answer >= QUORUM_ANSWER_REFUSED) {
+    if (MUTANT(refusal_is_positive) && response >= QUORUM_RESPONSE_REFUSED) {
         return true;
     }
-    if (MUTANT(unreadable_is_denial) && answer == QUORUM_ANSWER_UNREADABLE) {
+    if (MUTANT(unreadable_is_denial) && response == QUORUM_RESPONSE_UNREADABLE) {
         return true;
     }
-    return answer == positive; /* QUO-11 */
+    return response == positive; /* QUO-11 */
 }
 
 struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     int32_t half,
-                                    const enum quorum_answer *answers,
-                                    enum quorum_answer positive)
+                                    const enum quorum_response *responses,
+                                    enum quorum_response positive)
 {
     ASSERT(half >= 0);
     ASSERT(half < set->half_count);
@@ -56,12 +56,12 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
     const struct quorum_half *voters = &set->halves[half];
     struct quorum_tally tally = {0};
     for (int32_t voter = 0; voter < voters->voter_count; voter++) {
-        enum quorum_answer answer = answers[voters->members[voter]];
-        if (is_positive(answer, positive)) {
+        enum quorum_response response = responses[voters->members[voter]];
+        if (is_positive(response, positive)) {
             tally.positive++;
-        } else if (answer == QUORUM_ANSWER_NONE) {
+        } else if (response == QUORUM_RESPONSE_NONE) {
             tally.open++;
-        } else if (answer == QUORUM_ANSWER_UNREADABLE) {
+        } else if (response == QUORUM_RESPONSE_UNREADABLE) {
             tally.unreadable++;
         } else {
             tally.negative++;
@@ -71,16 +71,16 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
     return tally;
 }
 
-/* Return the result for one configuration that needs @positive positive responses and @answers
+/* Return the result for one configuration that needs @positive positive responses and @responses
  * responses in total. */
 static enum quorum_decision decide_half(struct quorum_tally tally,
                                         int32_t positive,
-                                        int32_t answers)
+                                        int32_t responses)
 {
-    int32_t answered = tally.positive + tally.negative + tally.unreadable;
+    int32_t responded = tally.positive + tally.negative + tally.unreadable;
     ASSERT(positive >= 1);
-    ASSERT(answers >= positive);
-    ASSERT(answers <= answered + tally.open);
+    ASSERT(responses >= positive);
+    ASSERT(responses <= responded + tally.open);
 
     if (tally.positive + tally.open + tally.unreadable < positive) {
         return QUORUM_DECISION_NO;
@@ -88,12 +88,12 @@ static enum quorum_decision decide_half(struct quorum_tally tally,
     if (tally.positive + tally.open < positive) {
         return QUORUM_DECISION_STUCK;
     }
-    bool is_enough = tally.positive >= positive && answered >= answers;
+    bool is_enough = tally.positive >= positive && responded >= responses;
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
 /* Combine the results of two configurations: the worse one wins. */
-static enum quorum_decision both(enum quorum_decision left, enum quorum_decision right)
+static enum quorum_decision combine_decisions(enum quorum_decision left, enum quorum_decision right)
 {
     static const enum quorum_decision worst_first[] = {
         QUORUM_DECISION_NO,
@@ -111,65 +111,65 @@ static enum quorum_decision both(enum quorum_decision left, enum quorum_decision
     return QUORUM_DECISION_YES;
 }
 
-/* Return the result of @answers. Each configuration needs E responses equal to @positive and, if
+/* Return the result of @responses. Each configuration needs E responses equal to @positive and, if
  * @is_prevote, max(E, W) responses in total. */
 static enum quorum_decision decide(const struct quorum_set *set,
-                                   const enum quorum_answer *answers,
-                                   enum quorum_answer positive,
+                                   const enum quorum_response *responses,
+                                   enum quorum_response positive,
                                    bool is_prevote)
 {
     ASSERT(set->half_count >= 1);
 
     enum quorum_decision decision = QUORUM_DECISION_YES;
     for (int32_t half = 0; half < set->half_count; half++) {
-        struct quorum_tally tally = quorum_tally_of(set, half, answers, positive);
+        struct quorum_tally tally = quorum_tally_of(set, half, responses, positive);
         int32_t election = set->halves[half].election;
         int32_t needed = is_prevote ? set->halves[half].prevote : election;
-        decision = both(decision, decide_half(tally, election, needed));
+        decision = combine_decisions(decision, decide_half(tally, election, needed));
     }
     return decision;
 }
 
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
-                                           const enum quorum_answer *answers)
+                                           const enum quorum_response *responses)
 {
-    return decide(set, answers, QUORUM_ANSWER_GRANTED, true);
+    return decide(set, responses, QUORUM_RESPONSE_GRANTED, true);
 }
 
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
-                                            const enum quorum_answer *answers)
+                                            const enum quorum_response *responses)
 {
-    return decide(set, answers, QUORUM_ANSWER_GRANTED, false);
+    return decide(set, responses, QUORUM_RESPONSE_GRANTED, false);
 }
 
 enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
-                                           const enum quorum_answer *answers)
+                                           const enum quorum_response *responses)
 {
-    return decide(set, answers, QUORUM_ANSWER_NEVER_HAD_IT, false);
+    return decide(set, responses, QUORUM_RESPONSE_NEVER_HAD_IT, false);
 }
 
-bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer *answers)
+bool quorum_all_responded(const struct quorum_set *set, const enum quorum_response *responses)
 {
     int32_t open = 0;
     for (int32_t member = 0; member < set->member_count; member++) {
-        open += answers[member] == QUORUM_ANSWER_NONE;
+        open += responses[member] == QUORUM_RESPONSE_NONE;
     }
     return open == 0;
 }
 
-bool quorum_enough_heard(const struct quorum_set *set, const enum quorum_answer *answers)
+bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses)
 {
     bool is_enough = true;
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
-        int32_t heard = 0;
+        int32_t responded = 0;
         for (int32_t voter = 0; voter < half->voter_count; voter++) {
-            heard += answers[half->members[voter]] != QUORUM_ANSWER_NONE;
+            responded += responses[half->members[voter]] != QUORUM_RESPONSE_NONE;
         }
         if (half->voter_count > 1) {
             ASSERT(half->prevote > 1); /* At least one response must come from another replica. */
         }
-        is_enough = is_enough && heard >= half->prevote; /* QUO-7 */
+        is_enough = is_enough && responded >= half->prevote; /* QUO-7 */
     }
     return is_enough;
 }

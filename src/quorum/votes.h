@@ -45,14 +45,14 @@
 #include "quorum/joint.h"
 
 /* A voter's response, in ascending order of precedence. */
-enum quorum_answer {
-    QUORUM_ANSWER_NONE = 0,
+enum quorum_response {
+    QUORUM_RESPONSE_NONE = 0,
     /* The voter cannot say: its data is damaged or it is still recovering. */
-    QUORUM_ANSWER_UNREADABLE,
-    QUORUM_ANSWER_GRANTED,      /* For votes. */
-    QUORUM_ANSWER_NEVER_HAD_IT, /* For absence queries. */
-    QUORUM_ANSWER_REFUSED,      /* For votes. */
-    QUORUM_ANSWER_MAY_HAVE_HAD, /* For absence queries; also used if the voter has the entry. */
+    QUORUM_RESPONSE_UNREADABLE,
+    QUORUM_RESPONSE_GRANTED,      /* For votes. */
+    QUORUM_RESPONSE_NEVER_HAD_IT, /* For absence queries. */
+    QUORUM_RESPONSE_REFUSED,      /* For votes. */
+    QUORUM_RESPONSE_MAY_HAVE_HAD, /* For absence queries; also used if the voter has the entry. */
 };
 
 /* The result of a tally. */
@@ -71,35 +71,35 @@ struct quorum_tally {
     int32_t open; /* No response yet. */
 };
 
-/** Record the response of voter @member in @answers. Returns false if it contradicts that voter's
+/** Record the response of voter @member in @responses. Returns false if it contradicts that voter's
  * earlier response, which means the voter is faulty. */
-bool quorum_answer_put(const struct quorum_set *set,
-                       enum quorum_answer *answers,
-                       int32_t member,
-                       enum quorum_answer answer);
+bool quorum_record_response(const struct quorum_set *set,
+                            enum quorum_response *responses,
+                            int32_t member,
+                            enum quorum_response response);
 
-/** Count the @answers from the voters of configuration @half of @set. @positive is the response
+/** Count the @responses from the voters of configuration @half of @set. @positive is the response
  * that counts as yes. */
 struct quorum_tally quorum_tally_of(const struct quorum_set *set,
                                     int32_t half,
-                                    const enum quorum_answer *answers,
-                                    enum quorum_answer positive);
+                                    const enum quorum_response *responses,
+                                    enum quorum_response positive);
 
 /** Return the result of a pre-vote: whether the candidate may start a real election. */
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
-                                           const enum quorum_answer *answers);
+                                           const enum quorum_response *responses);
 
-/** Return the result of an election. If the candidate is a voter, its own vote is in @answers once
+/** Return the result of an election. If the candidate is a voter, its own vote is in @responses once
  * its promised epoch is durable. */
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
-                                            const enum quorum_answer *answers);
+                                            const enum quorum_response *responses);
 
 /** Return whether the responses prove that an entry was never committed and may be dropped. */
 enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
-                                           const enum quorum_answer *answers);
+                                           const enum quorum_response *responses);
 
 /** Return whether every voter of @set has responded. */
-bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer *answers);
+bool quorum_all_responded(const struct quorum_set *set, const enum quorum_response *responses);
 
 /**
  * Return whether enough voters have responded for a restarted replica to participate again.
@@ -108,6 +108,6 @@ bool quorum_all_answered(const struct quorum_set *set, const enum quorum_answer 
  * been part of before its disk was rolled back. Any response counts, including its own. With more
  * than one voter, max(E, W) > 1, so at least one response comes from another replica.
  */
-bool quorum_enough_heard(const struct quorum_set *set, const enum quorum_answer *answers);
+bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses);
 
 #endif /* QUORUM_VOTES_H */

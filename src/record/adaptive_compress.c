@@ -21,25 +21,26 @@ bool adaptive_should_try(struct adaptive *adaptive, size_t bytes)
     return true;
 }
 
-size_t adaptive_room(size_t bytes)
+size_t adaptive_output_limit(size_t bytes)
 {
     ASSERT(bytes >= ADAPTIVE_BYTES_MIN);
-    size_t room = bytes - bytes / ADAPTIVE_SAVED_SHARE;
-    ASSERT(room < bytes);
-    return room;
+    size_t limit = bytes - bytes / ADAPTIVE_SAVING_DIVISOR;
+    ASSERT(limit < bytes);
+    return limit;
 }
 
-bool adaptive_learn(struct adaptive *adaptive,
-                    size_t bytes,
-                    size_t packed_bytes,
-                    uint64_t duration_ns)
+bool adaptive_record_attempt(struct adaptive *adaptive,
+                             size_t bytes,
+                             size_t compressed_bytes,
+                             uint64_t duration_ns)
 {
     ASSERT(bytes >= ADAPTIVE_BYTES_MIN);
     ASSERT(adaptive->skip_left == 0);
     /* adaptive_should_try came first. */
     ASSERT(adaptive->counters.tried < adaptive->counters.batches);
 
-    bool is_kept = packed_bytes > 0 && packed_bytes <= adaptive_room(bytes); /* REC-7 */
+    bool is_kept =
+        compressed_bytes > 0 && compressed_bytes <= adaptive_output_limit(bytes); /* REC-7 */
     if (is_kept) {
         adaptive->backoff = 0;
         adaptive->counters.kept++;
@@ -51,7 +52,7 @@ bool adaptive_learn(struct adaptive *adaptive,
     }
     adaptive->counters.tried++;
     adaptive->counters.bytes_in += bytes;
-    adaptive->counters.bytes_out += is_kept ? packed_bytes : bytes;
+    adaptive->counters.bytes_out += is_kept ? compressed_bytes : bytes;
     adaptive->counters.duration_ns += duration_ns;
     return is_kept;
 }

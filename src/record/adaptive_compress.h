@@ -22,8 +22,8 @@
 
 enum {
     ADAPTIVE_BYTES_MIN = 1024,
-    ADAPTIVE_SAVED_SHARE = 8, /* Compression must save at least 1/8. */
-    ADAPTIVE_BACKOFF_MAX = 6, /* 1 in 2^6 = 64. */
+    ADAPTIVE_SAVING_DIVISOR = 8, /* Compression must save at least 1/8. */
+    ADAPTIVE_BACKOFF_MAX = 6,    /* 1 in 2^6 = 64. */
 };
 
 /* Counters for metrics. */
@@ -48,18 +48,18 @@ struct adaptive {
 bool adaptive_should_try(struct adaptive *adaptive, size_t bytes);
 
 /** Return the largest compressed size worth keeping for @bytes of input. Use it as the output
- * capacity of compress_pack, which then stops early. */
-size_t adaptive_room(size_t bytes);
+ * capacity of compress_encode, which then stops early. */
+size_t adaptive_output_limit(size_t bytes);
 
 /**
  * Record the result of a compression attempt, and return whether to keep the compressed batch.
  *
- * @packed_bytes is 0 if the output exceeded adaptive_room(). @duration_ns is the time that the
+ * @compressed_bytes is 0 if the output exceeded adaptive_output_limit(). @duration_ns is the time that the
  * attempt took.
  */
-bool adaptive_learn(struct adaptive *adaptive,
-                    size_t bytes,
-                    size_t packed_bytes,
-                    uint64_t duration_ns);
+bool adaptive_record_attempt(struct adaptive *adaptive,
+                             size_t bytes,
+                             size_t compressed_bytes,
+                             uint64_t duration_ns);
 
 #endif /* RECORD_ADAPTIVE_COMPRESS_H */

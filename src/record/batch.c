@@ -105,7 +105,7 @@ static uint32_t crc_compute(const uint8_t *data, size_t bytes)
 
 /* Check that the offsets and counts in @header are consistent. Empty batches and offset gaps are
  * allowed, because compaction produces both. */
-static enum pyr_err counts_check(const struct batch_header *header, struct pyr_error *reterr)
+static enum pyr_err check_counts(const struct batch_header *header, struct pyr_error *reterr)
 {
     if (header->base_offset < 0 || header->last_offset_delta < 0 ||
         header->base_offset > INT64_MAX - 1 - header->last_offset_delta) {
@@ -123,7 +123,7 @@ static enum pyr_err counts_check(const struct batch_header *header, struct pyr_e
     ASSERT(header->record_count >= 0);
     int64_t records_bytes = (int64_t)header->bytes - BATCH_HEADER_BYTES;
     if (batch_codec(header) != BATCH_CODEC_NONE) {
-        records_bytes = BATCH_UNPACKED_BYTES_MAX;
+        records_bytes = BATCH_DECOMPRESSED_BYTES_MAX;
     }
     if (header->record_count > records_bytes / BATCH_RECORD_BYTES_MIN) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -162,7 +162,7 @@ enum pyr_err batch_verify(struct bytes data,
                        "control batch is compressed with %s, which is not allowed",
                        batch_codec_name(batch_codec(header)));
     }
-    return counts_check(header, reterr);
+    return check_counts(header, reterr);
 }
 
 enum pyr_err batch_check_produced(const struct batch_header *header, struct pyr_error *reterr)

@@ -35,7 +35,7 @@ void builder_init(struct builder *builder, struct bytes_mut memory)
         .used = BATCH_HEADER_BYTES,
         .max_timestamp = -1,
         .last_offset_delta = -1,
-        .kept_offset_delta = -1,
+        .original_offset_delta = -1,
     };
 }
 
@@ -48,7 +48,7 @@ void builder_init_from(struct builder *builder,
 
     builder_init(builder, memory);
     builder->base_timestamp = header->base_timestamp;
-    builder->kept_offset_delta = header->last_offset_delta;
+    builder->original_offset_delta = header->last_offset_delta;
     builder->attributes = header->attributes & (uint16_t) ~(BATCH_ATTRIBUTE_CODEC_MASK);
     /* With LogAppendTime, the max timestamp applies to every record, so it must be preserved. */
     if (batch_has_append_time(header)) {
@@ -59,14 +59,14 @@ void builder_init_from(struct builder *builder,
 /* Write @value as a zigzag varint, and return the position after it. */
 static inline uint8_t *put_varint(uint8_t *out, int64_t value)
 {
-    uint64_t folded = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
-    if (folded < 0x80) {
-        *out = (uint8_t)folded;
+    uint64_t zigzag = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
+    if (zigzag < 0x80) {
+        *out = (uint8_t)zigzag;
         return out + 1;
     }
-    if (folded < 0x4000) {
-        out[0] = (uint8_t)(folded | 0x80);
-        out[1] = (uint8_t)(folded >> 7);
+    if (zigzag < 0x4000) {
+        out[0] = (uint8_t)(zigzag | 0x80);
+        out[1] = (uint8_t)(zigzag >> 7);
         return out + 2;
     }
     return out + varint_put(out, value);
@@ -119,10 +119,10 @@ static enum pyr_err too_large(const struct builder *builder, size_t bytes, struc
 }
 
 /* Update the builder's counters for a record that ends at position @used. */
-static inline void record_count_in(struct builder *builder,
-                                   size_t used,
-                                   int32_t offset_delta,
-                                   int64_t timestamp)
+static inline void account_record(struct builder *builder,
+                                  size_t used,
+                                  int32_t offset_delta,
+                                  int64_t timestamp)
 {
     ASSERT(used > builder->used);
     ASSERT(used <= builder->capacity);
@@ -142,7 +142,8 @@ enum pyr_err builder_add(struct builder *builder,
 {
     ASSERT(builder->used <= builder->capacity);
     ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
-    ASSERT(builder->kept_offset_delta < 0); /* A rewritten batch accepts only encoded records. */
+    ASSERT(builder->original_offset_delta <
+           0); /* A rewritten batch accepts only encoded records. */
     ASSERT(record->headers || record->header_count == 0);
 
     int64_t base_timestamp =
@@ -175,7 +176,7 @@ enum pyr_err builder_add(struct builder *builder,
 
     ASSERT(out == builder->data + builder->used + bytes);
     builder->base_timestamp = base_timestamp;
-    record_count_in(builder, builder->used + bytes, offset_delta, record->timestamp);
+    account_record(builder, builder->used + bytes, offset_delta, record->timestamp);
     return PYR_OK;
 }
 
@@ -193,7 +194,7 @@ enum pyr_err builder_add_encoded(struct builder *builder,
         return too_large(builder, encoded.count, reterr);
     }
     memcpy(builder->data + builder->used, encoded.data, encoded.count);
-    record_count_in(builder, builder->used + encoded.count, offset_delta, timestamp);
+    account_record(builder, builder->used + encoded.count, offset_delta, timestamp);
     return PYR_OK;
 }
 
@@ -237,57 +238,57 @@ size_t builder_record_bytes_max(const struct record *record)
 }
 
 static struct batch_header header_compose(const struct builder *builder,
-                                          const struct batch_stamp *stamp,
+                                          const struct batch_identity *identity,
                                           enum batch_codec codec)
 {
     ASSERT((builder->attributes & BATCH_ATTRIBUTE_CODEC_MASK) == 0);
     int32_t last_offset_delta = builder->last_offset_delta;
-    if (last_offset_delta < builder->kept_offset_delta) {
-        last_offset_delta = builder->kept_offset_delta;
+    if (last_offset_delta < builder->original_offset_delta) {
+        last_offset_delta = builder->original_offset_delta;
     }
     ASSERT(last_offset_delta >= 0);
     ASSERT(builder->record_count - 1 <= last_offset_delta); /* REC-1 */
 
     uint16_t attributes = builder->attributes | (uint16_t)codec;
-    if (stamp->is_transactional) {
+    if (identity->is_transactional) {
         attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
     }
     return (struct batch_header){
-        .base_offset = stamp->base_offset,
-        .epoch = stamp->epoch,
+        .base_offset = identity->base_offset,
+        .epoch = identity->epoch,
         .attributes = attributes,
         .last_offset_delta = last_offset_delta,
         .base_timestamp = builder->base_timestamp,
         .max_timestamp = builder->max_timestamp,
-        .producer_id = stamp->producer_id,
-        .producer_epoch = stamp->producer_epoch,
-        .base_sequence = stamp->base_sequence,
+        .producer_id = identity->producer_id,
+        .producer_epoch = identity->producer_epoch,
+        .base_sequence = identity->base_sequence,
         .record_count = builder->record_count,
     };
 }
 
-struct bytes_mut builder_seal(struct builder *builder, const struct batch_stamp *stamp)
+struct bytes_mut builder_seal(struct builder *builder, const struct batch_identity *identity)
 {
     ASSERT(builder->used >= BATCH_HEADER_BYTES);
     ASSERT(builder->used <= builder->capacity);
 
-    struct batch_header header = header_compose(builder, stamp, BATCH_CODEC_NONE);
+    struct batch_header header = header_compose(builder, identity, BATCH_CODEC_NONE);
     struct bytes_mut batch = {.data = builder->data, .count = builder->used};
     batch_seal(batch, &header);
     return batch;
 }
 
-void builder_seal_packed(const struct builder *builder,
-                         const struct batch_stamp *stamp,
-                         enum batch_codec codec,
-                         struct bytes_mut packed)
+void builder_seal_compressed(const struct builder *builder,
+                             const struct batch_identity *identity,
+                             enum batch_codec codec,
+                             struct bytes_mut compressed)
 {
     ASSERT(codec != BATCH_CODEC_NONE);
     ASSERT(codec <= BATCH_CODEC_ZSTD);
     ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1: never compressed. */
-    ASSERT(packed.data != builder->data);
-    ASSERT(packed.count > BATCH_HEADER_BYTES);
+    ASSERT(compressed.data != builder->data);
+    ASSERT(compressed.count > BATCH_HEADER_BYTES);
 
-    struct batch_header header = header_compose(builder, stamp, codec);
-    batch_seal(packed, &header);
+    struct batch_header header = header_compose(builder, identity, codec);
+    batch_seal(compressed, &header);
 }

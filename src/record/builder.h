@@ -13,7 +13,7 @@
  *   record   | length | attributes | timestamp delta | offset delta | key | value | headers |
  *
  * To make a compressed batch, compress builder_records() into another buffer, after 61 reserved
- * bytes, and call builder_seal_packed to write the header there.
+ * bytes, and call builder_seal_compressed to write the header there.
  *
  * Not thread-safe. See docs/reference/formats/batch.md.
  *
@@ -49,8 +49,8 @@ struct record {
     size_t header_count;
 };
 
-/* Header fields that do not depend on the records. Initialize with BATCH_STAMP_NONE. */
-struct batch_stamp {
+/* Header fields that do not depend on the records. Initialize with BATCH_IDENTITY_NONE. */
+struct batch_identity {
     int64_t producer_id; /* -1 if there is no producer ID. */
     int16_t producer_epoch;
     int32_t base_sequence;
@@ -59,11 +59,11 @@ struct batch_stamp {
     bool is_transactional;
 };
 
-#define BATCH_STAMP_NONE                                      \
-    ((struct batch_stamp){.producer_id = BATCH_PRODUCER_NONE, \
-                          .producer_epoch = -1,               \
-                          .base_sequence = -1,                \
-                          .epoch = -1})
+#define BATCH_IDENTITY_NONE                                      \
+    ((struct batch_identity){.producer_id = BATCH_PRODUCER_NONE, \
+                             .producer_epoch = -1,               \
+                             .base_sequence = -1,                \
+                             .epoch = -1})
 
 /* A batch under construction. Callers may read the fields, but must not modify them. */
 struct builder {
@@ -73,9 +73,9 @@ struct builder {
     int64_t base_timestamp;
     int64_t max_timestamp;
     int32_t record_count;
-    int32_t last_offset_delta; /* Offset delta of the last record added; -1 if empty. */
-    int32_t kept_offset_delta; /* Last offset delta of the batch being rewritten, or -1. */
-    uint16_t attributes;       /* Attribute flags, such as the control flag. */
+    int32_t last_offset_delta;     /* Offset delta of the last record added; -1 if empty. */
+    int32_t original_offset_delta; /* Last offset delta of the batch being rewritten, or -1. */
+    uint16_t attributes;           /* Attribute flags, such as the control flag. */
 };
 
 /** Start a batch in @memory, which must hold at least BATCH_HEADER_BYTES and stay valid until the
@@ -137,13 +137,13 @@ size_t builder_record_bytes_max(const struct record *record);
 
 /** Seal the batch in place and return it. The builder must be initialized again before reuse. Only
  * a batch started with builder_init_from may be empty. */
-struct bytes_mut builder_seal(struct builder *builder, const struct batch_stamp *stamp);
+struct bytes_mut builder_seal(struct builder *builder, const struct batch_identity *identity);
 
-/** Seal a compressed batch by writing the header into the first BATCH_HEADER_BYTES of @packed. The
- * rest of @packed must be builder_records() compressed with @codec. */
-void builder_seal_packed(const struct builder *builder,
-                         const struct batch_stamp *stamp,
-                         enum batch_codec codec,
-                         struct bytes_mut packed);
+/** Seal a compressed batch by writing the header into the first BATCH_HEADER_BYTES of @compressed. The
+ * rest of @compressed must be builder_records() compressed with @codec. */
+void builder_seal_compressed(const struct builder *builder,
+                             const struct batch_identity *identity,
+                             enum batch_codec codec,
+                             struct bytes_mut compressed);
 
 #endif /* RECORD_BUILDER_H */

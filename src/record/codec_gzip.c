@@ -27,10 +27,10 @@ enum {
     TRAILER_BYTES_AT_END = 4, /* The uncompressed size, modulo 2^32. */
 };
 
-ASSERT_STATIC(BATCH_UNPACKED_BYTES_MAX <= UINT32_MAX,
+ASSERT_STATIC(BATCH_DECOMPRESSED_BYTES_MAX <= UINT32_MAX,
               "the size limit must fit in the gzip trailer's 32-bit field");
 
-static void *workspace_take(void *opaque, unsigned count, unsigned bytes_each)
+static void *workspace_alloc(void *opaque, unsigned count, unsigned bytes_each)
 {
     struct bytes_mut *left = opaque;
     ASSERT(left->data);
@@ -39,13 +39,13 @@ static void *workspace_take(void *opaque, unsigned count, unsigned bytes_each)
     if (bytes > left->count) {
         return NULL;
     }
-    void *taken = left->data;
+    void *memory = left->data;
     left->data += bytes;
     left->count -= (size_t)bytes;
-    return taken;
+    return memory;
 }
 
-static void workspace_give(void *opaque, void *address)
+static void workspace_free(void *opaque, void *address)
 {
     (void)opaque;
     (void)address;
@@ -56,38 +56,38 @@ static size_t gzip_workspace_bytes(void)
     return WORKSPACE_BYTES;
 }
 
-static enum pyr_err gzip_bytes_max(struct bytes packed,
+static enum pyr_err gzip_bytes_max(struct bytes compressed,
                                    uint64_t *ret_bytes,
                                    bool *ret_is_exact,
                                    struct pyr_error *reterr)
 {
-    if (packed.count < MEMBER_BYTES_MIN) {
+    if (compressed.count < MEMBER_BYTES_MIN) {
         return err_set(reterr, PYR_ERR_CORRUPT, "gzip data is truncated after %zu bytes",
-                       packed.count);
+                       compressed.count);
     }
-    *ret_bytes = get_le32(packed.data + packed.count - TRAILER_BYTES_AT_END);
+    *ret_bytes = get_le32(compressed.data + compressed.count - TRAILER_BYTES_AT_END);
     *ret_is_exact = true;
     return PYR_OK;
 }
 
-static enum pyr_err gzip_unpack(struct bytes packed,
-                                struct bytes_mut workspace,
-                                struct bytes_mut out,
-                                size_t *ret_bytes,
-                                struct pyr_error *reterr)
+static enum pyr_err gzip_decompress(struct bytes compressed,
+                                    struct bytes_mut workspace,
+                                    struct bytes_mut out,
+                                    size_t *ret_bytes,
+                                    struct pyr_error *reterr)
 {
     ASSERT(workspace.count >= WORKSPACE_BYTES);
-    ASSERT(packed.count <= UINT32_MAX);
+    ASSERT(compressed.count <= UINT32_MAX);
     ASSERT(out.count <= UINT32_MAX);
 
     struct bytes_mut left = workspace;
     z_stream stream = {
-        .next_in = packed.data,
-        .avail_in = (unsigned)packed.count,
+        .next_in = compressed.data,
+        .avail_in = (unsigned)compressed.count,
         .next_out = out.data,
         .avail_out = (unsigned)out.count,
-        .zalloc = workspace_take,
-        .zfree = workspace_give,
+        .zalloc = workspace_alloc,
+        .zfree = workspace_free,
         .opaque = &left,
     };
     int status = inflateInit2(&stream, WINDOW_BITS);
@@ -115,8 +115,8 @@ static enum pyr_err gzip_unpack(struct bytes packed,
                    "data is corrupt or truncated after %zu bytes of output", bytes);
 }
 
-const struct codec_row codec_row_gzip = {
+const struct codec_ops codec_ops_gzip = {
     .workspace_bytes = gzip_workspace_bytes,
     .bytes_max = gzip_bytes_max,
-    .unpack = gzip_unpack,
+    .decompress = gzip_decompress,
 };

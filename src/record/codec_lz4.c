@@ -33,9 +33,9 @@ enum {
     FLG_BLOCK_CHECKSUM = 0x10,
     FLG_CONTENT_BYTES = 0x08,
     FLG_CONTENT_CHECKSUM = 0x04,
-    FLG_REFUSED_MASK = 0x03, /* The reserved bit and the dictionary bit are not supported. */
+    FLG_UNSUPPORTED_MASK = 0x03, /* The reserved bit and the dictionary bit are not supported. */
 
-    BD_REFUSED_MASK = 0x8f,
+    BD_RESERVED_MASK = 0x8f,
     BD_SHIFT = 4,
     BD_MIN = 4, /* 64 KiB; each step multiplies the size by four. */
 
@@ -48,13 +48,13 @@ enum {
     BLOCK_PREFIX_BYTES = 4,
     CHECKSUM_BYTES = 4,
     WINDOW_BYTES = 64 * 1024,
-    PACK_BLOCK_BYTES = 64 * 1024,
+    COMPRESS_BLOCK_BYTES = 64 * 1024,
     EXPANSION_MAX = 255, /* Maximum compression ratio of an LZ4 block. */
 };
 
 /* State for parsing a frame. */
 struct frame {
-    struct bytes packed;
+    struct bytes compressed;
     size_t position; /* Position of the next block in the input. */
     uint8_t flags;
     size_t block_bytes_max;
@@ -74,42 +74,43 @@ static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 }
 
 /* Return the header checksum byte for the frame descriptor @data. */
-static uint8_t header_check(const uint8_t *data, size_t count)
+static uint8_t header_checksum(const uint8_t *data, size_t count)
 {
     ASSERT(count >= HEADER_BYTES_MIN - MAGIC_BYTES - 1);
     ASSERT(count <= HEADER_BYTES_MAX - MAGIC_BYTES - 1);
     return (uint8_t)(checksum_xxh32((struct bytes){.data = data, .count = count}) >> 8);
 }
 
-static enum pyr_err frame_open(struct bytes packed,
+static enum pyr_err frame_open(struct bytes compressed,
                                struct frame *ret_frame,
                                struct pyr_error *reterr)
 {
-    if (packed.count < HEADER_BYTES_MIN || get_le32(packed.data) != LZ4_MAGIC) {
+    if (compressed.count < HEADER_BYTES_MIN || get_le32(compressed.data) != LZ4_MAGIC) {
         return corrupt(reterr, "not an LZ4 frame");
     }
-    uint8_t flags = packed.data[FLG_POSITION];
-    uint8_t descriptor = packed.data[BD_POSITION];
-    if ((flags & FLG_VERSION_MASK) != FLG_VERSION || (flags & FLG_REFUSED_MASK) ||
-        (descriptor & BD_REFUSED_MASK) || descriptor >> BD_SHIFT < BD_MIN) {
+    uint8_t flags = compressed.data[FLG_POSITION];
+    uint8_t descriptor = compressed.data[BD_POSITION];
+    if ((flags & FLG_VERSION_MASK) != FLG_VERSION || (flags & FLG_UNSUPPORTED_MASK) ||
+        (descriptor & BD_RESERVED_MASK) || descriptor >> BD_SHIFT < BD_MIN) {
         return corrupt(reterr, "unsupported frame version or flags");
     }
     size_t header_bytes = flags & FLG_CONTENT_BYTES ? HEADER_BYTES_MAX : HEADER_BYTES_MIN;
-    if (packed.count < header_bytes) {
+    if (compressed.count < header_bytes) {
         return corrupt(reterr, "frame header is truncated");
     }
-    const uint8_t *described = packed.data + FLG_POSITION;
+    const uint8_t *described = compressed.data + FLG_POSITION;
     size_t described_bytes = header_bytes - MAGIC_BYTES - 1;
-    if (packed.data[header_bytes - 1] != header_check(described, described_bytes)) {
+    if (compressed.data[header_bytes - 1] != header_checksum(described, described_bytes)) {
         return corrupt(reterr, "frame header checksum mismatch");
     }
-    ASSERT(header_bytes <= packed.count);
+    ASSERT(header_bytes <= compressed.count);
     *ret_frame = (struct frame){
-        .packed = packed,
+        .compressed = compressed,
         .position = header_bytes,
         .flags = flags,
         .block_bytes_max = (size_t)WINDOW_BYTES << 2 * ((descriptor >> BD_SHIFT) - BD_MIN),
-        .content_bytes = flags & FLG_CONTENT_BYTES ? get_le64(packed.data + CONTENT_POSITION) : 0,
+        .content_bytes =
+            flags & FLG_CONTENT_BYTES ? get_le64(compressed.data + CONTENT_POSITION) : 0,
     };
     return PYR_OK;
 }
@@ -119,13 +120,13 @@ static enum pyr_err frame_next(struct frame *frame,
                                struct block *ret_block,
                                struct pyr_error *reterr)
 {
-    ASSERT(frame->position <= frame->packed.count);
+    ASSERT(frame->position <= frame->compressed.count);
 
-    size_t rest = frame->packed.count - frame->position;
+    size_t rest = frame->compressed.count - frame->position;
     if (rest < BLOCK_PREFIX_BYTES) {
         return corrupt(reterr, "frame is truncated between blocks");
     }
-    const uint8_t *at = frame->packed.data + frame->position;
+    const uint8_t *at = frame->compressed.data + frame->position;
     uint32_t prefix = get_le32(at);
     if (prefix == 0) {
         frame->position += BLOCK_PREFIX_BYTES;
@@ -142,7 +143,7 @@ static enum pyr_err frame_next(struct frame *frame,
         return corrupt(reterr, "block checksum mismatch");
     }
     frame->position += BLOCK_PREFIX_BYTES + count + trailer;
-    ASSERT(frame->position <= frame->packed.count);
+    ASSERT(frame->position <= frame->compressed.count);
     *ret_block = (struct block){.data = data, .is_stored = (prefix & LZ4_STORED) != 0};
     return PYR_OK;
 }
@@ -152,9 +153,9 @@ static enum pyr_err frame_close(const struct frame *frame,
                                 struct bytes content,
                                 struct pyr_error *reterr)
 {
-    ASSERT(frame->position <= frame->packed.count);
+    ASSERT(frame->position <= frame->compressed.count);
     ASSERT(content.data);
-    size_t rest = frame->packed.count - frame->position;
+    size_t rest = frame->compressed.count - frame->position;
     size_t trailer = frame->flags & FLG_CONTENT_CHECKSUM ? CHECKSUM_BYTES : 0;
     if (rest < trailer) {
         return corrupt(reterr, "content checksum is truncated");
@@ -162,7 +163,7 @@ static enum pyr_err frame_close(const struct frame *frame,
     if (rest > trailer) {
         return corrupt(reterr, "trailing bytes after the frame");
     }
-    const uint8_t *check = frame->packed.data + frame->position;
+    const uint8_t *check = frame->compressed.data + frame->position;
     if (trailer > 0 && get_le32(check) != checksum_xxh32(content)) {
         return corrupt(reterr, "content checksum mismatch");
     }
@@ -173,20 +174,20 @@ static enum pyr_err frame_close(const struct frame *frame,
 }
 
 /* Decompress @block into @out at position @used. Returns the decompressed size, or -1 on error. */
-static int block_unpack(const struct frame *frame,
-                        const struct block *block,
-                        struct bytes_mut out,
-                        size_t used)
+static int block_decompress(const struct frame *frame,
+                            const struct block *block,
+                            struct bytes_mut out,
+                            size_t used)
 {
     ASSERT(used <= out.count);
     ASSERT(!block->is_end);
     ASSERT(block->data.count <= frame->block_bytes_max);
-    size_t room = out.count - used;
-    if (room > frame->block_bytes_max) {
-        room = frame->block_bytes_max;
+    size_t capacity = out.count - used;
+    if (capacity > frame->block_bytes_max) {
+        capacity = frame->block_bytes_max;
     }
     if (block->is_stored) {
-        if (block->data.count > room) {
+        if (block->data.count > capacity) {
             return -1;
         }
         memcpy(out.data + used, block->data.data, block->data.count);
@@ -195,10 +196,10 @@ static int block_unpack(const struct frame *frame,
     const char *source = (const char *)block->data.data;
     char *target = (char *)out.data + used;
     if (frame->flags & FLG_INDEPENDENT) {
-        return LZ4_decompress_safe(source, target, (int)block->data.count, (int)room);
+        return LZ4_decompress_safe(source, target, (int)block->data.count, (int)capacity);
     }
     size_t window = used < WINDOW_BYTES ? used : WINDOW_BYTES;
-    return LZ4_decompress_safe_usingDict(source, target, (int)block->data.count, (int)room,
+    return LZ4_decompress_safe_usingDict(source, target, (int)block->data.count, (int)capacity,
                                          target - window, (int)window);
 }
 
@@ -207,13 +208,13 @@ static size_t lz4_workspace_bytes(void)
     return 0;
 }
 
-static enum pyr_err lz4_bytes_max(struct bytes packed,
+static enum pyr_err lz4_bytes_max(struct bytes compressed,
                                   uint64_t *ret_bytes,
                                   bool *ret_is_exact,
                                   struct pyr_error *reterr)
 {
     struct frame frame = {.position = 0};
-    enum pyr_err err = frame_open(packed, &frame, reterr);
+    enum pyr_err err = frame_open(compressed, &frame, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -232,22 +233,22 @@ static enum pyr_err lz4_bytes_max(struct bytes packed,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(frame.position <= packed.count);
+    ASSERT(frame.position <= compressed.count);
     *ret_bytes = bytes;
     *ret_is_exact = false;
     return PYR_OK;
 }
 
-static enum pyr_err lz4_unpack(struct bytes packed,
-                               struct bytes_mut workspace,
-                               struct bytes_mut out,
-                               size_t *ret_bytes,
-                               struct pyr_error *reterr)
+static enum pyr_err lz4_decompress(struct bytes compressed,
+                                   struct bytes_mut workspace,
+                                   struct bytes_mut out,
+                                   size_t *ret_bytes,
+                                   struct pyr_error *reterr)
 {
     (void)workspace;
     ASSERT(out.data);
     struct frame frame = {.position = 0};
-    enum pyr_err err = frame_open(packed, &frame, reterr);
+    enum pyr_err err = frame_open(compressed, &frame, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -263,9 +264,9 @@ static enum pyr_err lz4_unpack(struct bytes packed,
     /* Terminates because each iteration consumes at least four input bytes. */
     for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
          err = frame_next(&frame, &block, reterr)) {
-        bool is_room_short = out.count - used < frame.block_bytes_max;
-        int bytes = block_unpack(&frame, &block, out, used);
-        if (bytes < 0 && is_room_short && !is_declared) {
+        bool is_output_short = out.count - used < frame.block_bytes_max;
+        int bytes = block_decompress(&frame, &block, out, used);
+        if (bytes < 0 && is_output_short && !is_declared) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes",
                            out.count);
         }
@@ -285,48 +286,48 @@ static enum pyr_err lz4_unpack(struct bytes packed,
     return err;
 }
 
-const struct codec_row codec_row_lz4 = {
+const struct codec_ops codec_ops_lz4 = {
     .workspace_bytes = lz4_workspace_bytes,
     .bytes_max = lz4_bytes_max,
-    .unpack = lz4_unpack,
+    .decompress = lz4_decompress,
 };
 
-size_t compress_pack_workspace_bytes(void)
+size_t compress_encode_workspace_bytes(void)
 {
     int bytes = LZ4_sizeofState();
     ASSERT(bytes > 0);
     return (size_t)bytes;
 }
 
-size_t compress_packed_bytes_max(size_t bytes)
+size_t compress_encoded_bytes_max(size_t bytes)
 {
     /* A block that does not shrink is stored uncompressed. */
-    ASSERT((int64_t)bytes <= BATCH_UNPACKED_BYTES_MAX);
-    size_t blocks = (bytes + PACK_BLOCK_BYTES - 1) / PACK_BLOCK_BYTES;
+    ASSERT((int64_t)bytes <= BATCH_DECOMPRESSED_BYTES_MAX);
+    size_t blocks = (bytes + COMPRESS_BLOCK_BYTES - 1) / COMPRESS_BLOCK_BYTES;
     return HEADER_BYTES_MAX + bytes + (blocks + 1) * BLOCK_PREFIX_BYTES;
 }
 
 /* Write @data to @out as one block with its length prefix. Returns the size, or 0 if it does not
  * fit. */
-static size_t block_pack(struct bytes data, struct bytes_mut workspace, struct bytes_mut out)
+static size_t block_compress(struct bytes data, struct bytes_mut workspace, struct bytes_mut out)
 {
     ASSERT(data.count > 0);
-    ASSERT(data.count <= PACK_BLOCK_BYTES);
+    ASSERT(data.count <= COMPRESS_BLOCK_BYTES);
 
     if (out.count <= BLOCK_PREFIX_BYTES) {
         return 0;
     }
-    size_t room = out.count - BLOCK_PREFIX_BYTES;
+    size_t capacity = out.count - BLOCK_PREFIX_BYTES;
     char *target = (char *)out.data + BLOCK_PREFIX_BYTES;
-    int packed =
+    int compressed =
         LZ4_compress_fast_extState(workspace.data, (const char *)data.data, target, (int)data.count,
-                                   (int)(room < data.count ? room : data.count - 1), 1);
-    ASSERT(packed < (int)data.count);
-    if (packed > 0) {
-        put_le32(out.data, (uint32_t)packed);
-        return BLOCK_PREFIX_BYTES + (size_t)packed;
+                                   (int)(capacity < data.count ? capacity : data.count - 1), 1);
+    ASSERT(compressed < (int)data.count);
+    if (compressed > 0) {
+        put_le32(out.data, (uint32_t)compressed);
+        return BLOCK_PREFIX_BYTES + (size_t)compressed;
     }
-    if (room < data.count) {
+    if (capacity < data.count) {
         return 0;
     }
     put_le32(out.data, (uint32_t)data.count | LZ4_STORED);
@@ -334,15 +335,15 @@ static size_t block_pack(struct bytes data, struct bytes_mut workspace, struct b
     return BLOCK_PREFIX_BYTES + data.count;
 }
 
-enum pyr_err compress_pack(struct bytes records,
-                           struct bytes_mut workspace,
-                           struct bytes_mut out,
-                           size_t *ret_bytes,
-                           struct pyr_error *reterr)
+enum pyr_err compress_encode(struct bytes records,
+                             struct bytes_mut workspace,
+                             struct bytes_mut out,
+                             size_t *ret_bytes,
+                             struct pyr_error *reterr)
 {
     ASSERT(records.data);
     ASSERT((int64_t)records.count <= BATCH_BYTES_MAX);
-    ASSERT(workspace.count >= compress_pack_workspace_bytes());
+    ASSERT(workspace.count >= compress_encode_workspace_bytes());
     ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
 
     if (out.count < HEADER_BYTES_MAX + BLOCK_PREFIX_BYTES) {
@@ -353,15 +354,15 @@ enum pyr_err compress_pack(struct bytes records,
     out.data[BD_POSITION] = BD_MIN << BD_SHIFT;
     put_le64(out.data + CONTENT_POSITION, records.count);
     out.data[HEADER_BYTES_MAX - 1] =
-        header_check(out.data + FLG_POSITION, HEADER_BYTES_MAX - MAGIC_BYTES - 1);
+        header_checksum(out.data + FLG_POSITION, HEADER_BYTES_MAX - MAGIC_BYTES - 1);
 
     size_t used = HEADER_BYTES_MAX;
     size_t out_end = out.count - BLOCK_PREFIX_BYTES; /* Reserve space for the end mark. */
-    for (size_t position = 0; position < records.count; position += PACK_BLOCK_BYTES) {
+    for (size_t position = 0; position < records.count; position += COMPRESS_BLOCK_BYTES) {
         size_t rest = records.count - position;
         struct bytes data = {.data = records.data + position,
-                             .count = rest < PACK_BLOCK_BYTES ? rest : PACK_BLOCK_BYTES};
-        size_t bytes = block_pack(
+                             .count = rest < COMPRESS_BLOCK_BYTES ? rest : COMPRESS_BLOCK_BYTES};
+        size_t bytes = block_compress(
             data, workspace, (struct bytes_mut){.data = out.data + used, .count = out_end - used});
         if (bytes == 0) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "compressed data does not fit in %zu bytes",
@@ -372,7 +373,7 @@ enum pyr_err compress_pack(struct bytes records,
     put_le32(out.data + used, 0);
     used += BLOCK_PREFIX_BYTES;
     ASSERT(used <= out.count);
-    ASSERT(used <= compress_packed_bytes_max(records.count));
+    ASSERT(used <= compress_encoded_bytes_max(records.count));
     *ret_bytes = used;
     return PYR_OK;
 }

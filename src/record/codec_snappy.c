@@ -35,11 +35,11 @@ static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
     return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
 }
 
-static struct blocks blocks_of(struct bytes packed)
+static struct blocks blocks_of(struct bytes compressed)
 {
-    struct blocks blocks = {.rest = packed};
-    if (packed.count >= JAVA_HEADER_BYTES &&
-        memcmp(packed.data, java_magic, sizeof java_magic) == 0) {
+    struct blocks blocks = {.rest = compressed};
+    if (compressed.count >= JAVA_HEADER_BYTES &&
+        memcmp(compressed.data, java_magic, sizeof java_magic) == 0) {
         blocks.is_java = true;
         blocks.rest.data += JAVA_HEADER_BYTES;
         blocks.rest.count -= JAVA_HEADER_BYTES;
@@ -50,7 +50,7 @@ static struct blocks blocks_of(struct bytes packed)
 /* Return the next raw block and its declared uncompressed size. */
 static enum pyr_err blocks_next(struct blocks *blocks,
                                 struct bytes *ret_block,
-                                size_t *ret_unpacked_bytes,
+                                size_t *ret_uncompressed_bytes,
                                 struct pyr_error *reterr)
 {
     ASSERT(blocks->rest.count > 0);
@@ -65,8 +65,8 @@ static enum pyr_err blocks_next(struct blocks *blocks,
         }
         block = (struct bytes){.data = block.data + JAVA_PREFIX_BYTES, .count = count};
     }
-    size_t unpacked_bytes = 0;
-    if (snappy_uncompressed_length((const char *)block.data, block.count, &unpacked_bytes) !=
+    size_t uncompressed_bytes = 0;
+    if (snappy_uncompressed_length((const char *)block.data, block.count, &uncompressed_bytes) !=
         SNAPPY_OK) {
         return corrupt(reterr, "block has no valid size prefix");
     }
@@ -75,7 +75,7 @@ static enum pyr_err blocks_next(struct blocks *blocks,
     blocks->rest.count -= (size_t)(block.data + block.count - blocks->rest.data);
     blocks->rest.data = block.data + block.count;
     *ret_block = block;
-    *ret_unpacked_bytes = unpacked_bytes;
+    *ret_uncompressed_bytes = uncompressed_bytes;
     return PYR_OK;
 }
 
@@ -84,43 +84,43 @@ static size_t snappy_workspace_bytes(void)
     return 0;
 }
 
-static enum pyr_err snappy_bytes_max(struct bytes packed,
+static enum pyr_err snappy_bytes_max(struct bytes compressed,
                                      uint64_t *ret_bytes,
                                      bool *ret_is_exact,
                                      struct pyr_error *reterr)
 {
-    struct blocks blocks = blocks_of(packed);
+    struct blocks blocks = blocks_of(compressed);
     uint64_t bytes = 0;
-    if (!blocks.is_java && packed.count == 0) {
+    if (!blocks.is_java && compressed.count == 0) {
         return corrupt(reterr, "input is empty");
     }
     /* Terminates because each iteration consumes at least one input byte. */
     while (blocks.rest.count > 0) {
         struct bytes block = {.data = NULL};
-        size_t unpacked_bytes = 0;
-        enum pyr_err err = blocks_next(&blocks, &block, &unpacked_bytes, reterr);
+        size_t uncompressed_bytes = 0;
+        enum pyr_err err = blocks_next(&blocks, &block, &uncompressed_bytes, reterr);
         if (err != PYR_OK) {
             return err;
         }
-        bytes += unpacked_bytes;
+        bytes += uncompressed_bytes;
     }
     *ret_bytes = bytes;
     *ret_is_exact = true;
     return PYR_OK;
 }
 
-static enum pyr_err snappy_unpack(struct bytes packed,
-                                  struct bytes_mut workspace,
-                                  struct bytes_mut out,
-                                  size_t *ret_bytes,
-                                  struct pyr_error *reterr)
+static enum pyr_err snappy_decompress(struct bytes compressed,
+                                      struct bytes_mut workspace,
+                                      struct bytes_mut out,
+                                      size_t *ret_bytes,
+                                      struct pyr_error *reterr)
 {
     (void)workspace;
     ASSERT(out.data);
-    if (packed.count == 0) {
+    if (compressed.count == 0) {
         return corrupt(reterr, "input is empty");
     }
-    struct blocks blocks = blocks_of(packed);
+    struct blocks blocks = blocks_of(compressed);
     size_t used = 0;
     while (blocks.rest.count > 0) {
         struct bytes block = {.data = NULL};
@@ -143,8 +143,8 @@ static enum pyr_err snappy_unpack(struct bytes packed,
     return PYR_OK;
 }
 
-const struct codec_row codec_row_snappy = {
+const struct codec_ops codec_ops_snappy = {
     .workspace_bytes = snappy_workspace_bytes,
     .bytes_max = snappy_bytes_max,
-    .unpack = snappy_unpack,
+    .decompress = snappy_decompress,
 };

@@ -14,28 +14,28 @@
 #include "base/err.h"
 
 /* The functions of one codec. All are NULL if it is not built in. */
-struct codec_row {
+struct codec_ops {
     /** Return the workspace size that decompression needs. */
     size_t (*workspace_bytes)(void);
 
     /** Compute the decompressed size, or an upper bound of it; @ret_is_exact says which. The caller
      * checks it against the limit. */
-    enum pyr_err (*bytes_max)(struct bytes packed,
+    enum pyr_err (*bytes_max)(struct bytes compressed,
                               uint64_t *ret_bytes,
                               bool *ret_is_exact,
                               struct pyr_error *reterr);
 
-    /** Decompress; see compress_unpack. */
-    enum pyr_err (*unpack)(struct bytes packed,
-                           struct bytes_mut workspace,
-                           struct bytes_mut out,
-                           size_t *ret_bytes,
-                           struct pyr_error *reterr);
+    /** Decompress; see compress_decode. */
+    enum pyr_err (*decompress)(struct bytes compressed,
+                               struct bytes_mut workspace,
+                               struct bytes_mut out,
+                               size_t *ret_bytes,
+                               struct pyr_error *reterr);
 };
 
-extern const struct codec_row codec_row_gzip;
-extern const struct codec_row codec_row_snappy;
-extern const struct codec_row codec_row_lz4;
-extern const struct codec_row codec_row_zstd;
+extern const struct codec_ops codec_ops_gzip;
+extern const struct codec_ops codec_ops_snappy;
+extern const struct codec_ops codec_ops_lz4;
+extern const struct codec_ops codec_ops_zstd;
 
 #endif /* RECORD_CODEC_TABLE_H */

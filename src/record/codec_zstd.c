@@ -22,16 +22,16 @@ static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
 }
 
 /* Check that the input is exactly one frame. */
-static enum pyr_err frame_check(struct bytes packed, struct pyr_error *reterr)
+static enum pyr_err frame_check(struct bytes compressed, struct pyr_error *reterr)
 {
-    if (packed.count < sizeof(uint32_t) || get_le32(packed.data) != ZSTD_MAGICNUMBER) {
+    if (compressed.count < sizeof(uint32_t) || get_le32(compressed.data) != ZSTD_MAGICNUMBER) {
         return corrupt(reterr, "not a zstd frame");
     }
-    size_t frame_bytes = ZSTD_findFrameCompressedSize(packed.data, packed.count);
+    size_t frame_bytes = ZSTD_findFrameCompressedSize(compressed.data, compressed.count);
     if (ZSTD_isError(frame_bytes)) {
         return corrupt(reterr, ZSTD_getErrorName(frame_bytes));
     }
-    if (frame_bytes != packed.count) {
+    if (frame_bytes != compressed.count) {
         return corrupt(reterr, "trailing bytes after the frame");
     }
     return PYR_OK;
@@ -44,41 +44,42 @@ static size_t zstd_workspace_bytes(void)
     return bytes;
 }
 
-static enum pyr_err zstd_bytes_max(struct bytes packed,
+static enum pyr_err zstd_bytes_max(struct bytes compressed,
                                    uint64_t *ret_bytes,
                                    bool *ret_is_exact,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = frame_check(packed, reterr);
+    enum pyr_err err = frame_check(compressed, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    unsigned long long bytes = ZSTD_getFrameContentSize(packed.data, packed.count);
+    unsigned long long bytes = ZSTD_getFrameContentSize(compressed.data, compressed.count);
     if (bytes == ZSTD_CONTENTSIZE_ERROR) {
         return corrupt(reterr, "not a zstd frame");
     }
     *ret_is_exact = bytes != ZSTD_CONTENTSIZE_UNKNOWN;
     if (!*ret_is_exact) {
-        bytes = ZSTD_decompressBound(packed.data, packed.count);
+        bytes = ZSTD_decompressBound(compressed.data, compressed.count);
     }
     *ret_bytes = bytes;
     return PYR_OK;
 }
 
-static enum pyr_err zstd_unpack(struct bytes packed,
-                                struct bytes_mut workspace,
-                                struct bytes_mut out,
-                                size_t *ret_bytes,
-                                struct pyr_error *reterr)
+static enum pyr_err zstd_decompress(struct bytes compressed,
+                                    struct bytes_mut workspace,
+                                    struct bytes_mut out,
+                                    size_t *ret_bytes,
+                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = frame_check(packed, reterr);
+    enum pyr_err err = frame_check(compressed, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(out.data);
     ZSTD_DCtx *decoder = ZSTD_initStaticDCtx(workspace.data, workspace.count);
     ASSERT(decoder);
-    size_t bytes = ZSTD_decompressDCtx(decoder, out.data, out.count, packed.data, packed.count);
+    size_t bytes =
+        ZSTD_decompressDCtx(decoder, out.data, out.count, compressed.data, compressed.count);
     if (!ZSTD_isError(bytes)) {
         ASSERT(bytes <= out.count); /* REC-6 */
         *ret_bytes = bytes;
@@ -90,8 +91,8 @@ static enum pyr_err zstd_unpack(struct bytes packed,
     return corrupt(reterr, ZSTD_getErrorName(bytes));
 }
 
-const struct codec_row codec_row_zstd = {
+const struct codec_ops codec_ops_zstd = {
     .workspace_bytes = zstd_workspace_bytes,
     .bytes_max = zstd_bytes_max,
-    .unpack = zstd_unpack,
+    .decompress = zstd_decompress,
 };

@@ -8,102 +8,102 @@
 #include "record/codec_table.h"
 
 /* Return the functions of @codec, or NULL if it is BATCH_CODEC_NONE, unknown or not built in. */
-static const struct codec_row *row_find(enum batch_codec codec)
+static const struct codec_ops *find_codec(enum batch_codec codec)
 {
-    const struct codec_row *row = NULL;
+    const struct codec_ops *ops = NULL;
     switch (codec) {
     case BATCH_CODEC_NONE:
         break;
     case BATCH_CODEC_GZIP:
-        row = &codec_row_gzip;
+        ops = &codec_ops_gzip;
         break;
     case BATCH_CODEC_SNAPPY:
-        row = &codec_row_snappy;
+        ops = &codec_ops_snappy;
         break;
     case BATCH_CODEC_LZ4:
-        row = &codec_row_lz4;
+        ops = &codec_ops_lz4;
         break;
     case BATCH_CODEC_ZSTD:
-        row = &codec_row_zstd;
+        ops = &codec_ops_zstd;
         break;
     }
-    if (!row || !row->unpack) {
+    if (!ops || !ops->decompress) {
         return NULL;
     }
-    ASSERT(row->workspace_bytes);
-    ASSERT(row->bytes_max);
-    return row;
+    ASSERT(ops->workspace_bytes);
+    ASSERT(ops->bytes_max);
+    return ops;
 }
 
 static enum pyr_err unsupported(enum batch_codec codec, struct pyr_error *reterr)
 {
-    ASSERT(!row_find(codec));
+    ASSERT(!find_codec(codec));
     return err_set(reterr, PYR_ERR_UNSUPPORTED, "compression codec %d (%s) is not built in",
                    (int)codec, batch_codec_name(codec));
 }
 
 bool compress_is_built_in(enum batch_codec codec)
 {
-    return codec == BATCH_CODEC_NONE || row_find(codec);
+    return codec == BATCH_CODEC_NONE || find_codec(codec);
 }
 
-size_t compress_unpack_workspace_bytes(enum batch_codec codec)
+size_t compress_decode_workspace_bytes(enum batch_codec codec)
 {
-    const struct codec_row *row = row_find(codec);
-    size_t bytes = row ? row->workspace_bytes() : 0;
+    const struct codec_ops *ops = find_codec(codec);
+    size_t bytes = ops ? ops->workspace_bytes() : 0;
     ASSERT((int64_t)bytes <= MIB); /* Workspaces are expected to be small. */
     return bytes;
 }
 
-enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
-                                         struct bytes packed,
-                                         size_t *ret_bytes,
-                                         struct pyr_error *reterr)
+enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
+                                        struct bytes compressed,
+                                        size_t *ret_bytes,
+                                        struct pyr_error *reterr)
 {
-    ASSERT(packed.data || packed.count == 0);
+    ASSERT(compressed.data || compressed.count == 0);
 
-    const struct codec_row *row = row_find(codec);
-    if (!row) {
+    const struct codec_ops *ops = find_codec(codec);
+    if (!ops) {
         return unsupported(codec, reterr);
     }
     uint64_t bytes = 0;
     bool is_exact = false;
-    enum pyr_err err = row->bytes_max(packed, &bytes, &is_exact, reterr);
+    enum pyr_err err = ops->bytes_max(compressed, &bytes, &is_exact, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (bytes > BATCH_UNPACKED_BYTES_MAX) {
+    if (bytes > BATCH_DECOMPRESSED_BYTES_MAX) {
         if (is_exact) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
                            "%s data declares a decompressed size of %" PRIu64
                            " bytes, but the limit is %" PRId64,
-                           batch_codec_name(codec), bytes, (int64_t)BATCH_UNPACKED_BYTES_MAX);
+                           batch_codec_name(codec), bytes, (int64_t)BATCH_DECOMPRESSED_BYTES_MAX);
         }
-        bytes = BATCH_UNPACKED_BYTES_MAX;
+        bytes = BATCH_DECOMPRESSED_BYTES_MAX;
     }
-    ASSERT(bytes <= BATCH_UNPACKED_BYTES_MAX);
+    ASSERT(bytes <= BATCH_DECOMPRESSED_BYTES_MAX);
     *ret_bytes = bytes > 0 ? (size_t)bytes : 1;
     return PYR_OK;
 }
 
-enum pyr_err compress_unpack(enum batch_codec codec,
-                             struct bytes packed,
+enum pyr_err compress_decode(enum batch_codec codec,
+                             struct bytes compressed,
                              struct bytes_mut workspace,
                              struct bytes_mut out,
                              size_t *ret_bytes,
                              struct pyr_error *reterr)
 {
-    ASSERT(packed.data || packed.count == 0);
+    ASSERT(compressed.data || compressed.count == 0);
     ASSERT(out.count > 0);
     ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
-    ASSERT(workspace.count >= compress_unpack_workspace_bytes(codec));
+    ASSERT(workspace.count >= compress_decode_workspace_bytes(codec));
 
-    const struct codec_row *row = row_find(codec);
-    if (!row) {
+    const struct codec_ops *ops = find_codec(codec);
+    if (!ops) {
         return unsupported(codec, reterr);
     }
     size_t bytes = 0;
-    enum pyr_err err = row->unpack(packed, workspace, out, &bytes, reterr);
+    enum pyr_err err = ops->decompress(compressed, workspace, out, &bytes, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "decompress %s", batch_codec_name(codec));
         return err;

@@ -42,48 +42,48 @@
 /** Return whether this build can decompress @codec. */
 bool compress_is_built_in(enum batch_codec codec);
 
-/** Return the workspace size that compress_pack needs. */
-size_t compress_pack_workspace_bytes(void);
+/** Return the workspace size that compress_encode needs. */
+size_t compress_encode_workspace_bytes(void);
 
-/** Return the workspace size that compress_unpack needs for @codec, which may be 0. */
-size_t compress_unpack_workspace_bytes(enum batch_codec codec);
+/** Return the workspace size that compress_decode needs for @codec, which may be 0. */
+size_t compress_decode_workspace_bytes(enum batch_codec codec);
 
-/** Return the worst-case output size of compress_pack for @bytes of input. */
-size_t compress_packed_bytes_max(size_t bytes);
+/** Return the worst-case output size of compress_encode for @bytes of input. */
+size_t compress_encoded_bytes_max(size_t bytes);
 
 /**
- * Compress @records with LZ4 into @out. @workspace must hold compress_pack_workspace_bytes().
+ * Compress @records with LZ4 into @out. @workspace must hold compress_encode_workspace_bytes().
  *
  * Returns PYR_ERR_TOO_LARGE if the result does not fit in @out. Pass a buffer smaller than
- * compress_packed_bytes_max() to stop early when compression is not worthwhile.
+ * compress_encoded_bytes_max() to stop early when compression is not worthwhile.
  */
-MUST_CHECK enum pyr_err compress_pack(struct bytes records,
-                                      struct bytes_mut workspace,
-                                      struct bytes_mut out,
-                                      size_t *ret_bytes,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err compress_encode(struct bytes records,
+                                        struct bytes_mut workspace,
+                                        struct bytes_mut out,
+                                        size_t *ret_bytes,
+                                        struct pyr_error *reterr);
 
 /**
- * Compute an upper bound of the decompressed size of @packed, without decompressing it.
+ * Compute an upper bound of the decompressed size of @compressed, without decompressing it.
  *
  * The bound is exact if the format declares the size (always for gzip and snappy, and usually for
- * the others). It is between 1 and BATCH_UNPACKED_BYTES_MAX. Returns PYR_ERR_TOO_LARGE if the
+ * the others). It is between 1 and BATCH_DECOMPRESSED_BYTES_MAX. Returns PYR_ERR_TOO_LARGE if the
  * declared size exceeds that limit.
  */
-MUST_CHECK enum pyr_err compress_unpacked_bytes_max(enum batch_codec codec,
-                                                    struct bytes packed,
-                                                    size_t *ret_bytes,
-                                                    struct pyr_error *reterr);
+MUST_CHECK enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
+                                                   struct bytes compressed,
+                                                   size_t *ret_bytes,
+                                                   struct pyr_error *reterr);
 
 /**
- * Decompress @packed with @codec, which must not be BATCH_CODEC_NONE, into @out, and store the
+ * Decompress @compressed with @codec, which must not be BATCH_CODEC_NONE, into @out, and store the
  * resulting size in @ret_bytes.
  *
- * @workspace must hold compress_unpack_workspace_bytes(). @out must not be empty or overlap the
+ * @workspace must hold compress_decode_workspace_bytes(). @out must not be empty or overlap the
  * input.
  */
-MUST_CHECK enum pyr_err compress_unpack(enum batch_codec codec,
-                                        struct bytes packed,
+MUST_CHECK enum pyr_err compress_decode(enum batch_codec codec,
+                                        struct bytes compressed,
                                         struct bytes_mut workspace,
                                         struct bytes_mut out,
                                         size_t *ret_bytes,

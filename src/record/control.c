@@ -21,7 +21,7 @@ static size_t value_bytes(uint16_t type)
     case CONTROL_TOKEN:
     case CONTROL_START:
         return 2 + 8;
-    case CONTROL_REFUSAL:
+    case CONTROL_REJECTION:
         return 2 + 2 + 4;
     case CONTROL_GAP:
         return VALUE_BYTES_MAX;
@@ -31,9 +31,9 @@ static size_t value_bytes(uint16_t type)
 }
 
 /* Encode the part of the value that follows the version. */
-static void value_put(const struct control *control, uint8_t *to)
+static void encode_value(const struct control *control, uint8_t *to)
 {
-    const struct control_refusal *refusal = &control->as.refusal;
+    const struct control_rejection *rejection = &control->as.rejection;
     const struct control_gap *gap = &control->as.gap;
 
     switch (control->type) {
@@ -48,10 +48,10 @@ static void value_put(const struct control *control, uint8_t *to)
         ASSERT(control->as.start >= 0);
         put_be64(to, (uint64_t)control->as.start);
         return;
-    case CONTROL_REFUSAL:
-        ASSERT(refusal->sequence_count > 0);
-        put_be16(to, (uint16_t)refusal->reason);
-        put_be32(to + 2, (uint32_t)refusal->sequence_count);
+    case CONTROL_REJECTION:
+        ASSERT(rejection->sequence_count > 0);
+        put_be16(to, (uint16_t)rejection->reason);
+        put_be32(to + 2, (uint32_t)rejection->sequence_count);
         return;
     case CONTROL_GAP:
         ASSERT(gap->offset_first < gap->offset_end);
@@ -82,27 +82,27 @@ struct bytes_mut control_build(struct bytes_mut memory,
 
     uint8_t value[VERSION_BYTES + CONTROL_CONFIG_BYTES_MAX];
     put_be16(value, CONTROL_VERSION);
-    value_put(control, value + VERSION_BYTES);
+    encode_value(control, value + VERSION_BYTES);
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory.data, bytes_max});
     enum pyr_err err = builder_add_control(&builder, (int16_t)control->type,
                                            (struct bytes){value, bytes}, timestamp_ms, NULL);
     ASSERT(err == PYR_OK);
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
-    if (control->type == CONTROL_REFUSAL) {
-        stamp.producer_id = control->as.refusal.producer_id;
-        stamp.producer_epoch = control->as.refusal.producer_epoch;
-        stamp.base_sequence = control->as.refusal.sequence_first;
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    if (control->type == CONTROL_REJECTION) {
+        identity.producer_id = control->as.rejection.producer_id;
+        identity.producer_epoch = control->as.rejection.producer_epoch;
+        identity.base_sequence = control->as.rejection.sequence_first;
     }
-    return builder_seal(&builder, &stamp);
+    return builder_seal(&builder, &identity);
 }
 
 /* Decode the part of the value that follows the version. Returns false if it is invalid. */
-static bool value_get(const uint8_t *from,
-                      const struct batch_header *header,
-                      struct control *control)
+static bool decode_value(const uint8_t *from,
+                         const struct batch_header *header,
+                         struct control *control)
 {
-    struct control_refusal *refusal = &control->as.refusal;
+    struct control_rejection *rejection = &control->as.rejection;
     struct control_gap *gap = &control->as.gap;
 
     switch (control->type) {
@@ -115,15 +115,16 @@ static bool value_get(const uint8_t *from,
     case CONTROL_START:
         control->as.start = (int64_t)get_be64(from);
         return control->as.start >= 0;
-    case CONTROL_REFUSAL:
-        *refusal = (struct control_refusal){.producer_id = header->producer_id,
-                                            .producer_epoch = header->producer_epoch,
-                                            .sequence_first = header->base_sequence,
-                                            .sequence_count = (int32_t)get_be32(from + 2),
-                                            .reason = (enum control_reason)get_be16(from)};
-        return refusal->producer_id >= 0 && refusal->producer_epoch >= 0 &&
-               refusal->sequence_first >= 0 && refusal->sequence_count > 0 &&
-               (refusal->reason == CONTROL_REASON_TOKEN || refusal->reason == CONTROL_REASON_END);
+    case CONTROL_REJECTION:
+        *rejection = (struct control_rejection){.producer_id = header->producer_id,
+                                                .producer_epoch = header->producer_epoch,
+                                                .sequence_first = header->base_sequence,
+                                                .sequence_count = (int32_t)get_be32(from + 2),
+                                                .reason = (enum control_reason)get_be16(from)};
+        return rejection->producer_id >= 0 && rejection->producer_epoch >= 0 &&
+               rejection->sequence_first >= 0 && rejection->sequence_count > 0 &&
+               (rejection->reason == CONTROL_REASON_TOKEN ||
+                rejection->reason == CONTROL_REASON_END);
     case CONTROL_GAP:
         *gap = (struct control_gap){.offset_first = (int64_t)get_be64(from),
                                     .offset_end = (int64_t)get_be64(from + 8),
@@ -145,22 +146,22 @@ bool control_read(struct bytes batch,
     if (!batch_is_control(header) || batch_codec(header) != BATCH_CODEC_NONE) {
         return false;
     }
-    struct walk walk;
+    struct record_iter iter;
     struct record_view view;
-    walk_init(&walk, header, batch_records(batch, header));
-    if (!walk_next(&walk, &view) || view.key.count != KEY_BYTES || view.value.count < 2) {
+    record_iter_init(&iter, header, batch_records(batch, header));
+    if (!record_iter_next(&iter, &view) || view.key.count != KEY_BYTES || view.value.count < 2) {
         return false;
     }
     uint16_t type = get_be16(view.key.data + 2);
     size_t bytes = type == CONTROL_CONFIG ? view.value.count : value_bytes(type);
-    bool is_ours = bytes > 0 && view.value.count == bytes && get_be16(view.key.data) == 0 &&
-                   get_be16(view.value.data) == CONTROL_VERSION;
+    bool is_known = bytes > 0 && view.value.count == bytes && get_be16(view.key.data) == 0 &&
+                    get_be16(view.value.data) == CONTROL_VERSION;
     struct control control = {.type = (enum control_type)type};
     if (type == CONTROL_CONFIG) {
         control.as.config =
             (struct bytes){view.value.data + VERSION_BYTES, view.value.count - VERSION_BYTES};
     }
-    if (!is_ours || !value_get(view.value.data + 2, header, &control)) {
+    if (!is_known || !decode_value(view.value.data + 2, header, &control)) {
         return false; /* REC-9 */
     }
     *ret_control = control;

@@ -31,7 +31,7 @@
 enum control_type {
     CONTROL_CLOCK = 100,
     CONTROL_TOKEN = 101,
-    CONTROL_REFUSAL = 102,
+    CONTROL_REJECTION = 102,
     CONTROL_GAP = 103,
     CONTROL_START = 104,
     CONTROL_CONFIG = 105,
@@ -51,7 +51,7 @@ enum control_reason {
 };
 
 /* Records that a producer's append was rejected. The append still consumes its sequence numbers. */
-struct control_refusal {
+struct control_rejection {
     int64_t producer_id;
     int16_t producer_epoch;
     int32_t sequence_first;
@@ -73,7 +73,7 @@ struct control {
         int64_t clock_ms;
         int64_t token; /* Not negative. */
         int64_t start; /* Not negative. */
-        struct control_refusal refusal;
+        struct control_rejection rejection;
         struct control_gap gap;
         struct bytes config; /* Points into the batch, or into the caller's memory. */
     } as;

@@ -17,7 +17,7 @@
 struct cursor {
     const uint8_t *at;
     const uint8_t *end;
-    bool is_broken;
+    bool has_failed;
 };
 
 static inline struct bytes cursor_rest(const struct cursor *cursor)
@@ -25,11 +25,11 @@ static inline struct bytes cursor_rest(const struct cursor *cursor)
     return (struct bytes){.data = cursor->at, .count = (size_t)(cursor->end - cursor->at)};
 }
 
-static inline void cursor_break(struct cursor *cursor)
+static inline void cursor_fail(struct cursor *cursor)
 {
     ASSERT(cursor->at <= cursor->end); /* REC-3 */
     cursor->at = cursor->end;
-    cursor->is_broken = true;
+    cursor->has_failed = true;
 }
 
 static inline int32_t cursor_varint32(struct cursor *cursor)
@@ -37,7 +37,7 @@ static inline int32_t cursor_varint32(struct cursor *cursor)
     int32_t value = 0;
     size_t bytes = varint_get32(cursor_rest(cursor), &value);
     if (bytes == 0) {
-        cursor_break(cursor);
+        cursor_fail(cursor);
     }
     cursor->at += bytes;
     return value;
@@ -48,7 +48,7 @@ static inline int64_t cursor_varint64(struct cursor *cursor)
     int64_t value = 0;
     size_t bytes = varint_get64(cursor_rest(cursor), &value);
     if (bytes == 0) {
-        cursor_break(cursor);
+        cursor_fail(cursor);
     }
     cursor->at += bytes;
     return value;
@@ -63,7 +63,7 @@ static inline struct bytes cursor_field(struct cursor *cursor)
     }
     /* REC-3: the unsigned comparison also rejects negative lengths. */
     if ((uint64_t)(int64_t)count > (uint64_t)(cursor->end - cursor->at)) {
-        cursor_break(cursor);
+        cursor_fail(cursor);
         return (struct bytes){.data = NULL};
     }
     struct bytes field = {.data = cursor->at, .count = (size_t)count};
@@ -76,22 +76,24 @@ static void cursor_headers(struct cursor *cursor, int32_t count)
 {
     ASSERT(cursor->at <= cursor->end); /* REC-3 */
     ASSERT(count != 0);
-    for (int32_t index = 0; index < count && !cursor->is_broken; index++) {
+    for (int32_t index = 0; index < count && !cursor->has_failed; index++) {
         struct bytes key = cursor_field(cursor);
         (void)cursor_field(cursor);
         if (!key.data) {
-            cursor_break(cursor);
+            cursor_fail(cursor);
         }
     }
 }
 
-void walk_init(struct walk *walk, const struct batch_header *header, struct bytes records)
+void record_iter_init(struct record_iter *record_iter,
+                      const struct batch_header *header,
+                      struct bytes records)
 {
     ASSERT(records.data);
     ASSERT(header->record_count >= 0);
     ASSERT(header->record_count - 1 <= header->last_offset_delta);
 
-    *walk = (struct walk){
+    *record_iter = (struct record_iter){
         .next = records.data,
         .end = records.data + records.count,
         .first = records.data,
@@ -105,43 +107,45 @@ void walk_init(struct walk *walk, const struct batch_header *header, struct byte
     };
 }
 
-static bool walk_break(struct walk *walk, const char *reason)
+static bool iter_fail(struct record_iter *walk, const char *reason)
 {
-    ASSERT(walk->state == WALK_STATE_GOING);
+    ASSERT(walk->state == RECORD_ITER_ACTIVE);
 
-    walk->state = WALK_STATE_BROKEN;
+    walk->state = RECORD_ITER_FAILED;
     walk->reason = reason;
     return false;
 }
 
 /* Finish the iteration, after the last record or after an error. */
-static bool walk_stop(struct walk *walk)
+static bool iter_finish(struct record_iter *walk)
 {
-    if (walk->state != WALK_STATE_GOING) {
+    if (walk->state != RECORD_ITER_ACTIVE) {
         return false;
     }
     ASSERT(walk->records_seen == walk->record_count);
     ASSERT(!walk->reason);
     if (walk->next != walk->end) {
-        return walk_break(walk, "trailing bytes after the last record");
+        return iter_fail(walk, "trailing bytes after the last record");
     }
-    walk->state = WALK_STATE_ENDED;
+    walk->state = RECORD_ITER_DONE;
     return false;
 }
 
-bool walk_next(struct walk *walk, struct record_view *ret_view)
+bool record_iter_next(struct record_iter *record_iter, struct record_view *ret_view)
 {
-    ASSERT(walk->next <= walk->end); /* REC-3 */
-    ASSERT(walk->records_seen <= walk->record_count);
+    ASSERT(record_iter->next <= record_iter->end); /* REC-3 */
+    ASSERT(record_iter->records_seen <= record_iter->record_count);
 
-    if (walk->records_seen == walk->record_count || walk->state != WALK_STATE_GOING) {
-        return walk_stop(walk);
+    if (record_iter->records_seen == record_iter->record_count ||
+        record_iter->state != RECORD_ITER_ACTIVE) {
+        return iter_finish(record_iter);
     }
 
-    struct cursor cursor = {.at = walk->next, .end = walk->end};
+    struct cursor cursor = {.at = record_iter->next, .end = record_iter->end};
     int32_t bytes = cursor_varint32(&cursor);
     if (bytes < BATCH_RECORD_BYTES_MIN - 1 || bytes > cursor.end - cursor.at) {
-        return walk_break(walk, "record length is invalid or extends past the end of the batch");
+        return iter_fail(record_iter,
+                         "record length is invalid or extends past the end of the batch");
     }
     /* Limit the cursor to this record. */
     cursor.end = cursor.at + bytes;
@@ -155,45 +159,48 @@ bool walk_next(struct walk *walk, struct record_view *ret_view)
     if (header_count != 0) {
         cursor_headers(&cursor, header_count);
     }
-    if (cursor.is_broken || header_count < 0 || cursor.at != cursor.end) {
-        return walk_break(walk, "record fields are malformed or do not match the record length");
+    if (cursor.has_failed || header_count < 0 || cursor.at != cursor.end) {
+        return iter_fail(record_iter,
+                         "record fields are malformed or do not match the record length");
     }
-    if (offset_delta <= walk->offset_delta_seen || offset_delta > walk->last_offset_delta) {
-        return walk_break(walk,
-                          "record offset does not increase, or exceeds the batch's last offset");
+    if (offset_delta <= record_iter->offset_delta_seen ||
+        offset_delta > record_iter->last_offset_delta) {
+        return iter_fail(record_iter,
+                         "record offset does not increase, or exceeds the batch's last offset");
     }
 
     /* May wrap around, like the builder's subtraction. */
-    int64_t timestamp = (int64_t)((uint64_t)walk->base_timestamp + (uint64_t)timestamp_delta);
+    int64_t timestamp =
+        (int64_t)((uint64_t)record_iter->base_timestamp + (uint64_t)timestamp_delta);
     *ret_view = (struct record_view){
-        .offset = walk->base_offset + offset_delta,
-        .timestamp = walk->has_append_time ? walk->append_time : timestamp,
+        .offset = record_iter->base_offset + offset_delta,
+        .timestamp = record_iter->has_append_time ? record_iter->append_time : timestamp,
         .key = key,
         .value = value,
         .headers = headers,
         .header_count = header_count,
         .offset_delta = offset_delta,
-        .encoded = {.data = walk->next, .count = (size_t)(cursor.end - walk->next)},
+        .encoded = {.data = record_iter->next, .count = (size_t)(cursor.end - record_iter->next)},
     };
-    walk->next = cursor.end;
-    walk->records_seen++;
-    walk->offset_delta_seen = offset_delta;
+    record_iter->next = cursor.end;
+    record_iter->records_seen++;
+    record_iter->offset_delta_seen = offset_delta;
     return true;
 }
 
-enum pyr_err walk_end(const struct walk *walk, struct pyr_error *reterr)
+enum pyr_err record_iter_end(const struct record_iter *record_iter, struct pyr_error *reterr)
 {
-    ASSERT(walk->state != WALK_STATE_GOING);
-    ASSERT(walk->state != WALK_STATE_BROKEN || walk->reason);
+    ASSERT(record_iter->state != RECORD_ITER_ACTIVE);
+    ASSERT(record_iter->state != RECORD_ITER_FAILED || record_iter->reason);
 
-    if (walk->state == WALK_STATE_BROKEN) {
+    if (record_iter->state == RECORD_ITER_FAILED) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "record %" PRId32 " of the batch at offset %" PRId64 ", at byte %td: %s",
-                       walk->records_seen, walk->base_offset, walk->next - walk->first,
-                       walk->reason);
+                       record_iter->records_seen, record_iter->base_offset,
+                       record_iter->next - record_iter->first, record_iter->reason);
     }
-    ASSERT(walk->records_seen == walk->record_count); /* REC-4 */
-    ASSERT(walk->next == walk->end);
+    ASSERT(record_iter->records_seen == record_iter->record_count); /* REC-4 */
+    ASSERT(record_iter->next == record_iter->end);
     return PYR_OK;
 }
 
@@ -206,8 +213,8 @@ bool record_header_next(struct bytes *headers, struct record_header *ret_header)
     struct cursor cursor = {.at = headers->data, .end = headers->data + headers->count};
     struct record_header header = {.key = cursor_field(&cursor)};
     header.value = cursor_field(&cursor);
-    /* walk_next has already validated these bytes. */
-    ASSERT(!cursor.is_broken);
+    /* record_iter_next has already validated these bytes. */
+    ASSERT(!cursor.has_failed);
     ASSERT(header.key.data);
 
     *headers = cursor_rest(&cursor);

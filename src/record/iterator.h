@@ -6,15 +6,15 @@
  * bounds-checked before use, and a record's fields must add up exactly to its declared length.
  * Record headers are validated too, so iterating over them later cannot fail.
  *
- * walk_next returns false both at the end and on an error; walk_end says which it was:
+ * record_iter_next returns false both at the end and on an error; record_iter_end says which it was:
  *
- *     struct walk walk;
- *     walk_init(&walk, &header, records);
+ *     struct record_iter walk;
+ *     record_iter_init(&walk, &header, records);
  *     struct record_view view;
- *     while (walk_next(&walk, &view)) {
+ *     while (record_iter_next(&walk, &view)) {
  *         ...
  *     }
- *     err = walk_end(&walk, reterr);
+ *     err = record_iter_end(&walk, reterr);
  *
  * See docs/reference/formats/batch.md.
  *
@@ -53,14 +53,14 @@ struct record_view {
 };
 
 /* The state of a record iterator. */
-enum walk_state {
-    WALK_STATE_GOING = 0,
-    WALK_STATE_ENDED, /* All records were read, with no trailing bytes. */
-    WALK_STATE_BROKEN,
+enum record_iter_state {
+    RECORD_ITER_ACTIVE = 0,
+    RECORD_ITER_DONE, /* All records were read, with no trailing bytes. */
+    RECORD_ITER_FAILED,
 };
 
 /* A record iterator. Fields are private. */
-struct walk {
+struct record_iter {
     const uint8_t *next;
     const uint8_t *end;
     const uint8_t *first;
@@ -72,25 +72,28 @@ struct walk {
     int32_t offset_delta_seen; /* -1 before the first record. */
     int32_t last_offset_delta;
     bool has_append_time;
-    enum walk_state state;
-    const char *reason; /* Error description, in WALK_STATE_BROKEN. */
+    enum record_iter_state state;
+    const char *reason; /* Error description, in RECORD_ITER_FAILED. */
 };
 
 /**
  * Start iterating over @records, the uncompressed records of the batch described by @header.
  *
  * @header must have passed batch_verify. @records is batch_records() for an uncompressed batch, and
- * otherwise the output of compress_unpack. It must stay valid while the iterator or any view is in
+ * otherwise the output of compress_decode. It must stay valid while the iterator or any view is in
  * use.
  */
-void walk_init(struct walk *walk, const struct batch_header *header, struct bytes records);
+void record_iter_init(struct record_iter *record_iter,
+                      const struct batch_header *header,
+                      struct bytes records);
 
 /** Advance to the next record and return whether there is one. If not, @ret_view is unchanged. */
-bool walk_next(struct walk *walk, struct record_view *ret_view);
+bool record_iter_next(struct record_iter *record_iter, struct record_view *ret_view);
 
 /** Return PYR_OK if the whole batch was decoded, or PYR_ERR_CORRUPT with a message that identifies
- * the first bad record. Call this after walk_next has returned false. */
-MUST_CHECK enum pyr_err walk_end(const struct walk *walk, struct pyr_error *reterr);
+ * the first bad record. Call this after record_iter_next has returned false. */
+MUST_CHECK enum pyr_err record_iter_end(const struct record_iter *record_iter,
+                                        struct pyr_error *reterr);
 
 /** Return whether the key or value @field is null, which is not the same as empty. */
 static inline bool record_is_null(struct bytes field)

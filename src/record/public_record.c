@@ -22,16 +22,16 @@ static size_t record_bytes_max(const struct pyr_record *record)
     return bytes;
 }
 
-static bool record_is_odd(const struct pyr_record *record)
+static bool record_is_invalid(const struct pyr_record *record)
 {
-    bool is_odd = (!record->key && record->key_bytes > 0) ||
-                  (!record->value && record->value_bytes > 0) ||
-                  (!record->headers && record->header_count > 0) || record->timestamp_ms < 0;
-    for (size_t index = 0; !is_odd && index < record->header_count; index++) {
+    bool is_invalid = (!record->key && record->key_bytes > 0) ||
+                      (!record->value && record->value_bytes > 0) ||
+                      (!record->headers && record->header_count > 0) || record->timestamp_ms < 0;
+    for (size_t index = 0; !is_invalid && index < record->header_count; index++) {
         const struct pyr_header *header = &record->headers[index];
-        is_odd = !header->key || (!header->value && header->value_bytes > 0);
+        is_invalid = !header->key || (!header->value && header->value_bytes > 0);
     }
-    return is_odd;
+    return is_invalid;
 }
 
 /* Add the maximum encoded size of @record to *@bytes. Returns false if the total exceeds
@@ -50,11 +50,11 @@ static bool record_bytes_add(const struct pyr_record *record, size_t bytes_max, 
     return !is_large && *bytes <= bytes_max;
 }
 
-enum pyr_err given_check(const struct pyr_record *records,
-                         size_t count,
-                         const struct given_limit *limit,
-                         size_t *ret_bytes,
-                         struct pyr_error *reterr)
+enum pyr_err public_record_check(const struct pyr_record *records,
+                                 size_t count,
+                                 const struct public_record_limit *limit,
+                                 size_t *ret_bytes,
+                                 struct pyr_error *reterr)
 {
     ASSERT(limit->bytes_max > BATCH_HEADER_BYTES);
 
@@ -69,7 +69,7 @@ enum pyr_err given_check(const struct pyr_record *records,
                            "record %zu has %zu headers; the maximum is %d", index,
                            record->header_count, RECORD_HEADERS_MAX);
         }
-        if (record_is_odd(record)) {
+        if (record_is_invalid(record)) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "record %zu is invalid: it has a NULL pointer with a nonzero length, a "
                            "header without a key, or a negative timestamp",
@@ -85,10 +85,10 @@ enum pyr_err given_check(const struct pyr_record *records,
     return PYR_OK;
 }
 
-enum pyr_err given_add(struct builder *builder,
-                       const struct pyr_record *record,
-                       int64_t now_ms,
-                       struct pyr_error *reterr)
+enum pyr_err public_record_add(struct builder *builder,
+                               const struct pyr_record *record,
+                               int64_t now_ms,
+                               struct pyr_error *reterr)
 {
     ASSERT(record->header_count <= RECORD_HEADERS_MAX);
 
@@ -104,7 +104,8 @@ enum pyr_err given_add(struct builder *builder,
     return builder_add(builder, &encoded, reterr);
 }
 
-struct pyr_record given_view(const struct record_view *view, struct pyr_header *headers)
+struct pyr_record public_record_from_view(const struct record_view *view,
+                                          struct pyr_header *headers)
 {
     ASSERT(view->offset >= 0);
 

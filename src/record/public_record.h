@@ -13,7 +13,7 @@
 #include "record/iterator.h"
 
 /* The maximum batch size, and an explanation of it for error messages. */
-struct given_limit {
+struct public_record_limit {
     size_t bytes_max;
     const char *reason;
 };
@@ -25,21 +25,22 @@ struct given_limit {
  * Returns PYR_ERR_INVALID if there are no records or one is malformed, and PYR_ERR_TOO_LARGE if a
  * record has too many headers or the batch would exceed @limit.
  */
-MUST_CHECK enum pyr_err given_check(const struct pyr_record *records,
-                                    size_t count,
-                                    const struct given_limit *limit,
-                                    size_t *ret_bytes,
-                                    struct pyr_error *reterr);
+MUST_CHECK enum pyr_err public_record_check(const struct pyr_record *records,
+                                            size_t count,
+                                            const struct public_record_limit *limit,
+                                            size_t *ret_bytes,
+                                            struct pyr_error *reterr);
 
 /** Add the validated @record to @builder, like builder_add. A timestamp of 0 is replaced by
  * @now_ms. */
-MUST_CHECK enum pyr_err given_add(struct builder *builder,
-                                  const struct pyr_record *record,
-                                  int64_t now_ms,
-                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err public_record_add(struct builder *builder,
+                                          const struct pyr_record *record,
+                                          int64_t now_ms,
+                                          struct pyr_error *reterr);
 
 /** Convert @view to a struct pyr_record, without copying its data. At most RECORD_HEADERS_MAX
  * headers are stored in @headers, which must be large enough and must outlive the result. */
-struct pyr_record given_view(const struct record_view *view, struct pyr_header *headers);
+struct pyr_record public_record_from_view(const struct record_view *view,
+                                          struct pyr_header *headers);
 
 #endif /* RECORD_PUBLIC_RECORD_H */

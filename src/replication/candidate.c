@@ -22,192 +22,201 @@
  * one slot longer than the last, so that together they cover the spread of the voters' timeouts,
  * and a node with ten thousand partitions and one broken link does not send pre-votes
  * continuously. */
-enum { HURRIES_MAX = 8 };
+enum { FAST_RETRIES_MAX = 8 };
 
-static void ask_all(struct replica *replica, enum replica_message_kind kind)
+static void request_votes(struct consensus *consensus, enum consensus_message_kind kind)
 {
-    ASSERT(kind == REPLICA_PREVOTE || kind == REPLICA_VOTE);
-    ASSERT(replica->role == REPLICA_CANDIDATE);
+    ASSERT(kind == CONSENSUS_PREVOTE || kind == CONSENSUS_VOTE);
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
 
-    for (int32_t member = 0; member < replica->set.member_count; member++) {
-        if (member == replica->number) {
+    for (int32_t member = 0; member < consensus->set.member_count; member++) {
+        if (member == consensus->number) {
             continue;
         }
-        struct replica_message *ask = effect_send(replica, member, kind, replica->epoch_wanted);
-        ask->as.candidacy = (struct replica_candidacy){.log = epochs_position(&replica->epochs),
-                                                       .handed_over = replica->handed_over};
+        struct consensus_message *request =
+            effect_send(consensus, member, kind, consensus->campaign_epoch);
+        request->as.vote_request =
+            (struct consensus_vote_request){.log = epochs_position(&consensus->epochs),
+                                            .transfer_epoch = consensus->transfer_epoch};
     }
 }
 
-static void answers_begin(struct replica *replica)
+static void reset_responses(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_CANDIDATE);
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
 
     for (int32_t member = 0; member < QUORUM_MEMBERS_MAX; member++) {
-        replica->answers[member] = QUORUM_ANSWER_NONE;
+        consensus->responses[member] = QUORUM_RESPONSE_NONE;
     }
 }
 
-static void grant_itself(struct replica *replica)
+static void vote_for_self(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_CANDIDATE);
-    ASSERT(replica->number < replica->set.member_count);
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
+    ASSERT(consensus->number < consensus->set.member_count);
 
-    if (replica->number != QUORUM_NO_MEMBER) {
-        replica->answers[replica->number] = QUORUM_ANSWER_GRANTED;
+    if (consensus->number != QUORUM_NO_MEMBER) {
+        consensus->responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
 }
 
-static void stand(struct replica *replica, uint64_t now_ns)
+static void start_election(struct consensus *consensus, uint64_t now_ns)
 {
-    int32_t epoch = replica->epoch_wanted;
-    ASSERT(epoch > replica->promise);
-    ASSERT(node_id_equal(epoch_node(epoch), replica->self.from.node)); /* QUO-1 */
+    int32_t epoch = consensus->campaign_epoch;
+    ASSERT(epoch > consensus->promised_epoch);
+    ASSERT(node_id_equal(epoch_node(epoch), consensus->self.from.node)); /* QUO-1 */
 
-    int32_t handed_over = replica->handed_over;
-    replica_promise(replica, epoch, now_ns);
-    replica_become(replica, REPLICA_CANDIDATE, now_ns);
-    replica->is_prevote = false;
-    replica->has_asked = false;
-    replica->handed_over = handed_over;
-    answers_begin(replica);
+    int32_t transfer_epoch = consensus->transfer_epoch;
+    consensus_promise_epoch(consensus, epoch, now_ns);
+    consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
+    consensus->is_prevote = false;
+    consensus->has_sent_request = false;
+    consensus->transfer_epoch = transfer_epoch;
+    reset_responses(consensus);
 }
 
-static void decide(struct replica *replica, uint64_t now_ns)
+static void tally_votes(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_CANDIDATE);
-    ASSERT(replica->is_prevote || replica->epoch_wanted == replica->promise);
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
+    ASSERT(consensus->is_prevote || consensus->campaign_epoch == consensus->promised_epoch);
 
-    if (replica->is_prevote) {
-        if (quorum_decide_prevote(&replica->set, replica->answers) == QUORUM_DECISION_YES) {
-            stand(replica, now_ns);
+    if (consensus->is_prevote) {
+        if (quorum_decide_prevote(&consensus->set, consensus->responses) == QUORUM_DECISION_YES) {
+            start_election(consensus, now_ns);
         }
         return;
     }
-    if (quorum_decide_election(&replica->set, replica->answers) == QUORUM_DECISION_YES) {
-        leader_begin(replica, now_ns);
+    if (quorum_decide_election(&consensus->set, consensus->responses) == QUORUM_DECISION_YES) {
+        leader_start(consensus, now_ns);
     }
 }
 
 /* Choose the epoch to campaign for. Returns false if all rounds are used up. */
-static bool epoch_choose(struct replica *replica)
+static bool choose_epoch(struct consensus *consensus)
 {
-    ASSERT(peers_may_stand(replica));
-    ASSERT(replica->role != REPLICA_STOPPED);
+    ASSERT(peers_can_campaign(consensus));
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    int32_t above = replica->promise;
-    if (replica->epoch_seen > above && epoch_is_credible(replica->epoch_seen, above)) {
-        above = replica->epoch_seen;
+    int32_t above = consensus->promised_epoch;
+    if (consensus->epoch_seen > above && epoch_is_plausible(consensus->epoch_seen, above)) {
+        above = consensus->epoch_seen;
     }
-    return epoch_next(above, replica->self.from.node, &replica->epoch_wanted) == PYR_OK;
+    return epoch_next(above, consensus->self.from.node, &consensus->campaign_epoch) == PYR_OK;
 }
 
-void candidate_begin(struct replica *replica, uint64_t now_ns)
+void candidate_start_prevote(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role != REPLICA_LEADER);
-    ASSERT(peers_may_stand(replica));
+    ASSERT(consensus->role != CONSENSUS_LEADER);
+    ASSERT(peers_can_campaign(consensus));
 
-    replica->failures += replica->role == REPLICA_CANDIDATE && !replica->is_hurried;
-    replica->is_hurried = false;
-    if (!epochs_has_room(&replica->epochs) ||
-        !epoch_choose(replica)) { /* It could not start a new epoch even if it won. */
-        replica_become(replica, REPLICA_FOLLOWER, now_ns);
+    consensus->failures += consensus->role == CONSENSUS_CANDIDATE && !consensus->is_fast_retry;
+    consensus->is_fast_retry = false;
+    if (!epochs_has_space(&consensus->epochs) ||
+        !choose_epoch(consensus)) { /* It could not start a new epoch even if it won. */
+        consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
-    replica_become(replica, REPLICA_CANDIDATE, now_ns);
-    replica->is_prevote = true;
-    replica->handed_over = EPOCH_NONE;
-    answers_begin(replica);
-    grant_itself(replica);
-    ask_all(replica, REPLICA_PREVOTE);
-    decide(replica, now_ns);
+    consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
+    consensus->is_prevote = true;
+    consensus->transfer_epoch = EPOCH_NONE;
+    reset_responses(consensus);
+    vote_for_self(consensus);
+    request_votes(consensus, CONSENSUS_PREVOTE);
+    tally_votes(consensus, now_ns);
 }
 
-bool candidate_asks_again(struct replica *replica, uint64_t now_ns)
+bool candidate_resend_vote_requests(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role != REPLICA_LEADER);
+    ASSERT(consensus->role != CONSENSUS_LEADER);
 
-    bool is_asking = replica->role == REPLICA_CANDIDATE && !replica->is_prevote;
-    for (int32_t member = 0; is_asking && member < replica->set.member_count; member++) {
-        is_asking = replica->answers[member] != QUORUM_ANSWER_REFUSED;
+    bool should_resend = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote;
+    for (int32_t member = 0; should_resend && member < consensus->set.member_count; member++) {
+        should_resend = consensus->responses[member] != QUORUM_RESPONSE_REFUSED;
     }
-    if (is_asking) {
-        ASSERT(replica->has_asked);
-        replica->patient_ns = now_ns;
-        ask_all(replica, REPLICA_VOTE);
+    if (should_resend) {
+        ASSERT(consensus->has_sent_request);
+        consensus->timer_start_ns = now_ns;
+        request_votes(consensus, CONSENSUS_VOTE);
     }
-    return is_asking;
+    return should_resend;
 }
 
-void candidate_succeed(struct replica *replica, int32_t epoch, uint64_t now_ns)
+void candidate_campaign_now(struct consensus *consensus, int32_t epoch, uint64_t now_ns)
 {
-    ASSERT(epoch == replica->promise);
-    ASSERT(replica->role == REPLICA_FOLLOWER || replica->role == REPLICA_LEADER);
+    ASSERT(epoch == consensus->promised_epoch);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER || consensus->role == CONSENSUS_LEADER);
 
-    if (replica->number != QUORUM_NO_MEMBER && epochs_has_room(&replica->epochs) &&
-        epoch_choose(replica)) {
-        replica->handed_over = epoch;
-        stand(replica, now_ns);
-    } else if (replica->role == REPLICA_LEADER) {
-        replica_become(replica, REPLICA_FOLLOWER, now_ns);
+    if (consensus->number != QUORUM_NO_MEMBER && epochs_has_space(&consensus->epochs) &&
+        choose_epoch(consensus)) {
+        consensus->transfer_epoch = epoch;
+        start_election(consensus, now_ns);
+    } else if (consensus->role == CONSENSUS_LEADER) {
+        consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
     }
 }
 
 /* Schedule an early retry of a rejected pre-vote. Usually the voter's own election timeout has not
  * quite expired yet. */
-static void hurry(struct replica *replica, uint64_t now_ns)
+static void schedule_fast_retry(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_CANDIDATE);
-    ASSERT(replica->is_prevote);
+    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
+    ASSERT(consensus->is_prevote);
 
-    if (!replica->is_hurried && replica->hurries < HURRIES_MAX && now_ns > replica->timeout_ns) {
-        uint64_t slot_ns = replica->timeout_ns / STAGGER_TIMES;
-        replica->patient_ns = now_ns - replica->timeout_ns + replica->hurries * slot_ns;
-        replica->is_hurried = true;
-        replica->hurries++;
+    if (!consensus->is_fast_retry && consensus->fast_retries < FAST_RETRIES_MAX &&
+        now_ns > consensus->timeout_ns) {
+        uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
+        consensus->timer_start_ns =
+            now_ns - consensus->timeout_ns + consensus->fast_retries * slot_ns;
+        consensus->is_fast_retry = true;
+        consensus->fast_retries++;
     }
 }
 
-void candidate_answer(struct replica *replica, const struct replica_event *event, int32_t member)
+void candidate_on_response(struct consensus *consensus,
+                           const struct consensus_event *event,
+                           int32_t member)
 {
-    const struct replica_message *message = event->message;
-    bool is_prevote = message->kind == REPLICA_PREVOTE_ANSWER;
-    ASSERT(is_prevote || message->kind == REPLICA_VOTE_ANSWER);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    bool is_prevote = message->kind == CONSENSUS_PREVOTE_RESPONSE;
+    ASSERT(is_prevote || message->kind == CONSENSUS_VOTE_RESPONSE);
+    ASSERT(member != consensus->peer);
 
-    bool is_asked = replica->role == REPLICA_CANDIDATE && replica->is_prevote == is_prevote &&
-                    message->epoch == replica->epoch_wanted && member < replica->set.member_count;
-    if (!is_asked) {
+    bool is_expected =
+        consensus->role == CONSENSUS_CANDIDATE && consensus->is_prevote == is_prevote &&
+        message->epoch == consensus->campaign_epoch && member < consensus->set.member_count;
+    if (!is_expected) {
         return;
     }
-    const struct replica_ballot *ballot = &message->as.ballot;
-    if (is_prevote && ballot->is_removed && message->config_end >= replica->config_end) {
-        replica->is_removed = true;
-        replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
+    const struct consensus_vote_response *vote = &message->as.vote_response;
+    if (is_prevote && vote->is_removed && message->config_end >= consensus->config_end) {
+        consensus->is_removed = true;
+        consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
         return;
     }
-    enum quorum_answer answer = ballot->is_granted ? QUORUM_ANSWER_GRANTED : QUORUM_ANSWER_REFUSED;
-    (void)quorum_answer_put(&replica->set, replica->answers, member, answer);
-    if (is_prevote && !ballot->is_granted) {
-        hurry(replica, event->now_ns);
+    enum quorum_response response =
+        vote->is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
+    (void)quorum_record_response(&consensus->set, consensus->responses, member, response);
+    if (is_prevote && !vote->is_granted) {
+        schedule_fast_retry(consensus, event->now_ns);
     }
-    decide(replica, event->now_ns);
+    tally_votes(consensus, event->now_ns);
 }
 
-void candidate_durable(struct replica *replica, uint64_t now_ns)
+void candidate_on_durable(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->promise_durable <= replica->promise);
+    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
 
-    bool is_ready = replica->role == REPLICA_CANDIDATE && !replica->is_prevote &&
-                    !replica->has_asked && replica->promise_durable == replica->promise;
+    bool is_ready = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote &&
+                    !consensus->has_sent_request &&
+                    consensus->promised_epoch_durable == consensus->promised_epoch;
     if (!is_ready) {
         return;
     }
-    replica->has_asked = true;
+    consensus->has_sent_request = true;
     /* Restart the timeout, so that time spent on the local fsync does not count against the
      * voters. */
-    replica->patient_ns = now_ns;
-    grant_itself(replica); /* RPL-2: only now that the promised epoch is durable. */
-    ask_all(replica, REPLICA_VOTE);
-    decide(replica, now_ns);
+    consensus->timer_start_ns = now_ns;
+    vote_for_self(consensus); /* RPL-2: only now that the promised epoch is durable. */
+    request_votes(consensus, CONSENSUS_VOTE);
+    tally_votes(consensus, now_ns);
 }

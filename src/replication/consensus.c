@@ -21,132 +21,135 @@ enum {
 /* Choose the election jitter. At first each voter campaigns in the second half of its own time
  * slot, so that the election is over before the next voter's turn. After a failed election the
  * jitter is random over a wider range. */
-static void jitter_draw(struct replica *replica)
+static void choose_jitter(struct consensus *consensus)
 {
-    ASSERT(replica->number >= QUORUM_NO_MEMBER);
+    ASSERT(consensus->number >= QUORUM_NO_MEMBER);
 
-    bool is_voter = replica->number != QUORUM_NO_MEMBER;
-    int32_t place = is_voter ? replica->number : replica->set.member_count;
-    uint64_t slot_ns = replica->timeout_ns / STAGGER_TIMES;
+    bool is_voter = consensus->number != QUORUM_NO_MEMBER;
+    int32_t slot = is_voter ? consensus->number : consensus->set.member_count;
+    uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
     uint64_t drawn_ns = slot_ns / 2;
-    if (replica->failures > 0) {
-        uint32_t doublings = replica->failures < BACK_OFF_MAX ? replica->failures : BACK_OFF_MAX;
-        drawn_ns = replica->timeout_ns << doublings;
+    if (consensus->failures > 0) {
+        uint32_t doublings =
+            consensus->failures < BACK_OFF_MAX ? consensus->failures : BACK_OFF_MAX;
+        drawn_ns = consensus->timeout_ns << doublings;
     }
-    replica->jitter_ns =
-        (uint64_t)place * slot_ns + slot_ns / 2 + prng_below(&replica->prng, drawn_ns);
+    consensus->jitter_ns =
+        (uint64_t)slot * slot_ns + slot_ns / 2 + prng_below(&consensus->prng, drawn_ns);
 }
 
-void replica_calm(struct replica *replica)
+void consensus_reset_backoff(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->leader != QUORUM_NO_MEMBER);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->leader != QUORUM_NO_MEMBER);
 
-    replica->hurries = 0;
-    if (replica->failures > 0) {
-        replica->failures = 0;
-        jitter_draw(replica);
+    consensus->fast_retries = 0;
+    if (consensus->failures > 0) {
+        consensus->failures = 0;
+        choose_jitter(consensus);
     }
 }
 
-void replica_become(struct replica *replica, enum replica_role role, uint64_t now_ns)
+void consensus_become(struct consensus *consensus, enum consensus_role role, uint64_t now_ns)
 {
-    ASSERT(replica->role != REPLICA_STOPPED);
-    ASSERT(role != REPLICA_LEADER || replica->role == REPLICA_CANDIDATE);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
+    ASSERT(role != CONSENSUS_LEADER || consensus->role == CONSENSUS_CANDIDATE);
 
-    if (replica->role != role) {
-        effect_add(replica, REPLICA_EFFECT_ROLE);
+    if (consensus->role != role) {
+        effect_add(consensus, CONSENSUS_EFFECT_ROLE);
     }
-    replica->role = role;
-    replica->leader = QUORUM_NO_MEMBER;
-    replica->patient_ns = now_ns;
-    jitter_draw(replica);
+    consensus->role = role;
+    consensus->leader = QUORUM_NO_MEMBER;
+    consensus->timer_start_ns = now_ns;
+    choose_jitter(consensus);
 }
 
-void replica_promise(struct replica *replica, int32_t epoch, uint64_t now_ns)
+void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_t now_ns)
 {
-    ASSERT(epoch > replica->promise); /* RPL-1 */
+    ASSERT(epoch > consensus->promised_epoch); /* RPL-1 */
     ASSERT(epoch_is_valid(epoch));
 
-    replica->promise = epoch;
-    replica->alike = QUORUM_END_UNKNOWN;
-    replica->told = 0;
-    replica->answered = QUORUM_END_UNKNOWN;
-    replica->answered_held = 0;
-    replica->held = 0;
-    replica->owes_answer = false;
-    replica->owes_fork = false;
-    replica->owes_unknown = false;
-    replica->owes_ballot = false;
-    replica->candidate = QUORUM_NO_MEMBER;
-    replica_become(replica, REPLICA_FOLLOWER, now_ns);
-    effect_add(replica, REPLICA_EFFECT_PROMISE)->epoch = epoch;
+    consensus->promised_epoch = epoch;
+    consensus->matched = QUORUM_END_UNKNOWN;
+    consensus->leader_commit = 0;
+    consensus->acked = QUORUM_END_UNKNOWN;
+    consensus->acked_buffered = 0;
+    consensus->buffered = 0;
+    consensus->is_ack_pending = false;
+    consensus->is_diverged_pending = false;
+    consensus->is_unknown_pending = false;
+    consensus->is_vote_pending = false;
+    consensus->candidate = QUORUM_NO_MEMBER;
+    consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
+    effect_add(consensus, CONSENSUS_EFFECT_PERSIST_EPOCH)->epoch = epoch;
 }
 
-void replica_stop(struct replica *replica, int32_t epoch, int64_t offset)
+void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset)
 {
-    ASSERT(offset < replica->committed); /* RPL-4 */
-    ASSERT(replica->role != REPLICA_STOPPED);
+    ASSERT(offset < consensus->committed); /* RPL-4 */
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    struct replica_effect *effect = effect_add(replica, REPLICA_EFFECT_STOP);
+    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_STOP);
     effect->epoch = epoch;
     effect->offset = offset;
-    replica->role = REPLICA_STOPPED;
+    consensus->role = CONSENSUS_STOPPED;
 }
 
-void replica_init(struct replica *replica, const struct replica_start *start)
+void consensus_init(struct consensus *consensus, const struct consensus_start *start)
 {
-    ASSERT(start->timeout_ns >= STAGGER_TIMES);
+    ASSERT(start->timeout_ns >= ELECTION_SLOTS);
     ASSERT(start->committed <= start->epochs.offset_end);
-    ASSERT(start->floor.end <= start->committed);
-    ASSERT(start->promise >= epochs_position(&start->epochs).epoch);
+    ASSERT(start->log_start.end <= start->committed);
+    ASSERT(start->promised_epoch >= epochs_position(&start->epochs).epoch);
     ASSERT(start->effects);
     ASSERT(start->progress);
 
-    *replica = (struct replica){
+    *consensus = (struct consensus){
         .self = start->self,
         .prng = prng_of(start->seed, 1),
-        .mark = start->self.run + start->seed,
+        .request_nonce = start->self.boot_id + start->seed,
         .epochs = start->epochs,
         .durable = start->epochs.offset_end,
         .committed = start->committed,
-        .floor = start->floor,
-        .had = start->had,
-        .promise = start->promise,
-        .promise_durable = start->promise,
+        .log_start = start->log_start,
+        .previous_log_end = start->previous_log_end,
+        .promised_epoch = start->promised_epoch,
+        .promised_epoch_durable = start->promised_epoch,
         .timeout_ns = start->timeout_ns,
-        .live_ns = start->now_ns, /* RPL-7: act as if a leader had just been heard from. */
-        .patient_ns = start->now_ns,
+        .leader_contact_ns =
+            start->now_ns, /* RPL-7: act as if a leader had just been heard from. */
+        .timer_start_ns = start->now_ns,
         .leader = QUORUM_NO_MEMBER,
-        .alike = QUORUM_END_UNKNOWN,
-        .answered = QUORUM_END_UNKNOWN,
+        .matched = QUORUM_END_UNKNOWN,
+        .acked = QUORUM_END_UNKNOWN,
         .candidate = QUORUM_NO_MEMBER,
         .successor = QUORUM_NO_MEMBER,
-        .opening = -1,
-        .has_company = start->has_company,
+        .epoch_start_offset = -1,
+        .has_other_nodes = start->has_other_nodes,
         .config_end = start->config_end,
         .progress = start->progress,
         .progress_max = start->progress_max,
         .effects = start->effects,
     };
     for (int32_t peer = 0; peer < start->progress_max; peer++) {
-        start->progress[peer].seen = (struct quorum_position){0};
+        start->progress[peer].reported = (struct quorum_position){0};
     }
-    peers_init(replica, start->config, start->config_next);
-    jitter_draw(replica);
+    peers_init(consensus, start->config, start->config_next);
+    choose_jitter(consensus);
     if (MUTANT(lease_survives_restart)) {
-        replica->live_ns -= replica->timeout_ns;
+        consensus->leader_contact_ns -= consensus->timeout_ns;
     }
-    bool is_alone = peers_are_none(replica);
-    replica->deadline_ns = is_alone ? start->now_ns : UINT64_MAX;
-    if (!is_alone && peers_may_stand(replica)) {
-        replica->deadline_ns = start->now_ns + replica->timeout_ns + replica->jitter_ns;
+    bool is_alone = peers_is_sole_voter(consensus);
+    consensus->deadline_ns = is_alone ? start->now_ns : UINT64_MAX;
+    if (!is_alone && peers_can_campaign(consensus)) {
+        consensus->deadline_ns = start->now_ns + consensus->timeout_ns + consensus->jitter_ns;
     }
-    if (start->is_suspect) {
-        suspect_begin(replica);
+    if (start->is_recovering) {
+        recovering_start(consensus);
     }
-    if (start->asks_first && !(is_alone && MUTANT(recall_unasked_if_alone))) { /* RPL-11 */
-        recall_begin(replica, start->now_ns);
+    if (start->checks_rollback &&
+        !(is_alone && MUTANT(rollback_check_skipped_if_alone))) { /* RPL-11 */
+        rollback_check_start(consensus, start->now_ns);
     }
 }
 
@@ -154,344 +157,358 @@ void replica_init(struct replica *replica, const struct replica_start *start)
 
 /* Return whether @message is one that only the leader or candidate of its epoch may send, but came
  * from another node. */
-static bool is_forged(const struct replica_message *message, const struct quorum_member *from)
+static bool is_forged(const struct consensus_message *message, const struct replica_id *from)
 {
-    ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
+    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
 
-    static const bool is_leaders[REPLICA_MESSAGE_KINDS] = {
-        [REPLICA_PREVOTE] = true,   [REPLICA_VOTE] = true, [REPLICA_APPEND] = true,
-        [REPLICA_HAND_OVER] = true, [REPLICA_HEAD] = true,
+    static const bool is_from_epoch_owner[CONSENSUS_MESSAGE_KINDS] = {
+        [CONSENSUS_PREVOTE] = true,          [CONSENSUS_VOTE] = true,
+        [CONSENSUS_APPEND] = true,           [CONSENSUS_TIMEOUT_NOW] = true,
+        [CONSENSUS_INSTALL_SNAPSHOT] = true,
     };
-    return is_leaders[message->kind] && (!epoch_is_valid(message->epoch) ||
-                                         !node_id_equal(epoch_node(message->epoch), from->node));
+    return is_from_epoch_owner[message->kind] &&
+           (!epoch_is_valid(message->epoch) ||
+            !node_id_equal(epoch_node(message->epoch), from->node));
 }
 
-static void take_hand_over(struct replica *replica,
-                           const struct replica_event *event,
+static void on_timeout_now(struct consensus *consensus,
+                           const struct consensus_event *event,
                            int32_t member)
 {
-    ASSERT(event->message->kind == REPLICA_HAND_OVER);
-    ASSERT(member != replica->peer);
+    ASSERT(event->message->kind == CONSENSUS_TIMEOUT_NOW);
+    ASSERT(member != consensus->peer);
 
-    bool is_from_leader = event->message->epoch == replica->promise &&
-                          replica->role == REPLICA_FOLLOWER && replica->leader == member;
+    bool is_from_leader = event->message->epoch == consensus->promised_epoch &&
+                          consensus->role == CONSENSUS_FOLLOWER && consensus->leader == member;
     if (is_from_leader) {
-        candidate_succeed(replica, event->message->epoch, event->now_ns);
+        candidate_campaign_now(consensus, event->message->epoch, event->now_ns);
     }
 }
 
 /* Return whether the epochs in @message are not implausibly far ahead of the promised epoch. */
-static bool is_credible(const struct replica *replica, const struct replica_message *message)
+static bool has_plausible_epochs(const struct consensus *consensus,
+                                 const struct consensus_message *message)
 {
-    int32_t promise = replica->promise;
+    int32_t promise = consensus->promised_epoch;
     ASSERT(promise >= EPOCH_NONE);
 
-    return (message->epoch <= promise || epoch_is_credible(message->epoch, promise)) &&
-           (message->promise <= promise || epoch_is_credible(message->promise, promise));
+    return (message->epoch <= promise || epoch_is_plausible(message->epoch, promise)) &&
+           (message->promised_epoch <= promise ||
+            epoch_is_plausible(message->promised_epoch, promise));
 }
 
-static void take_message(struct replica *replica, const struct replica_event *event)
+static void on_message(struct consensus *consensus, const struct consensus_event *event)
 {
-    const struct replica_message *message = event->message;
-    ASSERT(message->kind > REPLICA_MESSAGE_NONE && message->kind < REPLICA_MESSAGE_KINDS);
+    const struct consensus_message *message = event->message;
+    ASSERT(message->kind > CONSENSUS_MESSAGE_NONE && message->kind < CONSENSUS_MESSAGE_KINDS);
 
-    bool is_our_log = log_id_equal(&event->from->log, &replica->self.log);
-    int32_t member = is_our_log ? peers_sender(replica, event) : QUORUM_NO_MEMBER;
-    bool is_ours = member != QUORUM_NO_MEMBER && member != replica->peer;
-    if (!is_ours || !is_credible(replica, message) || is_forged(message, &event->from->from)) {
+    bool is_our_log = log_id_equal(&event->from->log, &consensus->self.log);
+    int32_t member = is_our_log ? peers_sender(consensus, event) : QUORUM_NO_MEMBER;
+    bool is_ours = member != QUORUM_NO_MEMBER && member != consensus->peer;
+    if (!is_ours || !has_plausible_epochs(consensus, message) ||
+        is_forged(message, &event->from->from)) {
         return;
     }
-    if (message->promise > replica->epoch_seen) {
-        replica->epoch_seen = message->promise;
+    if (message->promised_epoch > consensus->epoch_seen) {
+        consensus->epoch_seen = message->promised_epoch;
     }
-    recall_note(replica, message, member);
-    if (message->kind == REPLICA_TAIL_ANSWER) {
-        suspect_take(replica, message, member);
+    rollback_check_record_report(consensus, message, member);
+    if (message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
+        recovering_on_response(consensus, message, member);
     }
-    if (replica->is_asking) {
-        recall_take(replica, event, member);
+    if (consensus->is_checking_rollback) {
+        rollback_check_on_message(consensus, event, member);
         return;
     }
-    bool is_overtaken = replica->role == REPLICA_LEADER && message->promise > replica->promise &&
-                        message->epoch == replica->promise && !MUTANT(refused_leader_goes_on);
-    if (is_overtaken) { /* RPL-1: a single rejection is enough to step down. */
-        replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
+    bool is_deposed = consensus->role == CONSENSUS_LEADER &&
+                      message->promised_epoch > consensus->promised_epoch &&
+                      message->epoch == consensus->promised_epoch &&
+                      !MUTANT(refused_leader_goes_on);
+    if (is_deposed) { /* RPL-1: a single rejection is enough to step down. */
+        consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
         return;
     }
     switch (message->kind) {
-    case REPLICA_PREVOTE:
-        voter_prevote(replica, event, member);
+    case CONSENSUS_PREVOTE:
+        voter_on_prevote(consensus, event, member);
         return;
-    case REPLICA_VOTE:
-        voter_vote(replica, event, member);
+    case CONSENSUS_VOTE:
+        voter_on_vote(consensus, event, member);
         return;
-    case REPLICA_PREVOTE_ANSWER:
-    case REPLICA_VOTE_ANSWER:
-        candidate_answer(replica, event, member);
+    case CONSENSUS_PREVOTE_RESPONSE:
+    case CONSENSUS_VOTE_RESPONSE:
+        candidate_on_response(consensus, event, member);
         return;
-    case REPLICA_APPEND:
-        follower_append(replica, event, member);
+    case CONSENSUS_APPEND:
+        follower_on_append(consensus, event, member);
         return;
-    case REPLICA_APPEND_ANSWER:
-        progress_answer(replica, event, member);
+    case CONSENSUS_APPEND_RESPONSE:
+        progress_on_response(consensus, event, member);
         return;
-    case REPLICA_HEAD:
-        follower_head(replica, event, member);
+    case CONSENSUS_INSTALL_SNAPSHOT:
+        follower_on_install_snapshot(consensus, event, member);
         return;
-    case REPLICA_HAND_OVER:
-        take_hand_over(replica, event, member);
+    case CONSENSUS_TIMEOUT_NOW:
+        on_timeout_now(consensus, event, member);
         return;
-    case REPLICA_TAIL:
-        reads_tail(replica, event, member);
+    case CONSENSUS_GET_LOG_END:
+        quorum_read_on_get_log_end(consensus, event, member);
         return;
-    case REPLICA_TAIL_ANSWER: /* Handled by the quorum read code. */
-    case REPLICA_MEND:        /* Handled by the repair code. */
-    case REPLICA_MEND_ANSWER:
-    case REPLICA_MESSAGE_NONE:
-    case REPLICA_MESSAGE_KINDS:
+    case CONSENSUS_GET_LOG_END_RESPONSE: /* Handled by the quorum read code. */
+    case CONSENSUS_REPAIR:               /* Handled by the repair code. */
+    case CONSENSUS_REPAIR_RESPONSE:
+    case CONSENSUS_MESSAGE_NONE:
+    case CONSENSUS_MESSAGE_KINDS:
         return;
     }
 }
 
 /* -- The step -- */
 
-static void take_durable(struct replica *replica, const struct replica_event *event)
+static void on_durable(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == REPLICA_EVENT_DURABLE);
-    replica_durable(replica, event);
-    switch (replica->role) {
-    case REPLICA_FOLLOWER:
-        voter_durable(replica);
-        follower_durable(replica);
+    ASSERT(event->kind == CONSENSUS_EVENT_DURABLE);
+    consensus_record_durable(consensus, event);
+    switch (consensus->role) {
+    case CONSENSUS_FOLLOWER:
+        voter_on_durable(consensus);
+        follower_send_responses(consensus);
         return;
-    case REPLICA_CANDIDATE:
-        candidate_durable(replica, event->now_ns);
+    case CONSENSUS_CANDIDATE:
+        candidate_on_durable(consensus, event->now_ns);
         return;
-    case REPLICA_LEADER:
-        leader_durable(replica);
+    case CONSENSUS_LEADER:
+        leader_on_durable(consensus);
         return;
-    case REPLICA_STOPPED:
+    case CONSENSUS_STOPPED:
         return;
     }
 }
 
-static void take_held(struct replica *replica, const struct replica_event *event)
+static void on_buffered(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->offset_end <= replica->epochs.offset_end);
-    ASSERT(event->kind == REPLICA_EVENT_HELD);
+    ASSERT(event->offset_end <= consensus->epochs.offset_end);
+    ASSERT(event->kind == CONSENSUS_EVENT_BUFFERED);
 
-    replica->held = event->offset_end;
-    follower_durable(replica);
+    consensus->buffered = event->offset_end;
+    follower_send_responses(consensus);
 }
 
-static void take_time(struct replica *replica, const struct replica_event *event)
+static void on_time(struct consensus *consensus, const struct consensus_event *event)
 {
     uint64_t now_ns = event->now_ns;
-    ASSERT(replica->role != REPLICA_STOPPED);
-    ASSERT(now_ns >= replica->live_ns);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
+    ASSERT(now_ns >= consensus->leader_contact_ns);
 
-    if (now_ns < replica->deadline_ns) {
+    if (now_ns < consensus->deadline_ns) {
         return;
     }
-    if (replica->is_asking) {
-        recall_time(replica, now_ns);
-        if (replica->is_asking || !peers_are_none(replica)) {
+    if (consensus->is_checking_rollback) {
+        rollback_check_tick(consensus, now_ns);
+        if (consensus->is_checking_rollback || !peers_is_sole_voter(consensus)) {
             return;
         }
     }
-    if (replica->role != REPLICA_LEADER && replica_is_suspect(replica)) {
+    if (consensus->role != CONSENSUS_LEADER && consensus_is_recovering(consensus)) {
         /* A leadership transfer to this replica failed. */
-        if (replica->role == REPLICA_CANDIDATE) {
-            replica_become(replica, REPLICA_FOLLOWER, now_ns);
+        if (consensus->role == CONSENSUS_CANDIDATE) {
+            consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         }
-        suspect_time(replica, now_ns);
+        recovering_tick(consensus, now_ns);
         return;
     }
     /* Do not start another election while the promised epoch is still being written: that would
      * only queue another write. */
-    bool is_promising =
-        replica->role == REPLICA_CANDIDATE && !replica->is_prevote && !replica->has_asked;
-    if (replica->role == REPLICA_LEADER) {
-        leader_time(replica, event);
-    } else if (is_promising ||
-               recall_wants_more(replica, epochs_position(&replica->epochs), now_ns)) {
-        replica->patient_ns = now_ns;
-    } else if (peers_may_stand(replica) && !candidate_asks_again(replica, now_ns)) {
-        candidate_begin(replica, now_ns);
+    bool is_persisting_epoch = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote &&
+                               !consensus->has_sent_request;
+    if (consensus->role == CONSENSUS_LEADER) {
+        leader_tick(consensus, event);
+    } else if (is_persisting_epoch || rollback_check_blocks_election(
+                                          consensus, epochs_position(&consensus->epochs), now_ns)) {
+        consensus->timer_start_ns = now_ns;
+    } else if (peers_can_campaign(consensus) &&
+               !candidate_resend_vote_requests(consensus, now_ns)) {
+        candidate_start_prevote(consensus, now_ns);
     }
 }
 
-static void take_confirmed(struct replica *replica, const struct replica_event *event)
+static void on_confirmed(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(peers_know(replica, event->member));
+    ASSERT(peers_is_valid_index(consensus, event->member));
 
-    bool is_ours = replica->role == REPLICA_LEADER && event->epoch == replica->promise &&
-                   event->member < replica->peer_count && event->sent_ns <= event->now_ns;
-    if (is_ours && event->sent_ns > replica->confirmed_ns[event->member]) {
-        replica->confirmed_ns[event->member] = event->sent_ns;
+    bool is_ours = consensus->role == CONSENSUS_LEADER &&
+                   event->epoch == consensus->promised_epoch &&
+                   event->member < consensus->peer_count && event->sent_ns <= event->now_ns;
+    if (is_ours && event->sent_ns > consensus->confirmed_ns[event->member]) {
+        consensus->confirmed_ns[event->member] = event->sent_ns;
     }
 }
 
-static void take_config(struct replica *replica, const struct replica_event *event)
+static void on_config(struct consensus *consensus, const struct consensus_event *event)
 {
     /* A candidate's log must not change during its campaign. */
-    if (replica->role == REPLICA_CANDIDATE) {
-        replica_become(replica, REPLICA_FOLLOWER, event->now_ns);
+    if (consensus->role == CONSENSUS_CANDIDATE) {
+        consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
     }
-    bool ends = !event->config_next && replica->set.half_count > 1;
-    if (replica->role == REPLICA_LEADER && !ends) { /* RPL-9 */
-        ASSERT(replica_may_change(replica));
-        ASSERT(event->config_next || peers_vote_alike(replica, event->config));
+    bool ends = !event->config_next && consensus->set.half_count > 1;
+    if (consensus->role == CONSENSUS_LEADER && !ends) { /* RPL-9 */
+        ASSERT(consensus_can_reconfigure(consensus));
+        ASSERT(event->config_next || peers_has_same_voters(consensus, event->config));
     }
-    peers_change(replica, event);
-    if (replica->role == REPLICA_LEADER) {
-        leader_changed(replica, event->now_ns);
+    peers_change(consensus, event);
+    if (consensus->role == CONSENSUS_LEADER) {
+        leader_on_config_change(consensus, event->now_ns);
     }
 }
 
 /* Set the deadline for the next TIME event. A leader's deadline moves only after its periodic check
  * has run; if every event moved it, a busy leader would never run the check. */
-static void deadline_set(struct replica *replica, bool has_looked, uint64_t now_ns)
+static void update_deadline(struct consensus *consensus, bool is_time_event, uint64_t now_ns)
 {
-    ASSERT(replica->role != REPLICA_LEADER || now_ns >= replica->leading_ns);
+    ASSERT(consensus->role != CONSENSUS_LEADER || now_ns >= consensus->leader_since_ns);
 
-    if (replica->role == REPLICA_LEADER) {
-        if (has_looked && replica->deadline_ns <= now_ns) {
-            replica->deadline_ns = now_ns + replica->timeout_ns / LEADER_TIMES;
+    if (consensus->role == CONSENSUS_LEADER) {
+        if (is_time_event && consensus->deadline_ns <= now_ns) {
+            consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
         }
-    } else if (replica->is_asking) {
-        ASSERT(replica->role == REPLICA_FOLLOWER); /* The rollback check sets its own deadline. */
-    } else if (replica->role == REPLICA_FOLLOWER && replica_is_suspect(replica)) {
-        replica->deadline_ns = replica->suspect_ns + replica->timeout_ns / SUSPECT_TIMES;
+    } else if (consensus->is_checking_rollback) {
+        ASSERT(consensus->role ==
+               CONSENSUS_FOLLOWER); /* The rollback check sets its own deadline. */
+    } else if (consensus->role == CONSENSUS_FOLLOWER && consensus_is_recovering(consensus)) {
+        consensus->deadline_ns =
+            consensus->recovering_ns + consensus->timeout_ns / RECOVERING_QUERIES_PER_TIMEOUT;
         /* Keep replicas from all campaigning at once when recovery ends. */
-        replica->patient_ns = now_ns;
-    } else if (replica->role == REPLICA_STOPPED || !peers_may_stand(replica)) {
-        replica->deadline_ns = UINT64_MAX;
+        consensus->timer_start_ns = now_ns;
+    } else if (consensus->role == CONSENSUS_STOPPED || !peers_can_campaign(consensus)) {
+        consensus->deadline_ns = UINT64_MAX;
     } else {
-        bool is_behind = replica->leader != QUORUM_NO_MEMBER && replica->leader < replica->number;
+        bool is_after_leader =
+            consensus->leader != QUORUM_NO_MEMBER && consensus->leader < consensus->number;
         /* Skip the leader's slot. */
-        uint64_t slot_ns = is_behind ? replica->timeout_ns / STAGGER_TIMES : 0;
-        replica->deadline_ns =
-            replica->patient_ns + replica->timeout_ns + replica->jitter_ns - slot_ns;
+        uint64_t slot_ns = is_after_leader ? consensus->timeout_ns / ELECTION_SLOTS : 0;
+        consensus->deadline_ns =
+            consensus->timer_start_ns + consensus->timeout_ns + consensus->jitter_ns - slot_ns;
     }
 }
 
-void replica_take(struct replica *replica, const struct replica_event *event)
+void consensus_step_general(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind <= REPLICA_EVENT_HAND_OVER);
-    ASSERT(replica->role != REPLICA_STOPPED);
+    ASSERT(event->kind <= CONSENSUS_EVENT_TRANSFER_LEADERSHIP);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     switch (event->kind) {
-    case REPLICA_EVENT_TIME:
-        take_time(replica, event);
+    case CONSENSUS_EVENT_TIME:
+        on_time(consensus, event);
         break;
-    case REPLICA_EVENT_MESSAGE:
-        take_message(replica, event);
+    case CONSENSUS_EVENT_MESSAGE:
+        on_message(consensus, event);
         break;
-    case REPLICA_EVENT_APPENDED:
-        leader_appended(replica, event);
+    case CONSENSUS_EVENT_APPENDED:
+        leader_on_appended(consensus, event);
         break;
-    case REPLICA_EVENT_SENT:
-        progress_sent(replica, event);
+    case CONSENSUS_EVENT_SENT:
+        progress_on_sent(consensus, event);
         break;
-    case REPLICA_EVENT_DURABLE:
-        take_durable(replica, event);
+    case CONSENSUS_EVENT_DURABLE:
+        on_durable(consensus, event);
         break;
-    case REPLICA_EVENT_HELD:
-        take_held(replica, event);
+    case CONSENSUS_EVENT_BUFFERED:
+        on_buffered(consensus, event);
         break;
-    case REPLICA_EVENT_LIVE:
-        follower_live(replica, event);
+    case CONSENSUS_EVENT_HEARTBEAT:
+        follower_on_heartbeat(consensus, event);
         break;
-    case REPLICA_EVENT_CONFIRMED:
-        take_confirmed(replica, event);
+    case CONSENSUS_EVENT_CONFIRMED:
+        on_confirmed(consensus, event);
         break;
-    case REPLICA_EVENT_CONFIG:
-        take_config(replica, event);
+    case CONSENSUS_EVENT_CONFIG:
+        on_config(consensus, event);
         break;
-    case REPLICA_EVENT_HAND_OVER:
-        leader_hand_over(replica, event);
+    case CONSENSUS_EVENT_TRANSFER_LEADERSHIP:
+        leader_transfer_leadership(consensus, event);
         break;
     }
-    deadline_set(replica, event->kind == REPLICA_EVENT_TIME, event->now_ns);
+    update_deadline(consensus, event->kind == CONSENSUS_EVENT_TIME, event->now_ns);
 }
 
-bool replica_may_change(const struct replica *replica)
+bool consensus_can_reconfigure(const struct consensus *consensus)
 {
-    bool is_committed = replica->opening >= 0 && replica->committed > replica->opening &&
-                        replica->committed >= replica->config_end; /* RPL-9 */
-    return replica_takes_proposals(replica) && replica->set.half_count == 1 && is_committed;
+    bool is_committed = consensus->epoch_start_offset >= 0 &&
+                        consensus->committed > consensus->epoch_start_offset &&
+                        consensus->committed >= consensus->config_end; /* RPL-9 */
+    return consensus_accepts_proposals(consensus) && consensus->set.half_count == 1 && is_committed;
 }
 
-bool replica_takes_proposals(const struct replica *replica)
+bool consensus_accepts_proposals(const struct consensus *consensus)
 {
-    return replica->role == REPLICA_LEADER && replica->opening >= 0 &&
-           replica->successor == QUORUM_NO_MEMBER;
+    return consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
+           consensus->successor == QUORUM_NO_MEMBER;
 }
 
 /* Return the latest time confirmed by a lease quorum, counting the leader itself as of @own_ns.
  * Returns 0 if there is none, if this replica is not leader, or if its epoch-start batch is not yet
  * committed. */
-static uint64_t confirmed_since_ns(const struct replica *replica, uint64_t own_ns)
+static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t own_ns)
 {
-    bool is_open = replica->role == REPLICA_LEADER && replica->opening >= 0 &&
-                   replica->committed > replica->opening;
-    if (!is_open) {
+    bool is_established = consensus->role == CONSENSUS_LEADER &&
+                          consensus->epoch_start_offset >= 0 &&
+                          consensus->committed > consensus->epoch_start_offset;
+    if (!is_established) {
         return 0;
     }
     uint64_t confirmed_ns[QUORUM_MEMBERS_MAX];
-    memcpy(confirmed_ns, replica->confirmed_ns, sizeof confirmed_ns);
-    if (replica->number != QUORUM_NO_MEMBER) {
-        confirmed_ns[replica->number] = own_ns;
+    memcpy(confirmed_ns, consensus->confirmed_ns, sizeof confirmed_ns);
+    if (consensus->number != QUORUM_NO_MEMBER) {
+        confirmed_ns[consensus->number] = own_ns;
     }
-    return quorum_lease_since_ns(&replica->set, confirmed_ns);
+    return quorum_lease_since_ns(&consensus->set, confirmed_ns);
 }
 
-bool replica_lease_holds(const struct replica *replica, uint64_t now_ns)
+bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->timeout_ns > 0);
+    ASSERT(consensus->timeout_ns > 0);
 
-    uint64_t since_ns = confirmed_since_ns(replica, now_ns);
-    uint64_t length_ns = replica->timeout_ns - replica->timeout_ns / LEASE_MARGIN;
-    return since_ns > 0 && !replica->has_handed_over && now_ns < since_ns + length_ns;
+    uint64_t since_ns = confirmed_since_ns(consensus, now_ns);
+    uint64_t length_ns = consensus->timeout_ns - consensus->timeout_ns / LEASE_MARGIN;
+    return since_ns > 0 && !consensus->has_sent_timeout_now && now_ns < since_ns + length_ns;
 }
 
-bool replica_barrier_holds(const struct replica *replica, uint64_t since_ns)
+bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t since_ns)
 {
     ASSERT(since_ns < UINT64_MAX);
 
-    uint64_t confirmed_ns = confirmed_since_ns(replica, UINT64_MAX);
+    uint64_t confirmed_ns = confirmed_since_ns(consensus, UINT64_MAX);
     return confirmed_ns > (MUTANT(barrier_reuses_confirmation) ? 0 : since_ns); /* RPL-8 */
 }
 
-void replica_move_progress(struct replica *replica,
-                           struct replica_progress *progress,
-                           int32_t progress_max)
+void consensus_move_progress(struct consensus *consensus,
+                             struct consensus_progress *progress,
+                             int32_t progress_max)
 {
-    ASSERT(progress_max >= replica->progress_max);
-    ASSERT(progress_max <= REPLICA_PEERS_MAX);
+    ASSERT(progress_max >= consensus->progress_max);
+    ASSERT(progress_max <= CONSENSUS_PEERS_MAX);
 
-    memcpy(progress, replica->progress, (size_t)replica->progress_max * sizeof *progress);
-    replica->progress = progress;
-    replica->progress_max = progress_max;
+    memcpy(progress, consensus->progress, (size_t)consensus->progress_max * sizeof *progress);
+    consensus->progress = progress;
+    consensus->progress_max = progress_max;
 }
 
-void replica_begins_at(struct replica *replica, struct quorum_position floor)
+void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start)
 {
-    ASSERT(floor.end >= replica->floor.end);
-    ASSERT(floor.end <= replica->committed);
+    ASSERT(log_start.end >= consensus->log_start.end);
+    ASSERT(log_start.end <= consensus->committed);
 
-    replica->floor = floor;
+    consensus->log_start = log_start;
 }
 
-void replica_undone(struct replica *replica, int64_t offset_end)
+void consensus_append_shortened(struct consensus *consensus, int64_t offset_end)
 {
-    ASSERT(replica->role != REPLICA_LEADER);
-    ASSERT(offset_end <= replica->epochs.offset_end);
+    ASSERT(consensus->role != CONSENSUS_LEADER);
+    ASSERT(offset_end <= consensus->epochs.offset_end);
 
-    epochs_truncate(&replica->epochs, offset_end);
-    replica->alike = replica->alike < offset_end ? replica->alike : offset_end;
-    replica->durable = replica->durable < offset_end ? replica->durable : offset_end;
-    replica->held = replica->held < offset_end ? replica->held : offset_end;
-    replica->committed = replica->committed < offset_end ? replica->committed : offset_end;
+    epochs_truncate(&consensus->epochs, offset_end);
+    consensus->matched = consensus->matched < offset_end ? consensus->matched : offset_end;
+    consensus->durable = consensus->durable < offset_end ? consensus->durable : offset_end;
+    consensus->buffered = consensus->buffered < offset_end ? consensus->buffered : offset_end;
+    consensus->committed = consensus->committed < offset_end ? consensus->committed : offset_end;
 }

@@ -2,7 +2,7 @@
 /*
  * The consensus state machine for one replica of one log: events go in, effects come out.
  *
- *      message, timer, fsync done, ... --> replica_step --> persist epoch, truncate, append,
+ *      message, timer, fsync done, ... --> consensus_step --> persist epoch, truncate, append,
  *                                                           commit, send, stop
  *
  * The core does no I/O, reads no clock and has its own random generator, so the same events produce
@@ -63,35 +63,35 @@
 #include "replication/epoch_cache.h"
 #include "replication/message.h"
 
-enum replica_role {
-    REPLICA_FOLLOWER,
-    REPLICA_CANDIDATE,
-    REPLICA_LEADER,
-    REPLICA_STOPPED,
+enum consensus_role {
+    CONSENSUS_FOLLOWER,
+    CONSENSUS_CANDIDATE,
+    CONSENSUS_LEADER,
+    CONSENSUS_STOPPED,
 };
 
 /* Maximum number of peers: the voters of all active configurations plus the learners of the
  * newest. */
-#define REPLICA_PEERS_MAX (QUORUM_MEMBERS_MAX + QUORUM_LEARNERS_MAX)
+#define CONSENSUS_PEERS_MAX (QUORUM_MEMBERS_MAX + QUORUM_LEARNERS_MAX)
 
-ASSERT_STATIC(REPLICA_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
+ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 
 /* Peer indexes reserved for two senders that are in no locally known configuration; see peers.c. */
-#define REPLICA_STRANGER_FOLLOWED REPLICA_PEERS_MAX
-#define REPLICA_STRANGER_ASKING   (REPLICA_PEERS_MAX + 1)
+#define CONSENSUS_NON_MEMBER_LEADER CONSENSUS_PEERS_MAX
+#define CONSENSUS_NON_MEMBER_SENDER (CONSENSUS_PEERS_MAX + 1)
 
 /* Maximum effects of one step: a promised epoch, a truncation, an append, a commit, a
  * configuration, two role changes, and two messages per peer. */
-#define REPLICA_EFFECTS_MAX (8 + 2 * REPLICA_PEERS_MAX)
+#define CONSENSUS_EFFECTS_MAX (8 + 2 * CONSENSUS_PEERS_MAX)
 
 /* Initial state of a replica, as recovered from the WAL and the segments. */
-struct replica_start {
-    struct replica_envelope self;
-    int32_t promise;
+struct consensus_start {
+    struct consensus_envelope self;
+    int32_t promised_epoch;
     /* Its rows must outlive the replica. Its end offset is the log end. */
     struct epoch_table epochs;
-    int64_t committed;            /* Known commit offset; at least the log start offset. */
-    struct quorum_position floor; /* The log start; see struct replica. */
+    int64_t committed;                /* Known commit offset; at least the log start offset. */
+    struct quorum_position log_start; /* The log start; see struct consensus. */
     const struct quorum_config *config;
     /* The target of a membership change in progress, or NULL. */
     const struct quorum_config *config_next;
@@ -102,64 +102,64 @@ struct replica_start {
     uint64_t seed;
     uint64_t now_ns;
     /* The log end before a damaged tail was dropped. Its end is 0 if nothing was lost. */
-    struct quorum_position had;
+    struct quorum_position previous_log_end;
     /* Ask the peers whether the disk was rolled back before participating; see rollback_check.c. */
-    bool asks_first;
+    bool checks_rollback;
     /* The cluster has other nodes, whether or not they are members of this log. */
-    bool has_company;
+    bool has_other_nodes;
     /* A crash may have lost records that were acknowledged before fsync; see recovering.c. */
-    bool is_suspect;
+    bool is_recovering;
 
     /* Memory that must outlive the replica. */
-    /* REPLICA_EFFECTS_MAX elements. Replicas on the same thread may share them. */
+    /* CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread may share them. */
     struct replica_effect *effects;
-    struct replica_progress *progress; /* One element per peer. */
-    /* At most REPLICA_PEERS_MAX. Use replica_move_progress to grow the array later. */
+    struct consensus_progress *progress; /* One element per peer. */
+    /* At most CONSENSUS_PEERS_MAX. Use consensus_move_progress to grow the array later. */
     int32_t progress_max;
 };
 
 /* -- Events -- */
 
-enum replica_event_kind {
-    REPLICA_EVENT_TIME,    /* The time returned by replica_deadline_ns() has been reached. */
-    REPLICA_EVENT_MESSAGE, /* A message arrived, with its batches if it is an APPEND. */
+enum consensus_event_kind {
+    CONSENSUS_EVENT_TIME,    /* The time returned by consensus_deadline_ns() has been reached. */
+    CONSENSUS_EVENT_MESSAGE, /* A message arrived, with its batches if it is an APPEND. */
     /* The leader appended up to `offset_end`. `durable` is the durable offset, if it has
      * advanced. */
-    REPLICA_EVENT_APPENDED,
-    REPLICA_EVENT_SENT, /* The leader sent batches up to `offset_end` to each peer in `members`. */
+    CONSENSUS_EVENT_APPENDED,
+    CONSENSUS_EVENT_SENT, /* The leader sent batches up to `offset_end` to each peer in `members`. */
     /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
-    REPLICA_EVENT_DURABLE,
+    CONSENSUS_EVENT_DURABLE,
     /* The log up to `offset_end` may be acknowledged before fsync. After a crash, the replica will
      * start as recovering. */
-    REPLICA_EVENT_HELD,
+    CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
-    REPLICA_EVENT_LIVE,
+    CONSENSUS_EVENT_HEARTBEAT,
     /* Voter `member` confirmed `epoch` in the heartbeat round sent at `sent_ns`. */
-    REPLICA_EVENT_CONFIRMED,
+    CONSENSUS_EVENT_CONFIRMED,
     /* The newest configuration in the log is now `config`, whose batch ends at `offset_end`. The
      * previous step appended it or truncated a newer one. */
-    REPLICA_EVENT_CONFIG,
+    CONSENSUS_EVENT_CONFIG,
     /* An operator or the leader balancer wants `member` to become leader. */
-    REPLICA_EVENT_HAND_OVER,
+    CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
 };
 
-struct replica_event {
-    enum replica_event_kind kind;
+struct consensus_event {
+    enum consensus_event_kind kind;
     uint64_t now_ns;
-    int32_t member;   /* A peer index; see replica_find. */
+    int32_t member;   /* A peer index; see consensus_find. */
     uint32_t members; /* SENT: bitmask of the peers that were sent the same batches. */
     int32_t epoch;
     int64_t offset_end;
     int64_t durable; /* APPENDED only. */
     int64_t committed;
     uint64_t sent_ns;
-    uint64_t heard_ns; /* LIVE: when the heartbeat arrived; 0 means now. */
-    uint64_t bytes;    /* SENT: total bytes of the batches. */
+    uint64_t received_ns; /* LIVE: when the heartbeat arrived; 0 means now. */
+    uint64_t bytes;       /* SENT: total bytes of the batches. */
     /* TIME: age of the oldest local WAL flush in progress, or 0 if there is none. */
-    uint64_t waiting_ns;
-    bool is_full; /* TIME: the local disk has been full for longer than an election timeout. */
-    const struct replica_envelope *from; /* MESSAGE: must stay valid during the step. */
-    const struct replica_message *message;
+    uint64_t flush_age_ns;
+    bool is_disk_full; /* TIME: the local disk has been full for longer than an election timeout. */
+    const struct consensus_envelope *from; /* MESSAGE: must stay valid during the step. */
+    const struct consensus_message *message;
     /* CONFIG: already validated; must stay valid during the step. */
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
@@ -167,110 +167,112 @@ struct replica_event {
     /* CONFIG, during the rollback check: the change is complete, but a removed voter may have led
      * since. The voters of both configurations are queried, and only `config_next` needs a
      * quorum. */
-    bool is_ending;
-    bool is_misplaced; /* CONFIG: the log lists this storage id under a different node id. */
+    bool includes_removed_voters;
+    bool
+        has_node_id_mismatch; /* CONFIG: the log lists this storage id under a different node id. */
 };
 
 /* -- Effects -- */
 
-enum replica_effect_kind {
-    REPLICA_EFFECT_PROMISE, /* Write the promised epoch `epoch` to the WAL. */
+enum consensus_effect_kind {
+    CONSENSUS_EFFECT_PERSIST_EPOCH, /* Write the promised epoch `epoch` to the WAL. */
     /* Truncate the log at `offset`. The WAL must record this before the effects that follow. */
-    REPLICA_EFFECT_TRUNCATE,
+    CONSENSUS_EFFECT_TRUNCATE,
     /* Empty the log and continue at the position in `message`, an INSTALL_SNAPSHOT. The WAL must
      * record this before the effects that follow. */
-    REPLICA_EFFECT_RESTART,
-    REPLICA_EFFECT_APPEND, /* Append the message's batches from `offset` on. */
-    REPLICA_EFFECT_OPEN,   /* Append the epoch-start batch of `epoch`, then report APPENDED. */
-    REPLICA_EFFECT_SEND,   /* Send `message` to `member`. */
+    CONSENSUS_EFFECT_RESET_LOG,
+    CONSENSUS_EFFECT_APPEND,      /* Append the message's batches from `offset` on. */
+    CONSENSUS_EFFECT_START_EPOCH, /* Append the epoch-start batch of `epoch`, then report APPENDED. */
+    CONSENSUS_EFFECT_SEND,        /* Send `message` to `member`. */
     /* Send `message`, an APPEND, to each peer in `members`, with batches up to at most its end
      * offset. Then report SENT. */
-    REPLICA_EFFECT_BATCHES,
-    REPLICA_EFFECT_COMMIT, /* The commit offset has advanced to `offset`. */
+    CONSENSUS_EFFECT_SEND_BATCHES,
+    CONSENSUS_EFFECT_COMMIT, /* The commit offset has advanced to `offset`. */
     /* The joint configuration is committed. Append the final configuration, then report APPENDED
      * and CONFIG. */
-    REPLICA_EFFECT_CONFIG,
-    REPLICA_EFFECT_ROLE, /* The role has changed. */
+    CONSENSUS_EFFECT_CONFIG,
+    CONSENSUS_EFFECT_ROLE, /* The role has changed. */
     /* The leader of `epoch` asked to truncate at `offset`, below the commit offset. An operator
      * must intervene. */
-    REPLICA_EFFECT_STOP,
+    CONSENSUS_EFFECT_STOP,
     /* The disk was rolled back: `member` saw it with the promised epoch `epoch` and the log up to
      * `offset`, and it now has less. The replica stops. */
-    REPLICA_EFFECT_FORGOTTEN,
+    CONSENSUS_EFFECT_ROLLBACK_DETECTED,
 };
 
 struct replica_effect {
-    enum replica_effect_kind kind;
-    int32_t member; /* A peer index; see replica_peer. */
+    enum consensus_effect_kind kind;
+    int32_t member; /* A peer index; see consensus_peer. */
     int32_t epoch;
     uint32_t members; /* BATCHES: bitmask of the peers that continue at the same offset. */
     int64_t offset;
-    struct replica_message message;
+    struct consensus_message message;
 };
 
 /* -- State -- */
 
 /* An APPEND that was sent to a follower and is not yet acknowledged. */
-struct replica_flight {
+struct consensus_inflight {
     int64_t offset_end;
     uint64_t bytes;
 };
 
-/* The leader's replication state for one follower. Only `seen` is maintained in every role. */
-struct replica_progress {
-    int64_t next;      /* The next offset to send. */
-    bool is_probing;   /* Still checking whether the follower has the batch before `next`. */
-    bool has_asked;    /* A probe has been sent and awaits a response. */
-    bool is_reading;   /* Batches are being read for this follower; a SENT event will follow. */
-    uint64_t moved_ns; /* Time of the last request or response. */
-    uint64_t bytes;    /* Total bytes in flight. */
-    int64_t held;      /* Matching offset that the follower has in memory; 0 if not reported. */
+/* The leader's replication state for one follower. Only `reported` is maintained in every role. */
+struct consensus_progress {
+    int64_t next;          /* The next offset to send. */
+    bool is_probing;       /* Still checking whether the follower has the batch before `next`. */
+    bool has_sent_request; /* A probe has been sent and awaits a response. */
+    bool is_reading;       /* Batches are being read for this follower; a SENT event will follow. */
+    uint64_t last_activity_ns; /* Time of the last request or response. */
+    uint64_t bytes;            /* Total bytes in flight. */
+    int64_t buffered; /* Matching offset that the follower has in memory; 0 if not reported. */
     /* End offset of the batches whose latency is being measured, or 0; see slow_disk.c. */
     int64_t timed_end;
-    uint64_t timed_ns;  /* Start time. */
-    uint64_t answer_ns; /* Measured time until sent batches are durable on the follower. */
-    bool has_answered;  /* Whether `answer_ns` has been measured. */
+    uint64_t timed_ns;       /* Start time. */
+    uint64_t ack_latency_ns; /* Measured time until sent batches are durable on the follower. */
+    bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
     struct quorum_position
         /* Highest durable state that the peer has reported, under any leader; see
          * rollback_check.c. */
-        seen;
-    uint32_t flight_first;
-    uint32_t flight_count;
-    struct replica_flight flights[REPLICA_FLIGHTS_MAX];
+        reported;
+    uint32_t inflight_first;
+    uint32_t inflight_count;
+    struct consensus_inflight inflight[REPLICA_IN_FLIGHT_MAX];
 };
 
-struct replica {
-    struct replica_envelope self;
+struct consensus {
+    struct consensus_envelope self;
     struct quorum_set set;
-    uint64_t configured; /* Number of times that `set` has changed. */
-    int64_t config_end;  /* End offset of the newest configuration batch. */
-    int32_t number;      /* This replica's index in `set`; QUORUM_NO_MEMBER if it is not a voter. */
+    uint64_t config_version; /* Number of times that `set` has changed. */
+    int64_t config_end;      /* End offset of the newest configuration batch. */
+    int32_t number;  /* This replica's index in `set`; QUORUM_NO_MEMBER if it is not a voter. */
     bool is_removed; /* A voter reported that a configuration without this replica is committed. */
-    bool is_misplaced; /* From the last CONFIG event. */
+    bool has_node_id_mismatch; /* From the last CONFIG event. */
     int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
     /* Peers are the voters, by their index in `set`, followed by the learners. */
     int32_t peer_count;
-    struct quorum_member learners[QUORUM_LEARNERS_MAX];
-    struct quorum_member strangers[2];
-    enum replica_role role;
+    struct replica_id learners[QUORUM_LEARNERS_MAX];
+    struct replica_id non_members[2];
+    enum consensus_role role;
     struct prng prng;
     /* Identifies this replica's requests. It changes each time the replica is opened. */
-    uint64_t mark;
+    uint64_t request_nonce;
 
     struct epoch_table epochs; /* Also holds the log end offset. */
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
      * has been deleted. */
-    struct quorum_position floor;
-    int64_t durable; /* The log is durable up to this offset. */
-    int64_t held;    /* The log may be acknowledged before fsync up to this offset. */
+    struct quorum_position log_start;
+    int64_t durable;  /* The log is durable up to this offset. */
+    int64_t buffered; /* The log may be acknowledged before fsync up to this offset. */
     int64_t committed;
-    int32_t promise;
-    int32_t promise_durable;
+    int32_t promised_epoch;
+    int32_t promised_epoch_durable;
 
     uint64_t timeout_ns;
-    uint64_t live_ns; /* When a live leader was last heard from, or when the replica started. */
-    /* Start of the election timer: `live_ns`, or the last step of an election. */
-    uint64_t patient_ns;
+    uint64_t
+        leader_contact_ns; /* When a live leader was last heard from, or when the replica started. */
+    /* Start of the election timer: `leader_contact_ns`, or the last step of an election. */
+    uint64_t timer_start_ns;
     /* Added to the election timeout so that voters do not all campaign at once. */
     uint64_t jitter_ns;
     uint64_t deadline_ns; /* When the next TIME event is due. */
@@ -278,80 +280,83 @@ struct replica {
     int32_t epoch_seen;   /* Highest promised epoch reported by any peer. */
 
     /* Voters that an operator has declared permanently lost; see force_reconfigure.c. */
-    struct quorum_member buried[QUORUM_MEMBERS_MAX];
-    int32_t buried_count;
-    /* Non-voters that asked for a vote with a log that is ahead of `outdone`. */
+    struct replica_id excluded[QUORUM_MEMBERS_MAX];
+    int32_t excluded_count;
+    /* Non-voters that asked for a vote with a log that is ahead of `rivals_ahead_of`. */
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
-    struct quorum_position outdone; /* The local log end at the time that `rivals` were recorded. */
+    struct quorum_position
+        rivals_ahead_of; /* The local log end at the time that `rivals` were recorded. */
 
     /* Rollback check after startup; see rollback_check.c. */
-    bool is_asking;   /* The check is running, and the replica does not participate yet. */
-    bool has_company; /* See struct replica_start. */
-    struct quorum_position remembered; /* The promised epoch and log end offset at startup. */
-    struct quorum_position had;        /* See struct replica_start. */
+    bool is_checking_rollback; /* The check is running, and the replica does not participate yet. */
+    bool has_other_nodes;      /* See struct consensus_start. */
+    struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
+    struct quorum_position previous_log_end; /* See struct consensus_start. */
     /* Highest log position that peers have reported since startup. */
-    struct quorum_position furthest;
-    uint64_t started_ns;   /* When the check first queried the peers. */
-    bool has_heard;        /* At least one peer has responded. */
-    bool is_behind;        /* A peer with a newer configuration has responded. */
-    bool has_heard_leader; /* A leader has responded. */
-    int32_t teller;        /* The voter that sent batches during the check. */
+    struct quorum_position highest_peer_log;
+    uint64_t started_ns;      /* When the check first queried the peers. */
+    bool has_peer_response;   /* At least one peer has responded. */
+    bool has_stale_config;    /* A peer with a newer configuration has responded. */
+    bool has_leader_response; /* A leader has responded. */
+    int32_t append_sender;    /* The voter that sent batches during the check. */
     /* Removed voters are queried too, but only the second configuration needs a quorum. */
-    bool asks_leavers;
+    bool queries_removed_voters;
 
     /* Recovery after a crash with relaxed acknowledgements; see recovering.c. */
     /* The log may have reached this position before the crash. Its end is 0 if not recovering. */
-    struct quorum_position perhaps;
-    int32_t suspect_epoch;  /* Epoch of the last batch at startup. */
-    uint32_t suspect_alive; /* Bitmask of the peers that have ever responded. */
-    uint32_t suspect_gone;  /* Bitmask of the voters that an operator has declared lost. */
+    struct quorum_position possible_log_end;
+    int32_t recovering_epoch;     /* Epoch of the last batch at startup. */
+    uint32_t recovering_alive;    /* Bitmask of the peers that have ever responded. */
+    uint32_t recovering_excluded; /* Bitmask of the voters that an operator has declared lost. */
     /* When querying all voters: bitmask of those that responded in this round. */
-    uint32_t suspect_heard;
-    struct quorum_position suspect_furthest; /* Highest log position among those responses. */
-    uint64_t suspect_ns;                     /* When the last query was sent. */
+    uint32_t recovering_responded;
+    struct quorum_position recovering_highest; /* Highest log position among those responses. */
+    uint64_t recovering_ns;                    /* When the last query was sent. */
 
     /* Follower state for the promised epoch. */
     int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
     /* The log is known to match the leader's up to this offset; -1 if not yet compared. */
-    int64_t alike;
-    int64_t told;          /* The leader's commit offset. It applies locally only up to `alike`. */
-    int64_t answered;      /* Last durable offset acknowledged to the leader. */
-    int64_t answered_held; /* Last in-memory offset acknowledged to the leader. */
-    bool owes_answer;      /* An acknowledgement is due as soon as the promised epoch is durable. */
-    bool owes_fork;        /* Likewise, a response that the logs diverge. */
-    bool owes_unknown;     /* Likewise, a response that the logs have not been compared yet. */
-    int64_t place;         /* Start offset of the last APPEND. */
-    int32_t place_epoch;   /* Epoch of the batch before that offset in the leader's log. */
+    int64_t matched;
+    int64_t
+        leader_commit; /* The leader's commit offset. It applies locally only up to `matched`. */
+    int64_t acked;     /* Last durable offset acknowledged to the leader. */
+    int64_t acked_buffered; /* Last in-memory offset acknowledged to the leader. */
+    bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
+    bool is_diverged_pending; /* Likewise, a response that the logs diverge. */
+    bool is_unknown_pending;  /* Likewise, a response that the logs have not been compared yet. */
+    int64_t prev_offset;      /* Start offset of the last APPEND. */
+    int32_t prev_epoch;       /* Epoch of the batch before that offset in the leader's log. */
 
     /* Voter state: a granted vote that waits for the promised epoch to become durable. */
-    bool owes_ballot;
+    bool is_vote_pending;
     int32_t candidate; /* Peer index. */
 
     /* Candidate state. */
     bool is_prevote;
-    int32_t epoch_wanted; /* The epoch being campaigned for. */
-    bool has_asked;       /* The promised epoch is durable, and the vote requests have been sent. */
-    bool is_hurried;      /* A pre-vote was rejected, and a fast retry is scheduled. */
-    uint32_t hurries;     /* Number of fast retries since there was last a leader. */
-    int32_t handed_over;  /* The epoch whose leader requested this election, or EPOCH_NONE. */
-    enum quorum_answer answers[QUORUM_MEMBERS_MAX]; /* Also used by the rollback check. */
+    int32_t campaign_epoch; /* The epoch being campaigned for. */
+    bool
+        has_sent_request; /* The promised epoch is durable, and the vote requests have been sent. */
+    bool is_fast_retry;   /* A pre-vote was rejected, and a fast retry is scheduled. */
+    uint32_t fast_retries;  /* Number of fast retries since there was last a leader. */
+    int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
+    enum quorum_response responses[QUORUM_MEMBERS_MAX]; /* Also used by the rollback check. */
 
     /* Leader state. */
-    int64_t opening;     /* Offset of the epoch-start batch; -1 until it is appended. */
-    uint64_t leading_ns; /* Start time. */
+    int64_t epoch_start_offset; /* Offset of the epoch-start batch; -1 until it is appended. */
+    uint64_t leader_since_ns;   /* Start time. */
     /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
     int32_t successor;
-    bool has_handed_over;
-    bool owes_final;   /* The driver has been asked to append the final configuration. */
+    bool has_sent_timeout_now;
+    bool is_final_config_pending; /* The driver has been asked to append the final configuration. */
     int64_t slow_mark; /* A committed offset that is not yet durable locally; see slow_disk.c. */
     uint64_t slow_ns;  /* When `slow_mark` was recorded. */
     /* For each peer, the offset up to which its log matches and is durable. */
-    int64_t matches[REPLICA_PEERS_MAX];
+    int64_t matches[CONSENSUS_PEERS_MAX];
     int32_t matches_epoch; /* The epoch that `matches` belongs to, which may have ended. */
     /* For each peer, the send time of the last confirmed heartbeat; see quorum/lease.h. */
-    uint64_t confirmed_ns[REPLICA_PEERS_MAX];
-    struct replica_progress *progress; /* Indexed by peer. Not owned. */
+    uint64_t confirmed_ns[CONSENSUS_PEERS_MAX];
+    struct consensus_progress *progress; /* Indexed by peer. Not owned. */
     int32_t progress_max;
 
     uint32_t effect_count;
@@ -359,13 +364,13 @@ struct replica {
     struct replica_effect *effects;
 };
 
-/** Initialize @replica as a follower with no known leader. The epoch rows, effects and progress
+/** Initialize @consensus as a follower with no known leader. The epoch rows, effects and progress
  * arrays of @start must outlive the replica. */
-void replica_init(struct replica *replica, const struct replica_start *start);
+void consensus_init(struct consensus *consensus, const struct consensus_start *start);
 
 /** Process @event. The resulting effects are in replica->effects until the next step of any replica
  * that shares that array. */
-void replica_step(struct replica *replica, const struct replica_event *event);
+void consensus_step(struct consensus *consensus, const struct consensus_event *event);
 
 /**
  * Report that the log accepted only the batches below @offset_end from the last step's append.
@@ -373,19 +378,19 @@ void replica_step(struct replica *replica, const struct replica_event *event);
  * The replica behaves as if the message had ended there and the response had been lost. The leader
  * notices and resends the rest.
  */
-void replica_undone(struct replica *replica, int64_t offset_end);
+void consensus_append_shortened(struct consensus *consensus, int64_t offset_end);
 
 /** Return the highest durable state that peer @member has ever reported: its promised epoch, and
  * its durable offset in that epoch. The epoch is 0 if it has reported nothing. */
-struct quorum_position replica_told(const struct replica *replica, int32_t member);
+struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member);
 
-/** Restore, after a restart, the durable state @seen that @member had reported earlier. */
-void replica_remember(struct replica *replica,
-                      const struct quorum_member *member,
-                      struct quorum_position seen);
+/** Restore, after a restart, the durable state @reported that @member had reported earlier. */
+void consensus_restore_peer_report(struct consensus *consensus,
+                                   const struct replica_id *member,
+                                   struct quorum_position reported);
 
 /* An operator's declaration that the disks of some nodes are permanently lost. */
-struct replica_order {
+struct consensus_force_request {
     const struct node_id *nodes;
     int32_t node_count;
     /* Bitmask of the voters that still respond. The declaration does not apply to them. */
@@ -393,7 +398,7 @@ struct replica_order {
 };
 
 /**
- * Exclude the voters named by @order from all quorums, in addition to those excluded earlier. A
+ * Exclude the voters named by @request from all quorums, in addition to those excluded earlier. A
  * recovering replica also stops waiting for them. Sets *@ret_missing to the number of records known
  * to be missing from this log.
  *
@@ -401,69 +406,69 @@ struct replica_order {
  * anyway and this replica is not waiting for the named ones. PYR_ERR_INVALID: a named node still
  * responds. Nothing changes on error.
  */
-MUST_CHECK enum pyr_err replica_bury(struct replica *replica,
-                                     const struct replica_order *order,
-                                     uint64_t now_ns,
-                                     int64_t *ret_missing,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
+                                                    const struct consensus_force_request *request,
+                                                    uint64_t now_ns,
+                                                    int64_t *ret_missing,
+                                                    struct pyr_error *reterr);
 
 /** Return a bitmask of the voters that a recovering replica is waiting for and that have never
  * responded. */
-uint32_t replica_unheard(const struct replica *replica);
+uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
 
 /** Return whether the log may lack records that were acknowledged before fsync and lost in a
  * crash. */
-bool replica_is_suspect(const struct replica *replica);
+bool consensus_is_recovering(const struct consensus *consensus);
 
 /** Return a bitmask of the voters that a recovering replica is waiting for. */
-uint32_t replica_awaited(const struct replica *replica);
+uint32_t consensus_awaited_voters(const struct consensus *consensus);
 
 /** Return the offset up to which W voters have the leader's log at least in memory, or
  * QUORUM_END_UNKNOWN. Under relaxed acknowledgement, the leader may acknowledge appends of its own
  * epoch up to there. */
-int64_t replica_held_end(const struct replica *replica);
+int64_t consensus_quorum_buffered_offset(const struct consensus *consensus);
 
 /** Return the offset up to which the leader knows that voter @number has its log, at least in
  * memory. */
-int64_t replica_holds(const struct replica *replica, int32_t number);
+int64_t consensus_voter_buffered_offset(const struct consensus *consensus, int32_t number);
 
 /** Move the per-peer state to @progress, a larger zeroed array of @progress_max elements that must
  * outlive the replica. The caller may then free the old array. */
-void replica_move_progress(struct replica *replica,
-                           struct replica_progress *progress,
-                           int32_t progress_max);
+void consensus_move_progress(struct consensus *consensus,
+                             struct consensus_progress *progress,
+                             int32_t progress_max);
 
-/** Advance the log start to @floor, which must be committed. Data below it may already be deleted
+/** Advance the log start to @log_start, which must be committed. Data below it may already be deleted
  * and is never sent. Its epochs stay in the epoch cache, because a client may still ask about the
  * outcome of an append there. */
-void replica_begins_at(struct replica *replica, struct quorum_position floor);
+void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
 
 /** Return when the next TIME event is due. */
-static inline uint64_t replica_deadline_ns(const struct replica *replica)
+static inline uint64_t consensus_deadline_ns(const struct consensus *consensus)
 {
-    return replica->deadline_ns;
+    return consensus->deadline_ns;
 }
 
 /** Return the peer index of @member, or QUORUM_NO_MEMBER if it is unknown. Indexes are valid until
  * the next CONFIG event. */
-int32_t replica_find(const struct replica *replica, const struct quorum_member *member);
+int32_t consensus_find(const struct consensus *consensus, const struct replica_id *member);
 
 /** Return the identity of the peer with index @number. The pointer is valid until the next step. */
-const struct quorum_member *replica_peer(const struct replica *replica, int32_t number);
+const struct replica_id *consensus_peer(const struct consensus *consensus, int32_t number);
 
 /** Return whether a new configuration may be appended: a joint one, or a final one that changes
  * only learners. The replica must be leader, and both the previous final configuration and a batch
  * of its own epoch must be committed. This allows only one change at a time. */
-bool replica_may_change(const struct replica *replica);
+bool consensus_can_reconfigure(const struct consensus *consensus);
 
 /** Return whether the replica accepts proposals: it is leader and is not transferring
  * leadership. */
-bool replica_takes_proposals(const struct replica *replica);
+bool consensus_accepts_proposals(const struct consensus *consensus);
 
 /** Return whether the leader holds a lease: its epoch-start batch is committed, and no other leader
  * can have been elected yet. A linearizable local read must check this both before and after
  * reading the value. */
-bool replica_lease_holds(const struct replica *replica, uint64_t now_ns);
+bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns);
 
 /**
  * Return whether a linearizable read that began at @since_ns may be served locally, at the current
@@ -476,6 +481,6 @@ bool replica_lease_holds(const struct replica *replica, uint64_t now_ns);
  * clock that never goes backward, and stays valid during a leadership transfer. A round stamped
  * exactly @since_ns may have been sent before the read, and does not count.
  */
-bool replica_barrier_holds(const struct replica *replica, uint64_t since_ns);
+bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t since_ns);
 
 #endif /* REPLICATION_CONSENSUS_H */

@@ -22,7 +22,7 @@ static uint32_t row_of(const struct epoch_table *table, int64_t offset)
     return index == 0 ? table->count : index - 1;
 }
 
-int32_t epochs_before_any(const struct epoch_table *table, int64_t offset_end)
+int32_t epochs_before_slow(const struct epoch_table *table, int64_t offset_end)
 {
     table_check(table);
 
@@ -41,7 +41,7 @@ void epochs_append_row(struct epoch_table *table, int32_t epoch, int64_t offset_
     table_check(table);
     ASSERT(offset_end > table->offset_end);
     ASSERT(epoch > epochs_position(table).epoch); /* EPT-1 */
-    ASSERT(epochs_has_room(table));
+    ASSERT(epochs_has_space(table));
     ASSERT(table->rows);
 
     table->rows[table->count++] = (struct epoch_row){epoch, table->offset_end};
@@ -60,34 +60,34 @@ void epochs_truncate(struct epoch_table *table, int64_t offset_end)
     table->offset_end = offset_end;
 }
 
-void epochs_restart(struct epoch_table *table, struct quorum_position place)
+void epochs_reset(struct epoch_table *table, struct quorum_position position)
 {
     ASSERT(table->count_max > 0);
-    ASSERT(place.end > 0);
-    ASSERT(place.epoch > EPOCH_NONE);
+    ASSERT(position.end > 0);
+    ASSERT(position.epoch > EPOCH_NONE);
 
-    table->rows[0] = (struct epoch_row){place.epoch, place.end - 1};
+    table->rows[0] = (struct epoch_row){position.epoch, position.end - 1};
     table->count = 1;
-    table->offset_end = place.end;
+    table->offset_end = position.end;
 }
 
-void epochs_forget(struct epoch_table *table, int64_t offset_start)
+void epochs_drop_before(struct epoch_table *table, int64_t offset_start)
 {
     table_check(table);
     ASSERT(offset_start <= table->offset_end);
     ASSERT(offset_start >= 0);
 
-    uint32_t gone = 0;
-    while (gone + 1 < table->count && table->rows[gone + 1].offset_start < offset_start) {
-        gone++;
+    uint32_t dropped = 0;
+    while (dropped + 1 < table->count && table->rows[dropped + 1].offset_start < offset_start) {
+        dropped++;
     }
-    for (uint32_t index = gone; index < table->count; index++) {
-        table->rows[index - gone] = table->rows[index];
+    for (uint32_t index = dropped; index < table->count; index++) {
+        table->rows[index - dropped] = table->rows[index];
     }
-    table->count -= gone;
+    table->count -= dropped;
 }
 
-struct quorum_position epochs_end_of_any(const struct epoch_table *table, int32_t epoch)
+struct quorum_position epochs_end_of_slow(const struct epoch_table *table, int32_t epoch)
 {
     table_check(table);
 
@@ -101,7 +101,9 @@ struct quorum_position epochs_end_of_any(const struct epoch_table *table, int32_
     return (struct quorum_position){newest, offset_end};
 }
 
-int64_t epochs_fork(const struct epoch_table *table, struct quorum_position theirs, int64_t tried)
+int64_t epochs_next_probe_offset(const struct epoch_table *table,
+                                 struct quorum_position theirs,
+                                 int64_t tried)
 {
     table_check(table);
     ASSERT(tried <= table->offset_end);

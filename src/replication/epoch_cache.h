@@ -43,10 +43,10 @@ struct epoch_table {
 };
 
 /** Search the whole table; the slow path of epochs_before. */
-int32_t epochs_before_any(const struct epoch_table *table, int64_t offset_end);
+int32_t epochs_before_slow(const struct epoch_table *table, int64_t offset_end);
 
 /** Search the whole table; the slow path of epochs_end_of. */
-struct quorum_position epochs_end_of_any(const struct epoch_table *table, int32_t epoch);
+struct quorum_position epochs_end_of_slow(const struct epoch_table *table, int32_t epoch);
 
 /** Return the last row, or NULL if the table is empty. Nearly all lookups concern this row. */
 static inline const struct epoch_row *epochs_last(const struct epoch_table *table)
@@ -61,7 +61,7 @@ static inline int32_t epochs_before(const struct epoch_table *table, int64_t off
 {
     const struct epoch_row *last = epochs_last(table);
     bool is_last = last && offset_end > last->offset_start && offset_end <= table->offset_end;
-    return is_last ? last->epoch : epochs_before_any(table, offset_end);
+    return is_last ? last->epoch : epochs_before_slow(table, offset_end);
 }
 
 /** Return the log's last epoch and end offset. */
@@ -73,7 +73,7 @@ static inline struct quorum_position epochs_position(const struct epoch_table *t
 }
 
 /** Return whether the table has space for another epoch. */
-static inline bool epochs_has_room(const struct epoch_table *table)
+static inline bool epochs_has_space(const struct epoch_table *table)
 {
     return table->count < table->count_max;
 }
@@ -96,13 +96,13 @@ static inline void epochs_append(struct epoch_table *table, int32_t epoch, int64
 /** Truncate the table so that the log ends at @offset_end. */
 void epochs_truncate(struct epoch_table *table, int64_t offset_end);
 
-/** Reset the table to an empty log that ends at @place, keeping only the epoch of the preceding
+/** Reset the table to an empty log that ends at @position, keeping only the epoch of the preceding
  * batch. */
-void epochs_restart(struct epoch_table *table, struct quorum_position place);
+void epochs_reset(struct epoch_table *table, struct quorum_position position);
 
 /** Drop the rows that end below @offset_start. The row that covers the preceding batch is kept, so
  * that its epoch stays known. */
-void epochs_forget(struct epoch_table *table, int64_t offset_start);
+void epochs_drop_before(struct epoch_table *table, int64_t offset_start);
 
 /** Return the largest epoch at or below @epoch and its end offset in this log, like Kafka's
  * OffsetForLeaderEpoch. If all epochs are higher, returns EPOCH_NONE and the table's first
@@ -113,7 +113,7 @@ static inline struct quorum_position epochs_end_of(const struct epoch_table *tab
     if (last && last->epoch <= epoch) {
         return (struct quorum_position){last->epoch, table->offset_end};
     }
-    return epochs_end_of_any(table, epoch);
+    return epochs_end_of_slow(table, epoch);
 }
 
 /**
@@ -125,6 +125,8 @@ static inline struct quorum_position epochs_end_of(const struct epoch_table *tab
  * epoch, and one or two usually suffice. If the logs share nothing, returns the table's first
  * offset.
  */
-int64_t epochs_fork(const struct epoch_table *table, struct quorum_position theirs, int64_t tried);
+int64_t epochs_next_probe_offset(const struct epoch_table *table,
+                                 struct quorum_position theirs,
+                                 int64_t tried);
 
 #endif /* REPLICATION_EPOCH_CACHE_H */

@@ -28,38 +28,41 @@
  */
 #include "replication/internal.h"
 
-static bool place_is_there(const struct replica *replica, struct quorum_position before)
+static bool log_has_position(const struct consensus *consensus, struct quorum_position before)
 {
-    ASSERT(before.epoch <= replica->promise);
+    ASSERT(before.epoch <= consensus->promised_epoch);
 
-    bool is_there = before.end <= replica->epochs.offset_end &&
-                    epochs_before(&replica->epochs, before.end) == before.epoch;
-    return is_there || before.end < replica->floor.end;
+    bool is_present = before.end <= consensus->epochs.offset_end &&
+                      epochs_before(&consensus->epochs, before.end) == before.epoch;
+    return is_present || before.end < consensus->log_start.end;
 }
 
 /* Return whether the leader has a newer @epoch at @offset, below the local log start, than this log
  * committed there. Such a leader lacks committed data. */
-static bool is_rival_below(const struct replica *replica, int64_t offset, int32_t epoch)
+static bool conflicts_below_log_start(const struct consensus *consensus,
+                                      int64_t offset,
+                                      int32_t epoch)
 {
-    ASSERT(replica->floor.end <= replica->committed);
+    ASSERT(consensus->log_start.end <= consensus->committed);
 
-    return offset < replica->floor.end && epoch > replica->floor.epoch;
+    return offset < consensus->log_start.end && epoch > consensus->log_start.epoch;
 }
 
 /* Return the offset up to which the local log already contains @batches. */
-static int64_t held_end(const struct replica *replica, const struct replica_batches *batches)
+static int64_t already_present_end(const struct consensus *consensus,
+                                   const struct consensus_batches *batches)
 {
-    const struct epoch_table *epochs = &replica->epochs;
-    int64_t place = batches->before.end;
-    ASSERT(place <= epochs->offset_end);
-    ASSERT(batches->offset_end >= place);
+    const struct epoch_table *epochs = &consensus->epochs;
+    int64_t start = batches->before.end;
+    ASSERT(start <= epochs->offset_end);
+    ASSERT(batches->offset_end >= start);
 
-    place = place > replica->floor.end ? place : replica->floor.end;
-    if (batches->offset_end <= place) {
+    start = start > consensus->log_start.end ? start : consensus->log_start.end;
+    if (batches->offset_end <= start) {
         return batches->offset_end;
     }
-    if (place == epochs->offset_end || epochs_before(epochs, place + 1) != batches->epoch) {
-        return place;
+    if (start == epochs->offset_end || epochs_before(epochs, start + 1) != batches->epoch) {
+        return start;
     }
     int64_t end = epochs_end_of(epochs, batches->epoch).end;
     return end < batches->offset_end ? end : batches->offset_end;
@@ -67,261 +70,282 @@ static int64_t held_end(const struct replica *replica, const struct replica_batc
 
 /* Truncate the log at @offset. If that would remove committed data, stop the replica and return
  * false. */
-static bool cut(struct replica *replica, int64_t offset)
+static bool truncate_log(struct consensus *consensus, int64_t offset)
 {
-    ASSERT(offset < replica->epochs.offset_end);
+    ASSERT(offset < consensus->epochs.offset_end);
 
-    if (offset < replica->committed) {
-        replica_stop(replica, replica->promise, offset);
+    if (offset < consensus->committed) {
+        consensus_stop(consensus, consensus->promised_epoch, offset);
         return false;
     }
-    effect_add(replica, REPLICA_EFFECT_TRUNCATE)->offset = offset;
-    epochs_truncate(&replica->epochs, offset);
-    replica->durable = replica->durable < offset ? replica->durable : offset;
-    replica->held = replica->held < offset ? replica->held : offset;
+    effect_add(consensus, CONSENSUS_EFFECT_TRUNCATE)->offset = offset;
+    epochs_truncate(&consensus->epochs, offset);
+    consensus->durable = consensus->durable < offset ? consensus->durable : offset;
+    consensus->buffered = consensus->buffered < offset ? consensus->buffered : offset;
     return true;
 }
 
-static void take(struct replica *replica, const struct replica_batches *batches)
+static void accept_batches(struct consensus *consensus, const struct consensus_batches *batches)
 {
-    ASSERT(batches->before.end <= replica->epochs.offset_end);
-    ASSERT(epochs_has_room(&replica->epochs));
+    ASSERT(batches->before.end <= consensus->epochs.offset_end);
+    ASSERT(epochs_has_space(&consensus->epochs));
 
-    int64_t present = held_end(replica, batches);
-    if (MUTANT(cut_by_short_append) && batches->offset_end < replica->epochs.offset_end) {
-        (void)cut(replica, batches->offset_end);
+    int64_t present = already_present_end(consensus, batches);
+    if (MUTANT(truncate_by_short_append) && batches->offset_end < consensus->epochs.offset_end) {
+        (void)truncate_log(consensus, batches->offset_end);
     }
     if (present < batches->offset_end) {
-        if (present < replica->epochs.offset_end && !cut(replica, present)) {
+        if (present < consensus->epochs.offset_end && !truncate_log(consensus, present)) {
             return;
         }
-        effect_add(replica, REPLICA_EFFECT_APPEND)->offset = present;
-        epochs_append(&replica->epochs, batches->epoch, batches->offset_end);
+        effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = present;
+        epochs_append(&consensus->epochs, batches->epoch, batches->offset_end);
     }
-    replica->alike = replica->alike > batches->offset_end ? replica->alike : batches->offset_end;
-    replica->owes_answer |= replica->durable >= batches->offset_end;
-    follower_committed(replica, batches->committed);
+    consensus->matched =
+        consensus->matched > batches->offset_end ? consensus->matched : batches->offset_end;
+    consensus->is_ack_pending |= consensus->durable >= batches->offset_end;
+    follower_update_commit(consensus, batches->committed);
 }
 
-/* Follow @member as the leader of @epoch, last heard from at @heard_ns. A new epoch resets the
+/* Follow @member as the leader of @epoch, last heard from at @received_ns. A new epoch resets the
  * matched offset. */
-static void follow(struct replica *replica, int32_t epoch, int32_t member, uint64_t heard_ns)
+static void follow(struct consensus *consensus, int32_t epoch, int32_t member, uint64_t received_ns)
 {
-    ASSERT(epoch >= replica->promise);
-    ASSERT(member != replica->peer);
+    ASSERT(epoch >= consensus->promised_epoch);
+    ASSERT(member != consensus->peer);
 
-    if (epoch > replica->promise && !MUTANT(append_without_promise)) {
-        replica_promise(replica, epoch, heard_ns);
+    if (epoch > consensus->promised_epoch && !MUTANT(append_without_promise)) {
+        consensus_promise_epoch(consensus, epoch, received_ns);
     }
-    if (replica->role != REPLICA_FOLLOWER) {
-        replica_become(replica, REPLICA_FOLLOWER, heard_ns);
+    if (consensus->role != CONSENSUS_FOLLOWER) {
+        consensus_become(consensus, CONSENSUS_FOLLOWER, received_ns);
     }
-    replica->leader = peers_follow(replica, member);
-    replica->owes_ballot = false;
-    replica_calm(replica);
-    replica->is_removed = false;
-    replica->live_ns = heard_ns > replica->live_ns ? heard_ns : replica->live_ns;
-    replica->patient_ns = replica->live_ns;
+    consensus->leader = peers_retain(consensus, member);
+    consensus->is_vote_pending = false;
+    consensus_reset_backoff(consensus);
+    consensus->is_removed = false;
+    consensus->leader_contact_ns =
+        received_ns > consensus->leader_contact_ns ? received_ns : consensus->leader_contact_ns;
+    consensus->timer_start_ns = consensus->leader_contact_ns;
 }
 
-static bool batches_make_sense(const struct replica_message *message)
+static bool batches_are_valid(const struct consensus_message *message)
 {
-    const struct replica_batches *batches = &message->as.batches;
-    ASSERT(message->kind == REPLICA_APPEND);
+    const struct consensus_batches *batches = &message->as.batches;
+    ASSERT(message->kind == CONSENSUS_APPEND);
     ASSERT(epoch_is_valid(message->epoch));
 
     bool is_empty = batches->offset_end == batches->before.end;
-    bool is_risen =
+    bool has_valid_epoch =
         is_empty || (epoch_is_valid(batches->epoch) && batches->epoch >= batches->before.epoch &&
                      batches->epoch <= message->epoch);
     return batches->before.end >= 0 && batches->before.epoch <= message->epoch &&
-           batches->offset_end >= batches->before.end && is_risen;
+           batches->offset_end >= batches->before.end && has_valid_epoch;
 }
 
-/* Reject a request for offset @place from the deposed leader of @epoch (RPL-1). The response
+/* Reject a request for offset @start from the deposed leader of @epoch (RPL-1). The response
  * carries the higher promised epoch. */
-static void refuse(struct replica *replica, int32_t member, int32_t epoch, int64_t place)
+static void reject_stale_leader(struct consensus *consensus,
+                                int32_t member,
+                                int32_t epoch,
+                                int64_t start)
 {
-    ASSERT(epoch < replica->promise);
-    ASSERT(member != replica->peer);
+    ASSERT(epoch < consensus->promised_epoch);
+    ASSERT(member != consensus->peer);
 
-    struct replica_message *answer = effect_send(replica, member, REPLICA_APPEND_ANSWER, epoch);
-    answer->as.answer.place = place;
-    answer->as.answer.durable = QUORUM_END_UNKNOWN;
+    struct consensus_message *response =
+        effect_send(consensus, member, CONSENSUS_APPEND_RESPONSE, epoch);
+    response->as.response.position = start;
+    response->as.response.durable = QUORUM_END_UNKNOWN;
 }
 
-void follower_append(struct replica *replica, const struct replica_event *event, int32_t member)
+void follower_on_append(struct consensus *consensus,
+                        const struct consensus_event *event,
+                        int32_t member)
 {
-    const struct replica_message *message = event->message;
-    const struct replica_batches *batches = &message->as.batches;
-    ASSERT(message->kind == REPLICA_APPEND);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    const struct consensus_batches *batches = &message->as.batches;
+    ASSERT(message->kind == CONSENSUS_APPEND);
+    ASSERT(member != consensus->peer);
 
-    if (message->epoch < replica->promise) {
-        refuse(replica, member, message->epoch, batches->before.end);
+    if (message->epoch < consensus->promised_epoch) {
+        reject_stale_leader(consensus, member, message->epoch, batches->before.end);
         return;
     }
-    if (!batches_make_sense(message) || !epochs_has_room(&replica->epochs)) {
+    if (!batches_are_valid(message) || !epochs_has_space(&consensus->epochs)) {
         return;
     }
-    follow(replica, message->epoch, member, event->now_ns);
-    replica->place = batches->before.end;
-    replica->place_epoch = batches->before.epoch;
-    if (is_rival_below(replica, replica->place, batches->before.epoch) ||
-        is_rival_below(replica, replica->place, batches->epoch)) {
-        replica_stop(replica, message->epoch, replica->place);
+    follow(consensus, message->epoch, member, event->now_ns);
+    consensus->prev_offset = batches->before.end;
+    consensus->prev_epoch = batches->before.epoch;
+    if (conflicts_below_log_start(consensus, consensus->prev_offset, batches->before.epoch) ||
+        conflicts_below_log_start(consensus, consensus->prev_offset, batches->epoch)) {
+        consensus_stop(consensus, message->epoch, consensus->prev_offset);
         return;
     }
-    if (place_is_there(replica, batches->before)) {
-        take(replica, batches);
+    if (log_has_position(consensus, batches->before)) {
+        accept_batches(consensus, batches);
     } else {
-        replica->owes_fork = true;
-        if (MUTANT(cut_at_commit) && replica->committed < replica->epochs.offset_end) {
-            (void)cut(replica, replica->committed);
+        consensus->is_diverged_pending = true;
+        if (MUTANT(truncate_at_commit) && consensus->committed < consensus->epochs.offset_end) {
+            (void)truncate_log(consensus, consensus->committed);
         }
     }
-    follower_durable(replica);
+    follower_send_responses(consensus);
 }
 
 /* Empty the log and continue at the leader's log start. Nothing is acknowledged until the reset is
  * durable in the WAL. */
-static void restart(struct replica *replica, const struct replica_message *message)
+static void reset_log(struct consensus *consensus, const struct consensus_message *message)
 {
-    struct quorum_position place = message->as.head.place;
-    ASSERT(place.end > replica->committed); /* RPL-10 */
-    ASSERT(replica->role == REPLICA_FOLLOWER);
+    struct quorum_position start = message->as.install_snapshot.position;
+    ASSERT(start.end > consensus->committed); /* RPL-10 */
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    effect_add(replica, REPLICA_EFFECT_RESTART)->message = *message;
-    epochs_restart(&replica->epochs, place);
-    replica->floor = place;
-    replica->committed = place.end;
-    replica->alike = place.end;
-    replica->durable = 0;
-    replica->held = 0;
+    effect_add(consensus, CONSENSUS_EFFECT_RESET_LOG)->message = *message;
+    epochs_reset(&consensus->epochs, start);
+    consensus->log_start = start;
+    consensus->committed = start.end;
+    consensus->matched = start.end;
+    consensus->durable = 0;
+    consensus->buffered = 0;
 }
 
-void follower_head(struct replica *replica, const struct replica_event *event, int32_t member)
+void follower_on_install_snapshot(struct consensus *consensus,
+                                  const struct consensus_event *event,
+                                  int32_t member)
 {
-    const struct replica_message *message = event->message;
-    const struct replica_head *head = &message->as.head;
-    ASSERT(message->kind == REPLICA_HEAD);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    const struct consensus_install_snapshot *snapshot = &message->as.install_snapshot;
+    ASSERT(message->kind == CONSENSUS_INSTALL_SNAPSHOT);
+    ASSERT(member != consensus->peer);
 
-    if (message->epoch < replica->promise) {
-        refuse(replica, member, message->epoch, head->place.end);
+    if (message->epoch < consensus->promised_epoch) {
+        reject_stale_leader(consensus, member, message->epoch, snapshot->position.end);
         return;
     }
-    bool makes_sense = head->place.end > 0 && epoch_is_valid(head->place.epoch) &&
-                       head->place.epoch <= message->epoch;
-    if (!makes_sense) {
+    bool is_valid = snapshot->position.end > 0 && epoch_is_valid(snapshot->position.epoch) &&
+                    snapshot->position.epoch <= message->epoch;
+    if (!is_valid) {
         return;
     }
-    follow(replica, message->epoch, member, event->now_ns);
-    replica->place = head->place.end;
-    replica->place_epoch = head->place.epoch;
-    if (place_is_there(replica, head->place)) { /* A duplicate or delayed message. */
-        replica->alike = replica->alike > head->place.end ? replica->alike : head->place.end;
-        replica->owes_answer |= replica->durable >= head->place.end;
-    } else if (head->place.end <= replica->committed) {
-        replica_stop(replica, message->epoch, head->place.end - 1);
+    follow(consensus, message->epoch, member, event->now_ns);
+    consensus->prev_offset = snapshot->position.end;
+    consensus->prev_epoch = snapshot->position.epoch;
+    if (log_has_position(consensus, snapshot->position)) { /* A duplicate or delayed message. */
+        consensus->matched = consensus->matched > snapshot->position.end ? consensus->matched
+                                                                         : snapshot->position.end;
+        consensus->is_ack_pending |= consensus->durable >= snapshot->position.end;
+    } else if (snapshot->position.end <= consensus->committed) {
+        consensus_stop(consensus, message->epoch, snapshot->position.end - 1);
         return;
     } else {
-        restart(replica, message);
+        reset_log(consensus, message);
     }
-    follower_committed(replica, head->committed);
-    follower_durable(replica);
+    follower_update_commit(consensus, snapshot->committed);
+    follower_send_responses(consensus);
 }
 
-void follower_live(struct replica *replica, const struct replica_event *event)
+void follower_on_heartbeat(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == REPLICA_EVENT_LIVE);
-    ASSERT(peers_know(replica, event->member));
-    if (replica->is_asking) {
+    ASSERT(event->kind == CONSENSUS_EVENT_HEARTBEAT);
+    ASSERT(peers_is_valid_index(consensus, event->member));
+    if (consensus->is_checking_rollback) {
         return; /* RPL-11 */
     }
 
-    bool is_theirs =
-        event->epoch >= replica->promise && event->member != replica->peer &&
-        epoch_is_credible(event->epoch, replica->promise) &&
-        node_id_equal(epoch_node(event->epoch), replica_peer(replica, event->member)->node);
-    if (!is_theirs) {
+    bool is_from_leader =
+        event->epoch >= consensus->promised_epoch && event->member != consensus->peer &&
+        epoch_is_plausible(event->epoch, consensus->promised_epoch) &&
+        node_id_equal(epoch_node(event->epoch), consensus_peer(consensus, event->member)->node);
+    if (!is_from_leader) {
         return;
     }
-    ASSERT(event->heard_ns <= event->now_ns);
-    follow(replica, event->epoch, event->member,
-           event->heard_ns > 0 ? event->heard_ns : event->now_ns);
-    follower_committed(replica, event->committed);
+    ASSERT(event->received_ns <= event->now_ns);
+    follow(consensus, event->epoch, event->member,
+           event->received_ns > 0 ? event->received_ns : event->now_ns);
+    follower_update_commit(consensus, event->committed);
     /* Ask to be probed if nothing has been matched since startup, or only the batches of an old
      * message. */
-    replica->owes_unknown = replica->alike == QUORUM_END_UNKNOWN || replica->alike < replica->told;
-    follower_durable(replica);
+    consensus->is_unknown_pending =
+        consensus->matched == QUORUM_END_UNKNOWN || consensus->matched < consensus->leader_commit;
+    follower_send_responses(consensus);
 }
 
 /* Return the offset above @durable that may be acknowledged before fsync, or 0. Committed offsets
  * are excluded: no producer waits for them, and a follower that is catching up should be paced by
  * its disk. */
-static int64_t held_of(const struct replica *replica, int64_t durable)
+static int64_t relaxed_ack_offset(const struct consensus *consensus, int64_t durable)
 {
-    int64_t held = replica->alike < replica->held ? replica->alike : replica->held; /* RPL-3 */
-    ASSERT(replica->held <= replica->epochs.offset_end);
-    ASSERT(replica->role == REPLICA_FOLLOWER);
+    int64_t buffered = consensus->matched < consensus->buffered ? consensus->matched
+                                                                : consensus->buffered; /* RPL-3 */
+    ASSERT(consensus->buffered <= consensus->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    return held > durable && held > replica->told && replica_is_rooted(replica) ? held : 0;
+    return buffered > durable && buffered > consensus->leader_commit &&
+                   consensus_has_durable_batch_in_epoch(consensus)
+               ? buffered
+               : 0;
 }
 
-void follower_durable(struct replica *replica)
+void follower_send_responses(struct consensus *consensus)
 {
-    ASSERT(replica->promise_durable <= replica->promise);
-    ASSERT(replica->durable <= replica->epochs.offset_end);
+    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
+    ASSERT(consensus->durable <= consensus->epochs.offset_end);
 
-    bool may_speak = replica->role == REPLICA_FOLLOWER && replica->leader != QUORUM_NO_MEMBER &&
-                     replica->promise_durable == replica->promise; /* RPL-2 */
-    if (!may_speak) {
+    bool can_respond = consensus->role == CONSENSUS_FOLLOWER &&
+                       consensus->leader != QUORUM_NO_MEMBER &&
+                       consensus->promised_epoch_durable == consensus->promised_epoch; /* RPL-2 */
+    if (!can_respond) {
         return;
     }
-    if (replica->owes_fork) {
-        struct replica_message *message =
-            effect_send(replica, replica->leader, REPLICA_APPEND_ANSWER, replica->promise);
-        message->as.answer =
-            (struct replica_answer){.outcome = REPLICA_OUTCOME_FORK,
-                                    .place = replica->place,
-                                    .durable = QUORUM_END_UNKNOWN,
-                                    .fork = epochs_end_of(&replica->epochs, replica->place_epoch)};
-        replica->owes_fork = false;
+    if (consensus->is_diverged_pending) {
+        struct consensus_message *message = effect_send(
+            consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
+        message->as.response = (struct consensus_append_response){
+            .outcome = CONSENSUS_OUTCOME_DIVERGED,
+            .position = consensus->prev_offset,
+            .durable = QUORUM_END_UNKNOWN,
+            .epoch_end = epochs_end_of(&consensus->epochs, consensus->prev_epoch)};
+        consensus->is_diverged_pending = false;
     }
-    if (replica->owes_unknown) {
-        struct replica_message *message =
-            effect_send(replica, replica->leader, REPLICA_APPEND_ANSWER, replica->promise);
-        message->as.answer = (struct replica_answer){.outcome = REPLICA_OUTCOME_UNKNOWN,
-                                                     .durable = QUORUM_END_UNKNOWN};
-        replica->owes_unknown = false;
+    if (consensus->is_unknown_pending) {
+        struct consensus_message *message = effect_send(
+            consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
+        message->as.response =
+            (struct consensus_append_response){.outcome = CONSENSUS_OUTCOME_UNKNOWN,
+                                               .durable = QUORUM_END_UNKNOWN};
+        consensus->is_unknown_pending = false;
     }
-    int64_t durable = replica->alike < replica->durable ? replica->alike : replica->durable;
-    if (MUTANT(ack_own_length) && replica->alike >= 0) {
-        durable = replica->durable;
+    int64_t durable =
+        consensus->matched < consensus->durable ? consensus->matched : consensus->durable;
+    if (MUTANT(ack_own_length) && consensus->matched >= 0) {
+        durable = consensus->durable;
     }
     if (MUTANT(ack_before_flush)) {
-        durable = replica->alike;
+        durable = consensus->matched;
     }
-    if (MUTANT(restart_counts_ahead) && replica->alike == replica->floor.end &&
-        replica->floor.end > 0) {
-        durable = replica->told;
+    if (MUTANT(reset_acks_ahead) && consensus->matched == consensus->log_start.end &&
+        consensus->log_start.end > 0) {
+        durable = consensus->leader_commit;
     }
-    if (durable < replica->floor.end) {
+    if (durable < consensus->log_start.end) {
         return; /* The log reset is not yet durable in the WAL. */
     }
-    int64_t held = held_of(replica, durable);
-    if (durable > replica->answered || held > replica->answered_held || replica->owes_answer) {
-        struct replica_message *message =
-            effect_send(replica, replica->leader, REPLICA_APPEND_ANSWER, replica->promise);
-        message->as.answer = (struct replica_answer){.outcome = REPLICA_OUTCOME_ALIKE,
-                                                     .place = replica->place,
-                                                     .durable = durable,
-                                                     .held = held};
-        bool is_alike = durable <= replica->alike || MUTANT(ack_own_length);
-        ASSERT(is_alike); /* RPL-3 */
-        replica->answered = durable;
-        replica->answered_held = held;
-        replica->owes_answer = false;
+    int64_t buffered = relaxed_ack_offset(consensus, durable);
+    if (durable > consensus->acked || buffered > consensus->acked_buffered ||
+        consensus->is_ack_pending) {
+        struct consensus_message *message = effect_send(
+            consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
+        message->as.response =
+            (struct consensus_append_response){.outcome = CONSENSUS_OUTCOME_MATCHED,
+                                               .position = consensus->prev_offset,
+                                               .durable = durable,
+                                               .buffered = buffered};
+        bool is_matched = durable <= consensus->matched || MUTANT(ack_own_length);
+        ASSERT(is_matched); /* RPL-3 */
+        consensus->acked = durable;
+        consensus->acked_buffered = buffered;
+        consensus->is_ack_pending = false;
     }
 }

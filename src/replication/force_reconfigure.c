@@ -16,7 +16,7 @@
  * non-voter with a more up-to-date log has asked for its vote, the request is rejected unless it
  * names that node too. Otherwise this replica would lead without records that a live replica has.
  *
- * The exclusion (quorum_set_bury) is held in memory only, and must be requested on each remaining
+ * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each remaining
  * replica. The membership should be changed before the process restarts. An excluded storage id
  * counts in no later configuration.
  */
@@ -25,29 +25,29 @@
 #include "replication/internal.h"
 
 /* Return a bitmask of the voters of @set that have been excluded. */
-static uint32_t buried_of(const struct replica *replica, const struct quorum_set *set)
+static uint32_t excluded_mask(const struct consensus *consensus, const struct quorum_set *set)
 {
-    uint32_t gone = 0;
-    ASSERT(replica->buried_count <= QUORUM_MEMBERS_MAX);
+    uint32_t lost = 0;
+    ASSERT(consensus->excluded_count <= QUORUM_MEMBERS_MAX);
 
-    for (int32_t index = 0; index < replica->buried_count; index++) {
-        int32_t number = quorum_set_find(set, &replica->buried[index]);
-        gone |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
+    for (int32_t index = 0; index < consensus->excluded_count; index++) {
+        int32_t number = quorum_set_find(set, &consensus->excluded[index]);
+        lost |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
     }
-    return gone;
+    return lost;
 }
 
-void bury_again(const struct replica *replica, struct quorum_set *set)
+void force_reconfigure_apply(const struct consensus *consensus, struct quorum_set *set)
 {
-    uint32_t gone = buried_of(replica, set);
+    uint32_t lost = excluded_mask(consensus, set);
 
-    if (gone != 0) {
-        (void)quorum_set_bury(set, gone);
+    if (lost != 0) {
+        (void)quorum_set_exclude_voters(set, lost);
     }
     ASSERT(set->halves[0].voter_count >= 1);
 }
 
-static bool is_among(struct node_id node, const struct node_id *nodes, int32_t count)
+static bool contains_node(struct node_id node, const struct node_id *nodes, int32_t count)
 {
     bool is_there = false;
 
@@ -58,135 +58,142 @@ static bool is_among(struct node_id node, const struct node_id *nodes, int32_t c
 }
 
 /* Return the number of recorded rivals. They are discarded once the local log has changed. */
-static int32_t rivals_count(const struct replica *replica)
+static int32_t rivals_count(const struct consensus *consensus)
 {
-    ASSERT(replica->rival_count <= QUORUM_VOTERS_MAX);
+    ASSERT(consensus->rival_count <= QUORUM_VOTERS_MAX);
 
-    bool is_same =
-        quorum_position_compare(replica->outdone, epochs_position(&replica->epochs)) == 0;
-    return is_same ? replica->rival_count : 0;
+    bool is_same = quorum_position_compare(consensus->rivals_ahead_of,
+                                           epochs_position(&consensus->epochs)) == 0;
+    return is_same ? consensus->rival_count : 0;
 }
 
-void bury_heed(struct replica *replica, int32_t member, struct quorum_position log)
+void force_reconfigure_record_candidate(struct consensus *consensus,
+                                        int32_t member,
+                                        struct quorum_position log)
 {
-    const struct quorum_position own = epochs_position(&replica->epochs);
-    ASSERT(peers_know(replica, member));
-    ASSERT(member != replica->peer);
+    const struct quorum_position own = epochs_position(&consensus->epochs);
+    ASSERT(peers_is_valid_index(consensus, member));
+    ASSERT(member != consensus->peer);
 
-    if (member < replica->set.member_count || log.end <= 0 ||
+    if (member < consensus->set.member_count || log.end <= 0 ||
         quorum_position_compare(log, own) <= 0) {
         return;
     }
-    struct node_id node = replica_peer(replica, member)->node;
-    replica->rival_count = rivals_count(replica);
-    replica->outdone = own;
-    if (replica->rival_count < QUORUM_VOTERS_MAX &&
-        !is_among(node, replica->rivals, replica->rival_count)) {
-        replica->rivals[replica->rival_count++] = node;
+    struct node_id node = consensus_peer(consensus, member)->node;
+    consensus->rival_count = rivals_count(consensus);
+    consensus->rivals_ahead_of = own;
+    if (consensus->rival_count < QUORUM_VOTERS_MAX &&
+        !contains_node(node, consensus->rivals, consensus->rival_count)) {
+        consensus->rivals[consensus->rival_count++] = node;
     }
 }
 
-/* Return a non-voter whose log is ahead of ours and that @order does not name, or node 0 if there
+/* Return a non-voter whose log is ahead of ours and that @request does not name, or node 0 if there
  * is none. */
-static struct node_id rival_find(const struct replica *replica, const struct replica_order *order)
+static struct node_id find_rival(const struct consensus *consensus,
+                                 const struct consensus_force_request *request)
 {
-    ASSERT(replica->role != REPLICA_LEADER);
+    ASSERT(consensus->role != CONSENSUS_LEADER);
 
-    for (int32_t index = 0; index < rivals_count(replica) && !MUTANT(buries_despite_rival);
+    for (int32_t index = 0; index < rivals_count(consensus) && !MUTANT(force_despite_rival);
          index++) {
-        if (!is_among(replica->rivals[index], order->nodes, order->node_count)) {
-            return replica->rivals[index];
+        if (!contains_node(consensus->rivals[index], request->nodes, request->node_count)) {
+            return consensus->rivals[index];
         }
     }
     return (struct node_id){0};
 }
 
-/* Set *@ret_gone to the voters on the nodes of @order that do not respond. During a membership
+/* Set *@ret_lost to the voters on the nodes of @request that do not respond. During a membership
  * change, one node may have two voters with different storage ids. */
-static enum pyr_err gone_find(const struct replica *replica,
-                              const struct replica_order *order,
-                              uint32_t *ret_gone,
-                              struct pyr_error *reterr)
+static enum pyr_err find_lost_voters(const struct consensus *consensus,
+                                     const struct consensus_force_request *request,
+                                     uint32_t *ret_lost,
+                                     struct pyr_error *reterr)
 {
-    uint32_t alive = order->alive;
-    ASSERT(alive >> replica->set.member_count == 0);
+    uint32_t alive = request->alive;
+    ASSERT(alive >> consensus->set.member_count == 0);
 
-    alive |= replica->number != QUORUM_NO_MEMBER ? UINT32_C(1) << replica->number : 0;
-    *ret_gone = 0;
-    for (int32_t index = 0; index < order->node_count; index++) {
-        uint32_t voters = peers_voters_of(replica, order->nodes[index]);
-        uint32_t gone = voters & ~alive;
-        if (voters != 0 && gone == 0) {
+    alive |= consensus->number != QUORUM_NO_MEMBER ? UINT32_C(1) << consensus->number : 0;
+    *ret_lost = 0;
+    for (int32_t index = 0; index < request->node_count; index++) {
+        uint32_t voters = peers_voters_of(consensus, request->nodes[index]);
+        uint32_t lost = voters & ~alive;
+        if (voters != 0 && lost == 0) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "node %" PRId32 " is still responding and cannot be declared lost",
-                           order->nodes[index].value);
+                           request->nodes[index].value);
         }
-        *ret_gone |= MUTANT(buries_one_disk) ? gone & (0U - gone) : gone;
+        *ret_lost |= MUTANT(force_removes_one_disk) ? lost & (0U - lost) : lost;
     }
     return PYR_OK;
 }
 
-/* Adopt @set, which excludes the voters @gone. Returns the number of records known to be
+/* Adopt @set, which excludes the voters @lost. Returns the number of records known to be
  * missing. */
-static int64_t bury(struct replica *replica, const struct quorum_set *set, uint32_t gone)
+static int64_t apply_exclusion(struct consensus *consensus,
+                               const struct quorum_set *set,
+                               uint32_t lost)
 {
-    ASSERT(gone != 0);
-    ASSERT(set->member_count == replica->set.member_count);
+    ASSERT(lost != 0);
+    ASSERT(set->member_count == consensus->set.member_count);
 
-    replica->buried_count = 0;
+    consensus->excluded_count = 0;
     for (int32_t number = 0; number < set->member_count; number++) {
-        if ((gone >> number & 1) != 0) {
-            replica->buried[replica->buried_count++] = set->members[number];
+        if ((lost >> number & 1) != 0) {
+            consensus->excluded[consensus->excluded_count++] = set->members[number];
         }
     }
-    int64_t reach = recall_reach(replica).end;
-    reach = replica->told > reach ? replica->told : reach;
-    replica->set = *set;
-    replica->had = (struct quorum_position){0};
-    replica->furthest = (struct quorum_position){0};
-    return reach - replica->epochs.offset_end;
+    int64_t known_end = rollback_check_read_position(consensus).end;
+    known_end = consensus->leader_commit > known_end ? consensus->leader_commit : known_end;
+    consensus->set = *set;
+    consensus->previous_log_end = (struct quorum_position){0};
+    consensus->highest_peer_log = (struct quorum_position){0};
+    return known_end - consensus->epochs.offset_end;
 }
 
-enum pyr_err replica_bury(struct replica *replica,
-                          const struct replica_order *order,
-                          uint64_t now_ns,
-                          int64_t *ret_missing,
-                          struct pyr_error *reterr)
+enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
+                                         const struct consensus_force_request *request,
+                                         uint64_t now_ns,
+                                         int64_t *ret_missing,
+                                         struct pyr_error *reterr)
 {
-    struct quorum_set set = replica->set;
-    uint32_t before = buried_of(replica, &set);
-    uint32_t gone = 0;
-    ASSERT(now_ns >= replica->live_ns);
+    struct quorum_set set = consensus->set;
+    uint32_t before = excluded_mask(consensus, &set);
+    uint32_t lost = 0;
+    ASSERT(now_ns >= consensus->leader_contact_ns);
 
-    bool has_leader =
-        replica->role == REPLICA_LEADER || (replica->leader != QUORUM_NO_MEMBER &&
-                                            now_ns < replica->live_ns + 2 * replica->timeout_ns);
-    if (has_leader || replica->role == REPLICA_STOPPED) {
+    bool has_leader = consensus->role == CONSENSUS_LEADER ||
+                      (consensus->leader != QUORUM_NO_MEMBER &&
+                       now_ns < consensus->leader_contact_ns + 2 * consensus->timeout_ns);
+    if (has_leader || consensus->role == CONSENSUS_STOPPED) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        has_leader ? "the partition already has a leader"
                                   : "this replica has stopped because its disk lost data");
     }
     /* A recovering replica may be a voter in a configuration that it lost in the crash. */
-    if (replica->number == QUORUM_NO_MEMBER && !replica_is_suspect(replica)) {
+    if (consensus->number == QUORUM_NO_MEMBER && !consensus_is_recovering(consensus)) {
         return err_set(reterr, PYR_ERR_CONDITION, "this replica is not a voter");
     }
-    enum pyr_err err = gone_find(replica, order, &gone, reterr);
+    enum pyr_err err = find_lost_voters(consensus, request, &lost, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    bool are_needed = replica->number != QUORUM_NO_MEMBER && quorum_set_bury(&set, gone | before);
-    struct node_id rival = rival_find(replica, order);
-    bool is_outdone = are_needed && rival.value > 0;
-    bool is_enough = suspect_without(replica, gone) || (gone != 0 && (gone & ~before) == 0);
-    *ret_missing = are_needed && !is_outdone ? bury(replica, &set, gone | before) : 0;
-    if (is_enough || (are_needed && !is_outdone)) {
+    bool are_needed =
+        consensus->number != QUORUM_NO_MEMBER && quorum_set_exclude_voters(&set, lost | before);
+    struct node_id rival = find_rival(consensus, request);
+    bool has_rival = are_needed && rival.value > 0;
+    bool is_enough =
+        recovering_exclude_voters(consensus, lost) || (lost != 0 && (lost & ~before) == 0);
+    *ret_missing = are_needed && !has_rival ? apply_exclusion(consensus, &set, lost | before) : 0;
+    if (is_enough || (are_needed && !has_rival)) {
         return PYR_OK;
     }
-    return is_outdone ? err_set(reterr, PYR_ERR_CONDITION,
-                                "the replica on node %" PRId32
-                                " has a more complete log; elect that one instead",
-                                rival.value)
-                      : err_set(reterr, PYR_ERR_CONDITION,
-                                "the remaining voters form a quorum and will elect a leader once "
-                                "they are reachable");
+    return has_rival ? err_set(reterr, PYR_ERR_CONDITION,
+                               "the replica on node %" PRId32
+                               " has a more complete log; elect that one instead",
+                               rival.value)
+                     : err_set(reterr, PYR_ERR_CONDITION,
+                               "the remaining voters form a quorum and will elect a leader once "
+                               "they are reachable");
 }

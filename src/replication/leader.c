@@ -31,260 +31,275 @@
  */
 #include "replication/internal.h"
 
-void leader_begin(struct replica *replica, uint64_t now_ns)
+void leader_start(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->promise_durable == replica->promise); /* RPL-2 */
-    ASSERT(node_id_equal(epoch_node(replica->promise), replica->self.from.node));
+    ASSERT(consensus->promised_epoch_durable == consensus->promised_epoch); /* RPL-2 */
+    ASSERT(node_id_equal(epoch_node(consensus->promised_epoch), consensus->self.from.node));
 
-    replica_become(replica, REPLICA_LEADER, now_ns);
-    replica->opening = -1;
-    replica->leading_ns = now_ns;
-    replica->deadline_ns = now_ns + replica->timeout_ns / LEADER_TIMES;
-    replica->successor = QUORUM_NO_MEMBER;
-    replica->has_handed_over = false;
-    replica->slow_mark = 0;
-    replica->owes_final = false;
-    replica->failures = 0;
-    replica->hurries = 0;
-    for (int32_t peer = 0; peer < replica->peer_count; peer++) {
-        replica->progress[peer].seen = replica_told(replica, peer);
+    consensus_become(consensus, CONSENSUS_LEADER, now_ns);
+    consensus->epoch_start_offset = -1;
+    consensus->leader_since_ns = now_ns;
+    consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
+    consensus->successor = QUORUM_NO_MEMBER;
+    consensus->has_sent_timeout_now = false;
+    consensus->slow_mark = 0;
+    consensus->is_final_config_pending = false;
+    consensus->failures = 0;
+    consensus->fast_retries = 0;
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        consensus->progress[peer].reported = consensus_peer_reported(consensus, peer);
     }
-    replica->matches_epoch = replica->promise;
-    for (int32_t peer = 0; peer < REPLICA_PEERS_MAX; peer++) {
-        replica->matches[peer] = QUORUM_END_UNKNOWN;
-        replica->confirmed_ns[peer] = 0;
+    consensus->matches_epoch = consensus->promised_epoch;
+    for (int32_t peer = 0; peer < CONSENSUS_PEERS_MAX; peer++) {
+        consensus->matches[peer] = QUORUM_END_UNKNOWN;
+        consensus->confirmed_ns[peer] = 0;
     }
-    progress_begin(replica, now_ns);
-    effect_add(replica, REPLICA_EFFECT_OPEN)->epoch = replica->promise;
+    progress_reset_all(consensus, now_ns);
+    effect_add(consensus, CONSENSUS_EFFECT_START_EPOCH)->epoch = consensus->promised_epoch;
 }
 
 /* Send the first TIMEOUT_NOW if the successor has caught up. */
-static void successor_tell(struct replica *replica)
+static void send_timeout_now_if_caught_up(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->successor != QUORUM_NO_MEMBER);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->successor != QUORUM_NO_MEMBER);
 
-    bool is_level = replica->matches[replica->successor] == replica->epochs.offset_end;
-    if (is_level && !replica->has_handed_over) {
-        replica->has_handed_over = true;
-        (void)effect_send(replica, replica->successor, REPLICA_HAND_OVER, replica->promise);
+    bool is_caught_up = consensus->matches[consensus->successor] == consensus->epochs.offset_end;
+    if (is_caught_up && !consensus->has_sent_timeout_now) {
+        consensus->has_sent_timeout_now = true;
+        (void)effect_send(consensus, consensus->successor, CONSENSUS_TIMEOUT_NOW,
+                          consensus->promised_epoch);
     }
 }
 
 /* Have the driver append the final configuration once the joint one is committed. */
-static void change_go_on(struct replica *replica)
+static void advance_reconfiguration(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->config_end <= replica->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->config_end <= consensus->epochs.offset_end);
 
-    bool is_committed = replica->committed >= replica->config_end || MUTANT(final_too_early);
-    bool is_open = replica->opening >= 0 && is_committed && !replica->owes_final;
-    if (is_open && replica->set.half_count > 1 && replica->successor == QUORUM_NO_MEMBER) {
-        replica->owes_final = true; /* RPL-9 */
-        effect_add(replica, REPLICA_EFFECT_CONFIG);
+    bool is_committed = consensus->committed >= consensus->config_end || MUTANT(final_too_early);
+    bool is_ready =
+        consensus->epoch_start_offset >= 0 && is_committed && !consensus->is_final_config_pending;
+    if (is_ready && consensus->set.half_count > 1 && consensus->successor == QUORUM_NO_MEMBER) {
+        consensus->is_final_config_pending = true; /* RPL-9 */
+        effect_add(consensus, CONSENSUS_EFFECT_CONFIG);
     }
 }
 
-void leader_matched(struct replica *replica, int32_t peer)
+void leader_on_matched(struct consensus *consensus, int32_t peer)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->opening <= replica->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->epoch_start_offset <= consensus->epochs.offset_end);
 
-    bool may_commit = replica->opening >= 0 && replica->matches[peer] > replica->committed;
+    bool may_commit =
+        consensus->epoch_start_offset >= 0 && consensus->matches[peer] > consensus->committed;
     if (may_commit) { /* RPL-6 */
-        replica_commit(replica, quorum_commit_end(&replica->set, replica->matches, replica->opening,
-                                                  replica->committed));
+        consensus_commit(consensus,
+                         quorum_commit_offset(&consensus->set, consensus->matches,
+                                              consensus->epoch_start_offset, consensus->committed));
     }
-    if (replica->successor == peer) {
-        successor_tell(replica);
+    if (consensus->successor == peer) {
+        send_timeout_now_if_caught_up(consensus);
     }
-    if (replica->set.half_count > 1) {
-        change_go_on(replica);
+    if (consensus->set.half_count > 1) {
+        advance_reconfiguration(consensus);
     }
 }
 
-void leader_appended(struct replica *replica, const struct replica_event *event)
+void leader_on_appended(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(event->offset_end > replica->epochs.offset_end);
-    ASSERT(event->epoch == EPOCH_NONE || event->epoch == replica->promise);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(event->offset_end > consensus->epochs.offset_end);
+    ASSERT(event->epoch == EPOCH_NONE || event->epoch == consensus->promised_epoch);
     ASSERT(event->durable <= event->offset_end);
 
-    if (replica->opening < 0) {
-        replica->opening = replica->epochs.offset_end;
+    if (consensus->epoch_start_offset < 0) {
+        consensus->epoch_start_offset = consensus->epochs.offset_end;
     }
-    epochs_append(&replica->epochs, replica->promise, event->offset_end);
-    if (event->durable > replica->durable) {
-        replica->durable = event->durable;
-        leader_durable(replica);
+    epochs_append(&consensus->epochs, consensus->promised_epoch, event->offset_end);
+    if (event->durable > consensus->durable) {
+        consensus->durable = event->durable;
+        leader_on_durable(consensus);
     }
-    progress_send(replica);
+    progress_send(consensus);
 }
 
-void leader_durable(struct replica *replica)
+void leader_on_durable(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->durable <= replica->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->durable <= consensus->epochs.offset_end);
 
-    bool moves =
-        replica->number != QUORUM_NO_MEMBER && replica->matches[replica->number] < replica->durable;
-    if (moves) {
-        replica->matches[replica->number] = replica->durable;
-        leader_matched(replica, replica->number);
+    bool has_advanced = consensus->number != QUORUM_NO_MEMBER &&
+                        consensus->matches[consensus->number] < consensus->durable;
+    if (has_advanced) {
+        consensus->matches[consensus->number] = consensus->durable;
+        leader_on_matched(consensus, consensus->number);
     }
 }
 
-int64_t replica_holds(const struct replica *replica, int32_t number)
+int64_t consensus_voter_buffered_offset(const struct consensus *consensus, int32_t number)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(number >= 0 && number < replica->set.member_count);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(number >= 0 && number < consensus->set.member_count);
 
-    int64_t held = number == replica->number ? replica->held : replica->progress[number].held;
-    return held > replica->matches[number] && held > 0 ? held : replica->matches[number];
+    int64_t buffered =
+        number == consensus->number ? consensus->buffered : consensus->progress[number].buffered;
+    return buffered > consensus->matches[number] && buffered > 0 ? buffered
+                                                                 : consensus->matches[number];
 }
 
-int64_t replica_held_end(const struct replica *replica)
+int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
 {
-    ASSERT(replica->held <= replica->epochs.offset_end);
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(consensus->buffered <= consensus->epochs.offset_end);
+    ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
     /* Relaxed acknowledgement needs a stable, durable configuration: after a crash, the leader and
      * its followers must know whom to query (recovering.c). */
-    bool is_settled = replica->role == REPLICA_LEADER && replica->held > replica->committed &&
-                      replica->number != QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
-                      replica->committed >= replica->config_end &&
-                      replica->durable >= replica->config_end && replica->opening >= 0 &&
-                      replica->committed > replica->opening && replica_is_rooted(replica);
-    if (!is_settled) {
+    bool is_stable =
+        consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
+        consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
+        consensus->committed >= consensus->config_end &&
+        consensus->durable >= consensus->config_end && consensus->epoch_start_offset >= 0 &&
+        consensus->committed > consensus->epoch_start_offset &&
+        consensus_has_durable_batch_in_epoch(consensus);
+    if (!is_stable) {
         return QUORUM_END_UNKNOWN;
     }
-    int64_t holds[QUORUM_MEMBERS_MAX];
-    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
-        holds[voter] = MUTANT(held_alone) ? replica->held : replica_holds(replica, voter);
+    int64_t buffered_ends[QUORUM_MEMBERS_MAX];
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
+        buffered_ends[voter] = MUTANT(relaxed_ack_leader_only)
+                                   ? consensus->buffered
+                                   : consensus_voter_buffered_offset(consensus, voter);
     }
-    int64_t end = quorum_durable_end(&replica->set, holds);
-    return end < replica->held ? end : replica->held;
+    int64_t end = quorum_durable_offset(&consensus->set, buffered_ends);
+    return end < consensus->buffered ? end : consensus->buffered;
 }
 
-static uint64_t reach_since_ns(struct replica *replica, uint64_t now_ns)
+static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(now_ns >= replica->leading_ns);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(now_ns >= consensus->leader_since_ns);
 
-    if (replica->number != QUORUM_NO_MEMBER) {
-        replica->confirmed_ns[replica->number] = now_ns;
+    if (consensus->number != QUORUM_NO_MEMBER) {
+        consensus->confirmed_ns[consensus->number] = now_ns;
     }
-    uint64_t since_ns = quorum_reach_since_ns(&replica->set, replica->confirmed_ns);
-    return since_ns > replica->leading_ns ? since_ns : replica->leading_ns;
+    uint64_t since_ns = quorum_last_contact_ns(&consensus->set, consensus->confirmed_ns);
+    return since_ns > consensus->leader_since_ns ? since_ns : consensus->leader_since_ns;
 }
 
-void leader_changed(struct replica *replica, uint64_t now_ns)
+void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->opening >= 0);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->epoch_start_offset >= 0);
 
-    replica->owes_final = false;
-    if (replica->number != QUORUM_NO_MEMBER) {
-        replica->matches[replica->number] = replica->durable;
+    consensus->is_final_config_pending = false;
+    if (consensus->number != QUORUM_NO_MEMBER) {
+        consensus->matches[consensus->number] = consensus->durable;
     }
-    replica_commit(replica, quorum_commit_end(&replica->set, replica->matches, replica->opening,
-                                              replica->committed)); /* W may be lower now. */
-    change_go_on(replica);
-    progress_send(replica);
-    ASSERT(now_ns >= replica->leading_ns);
+    consensus_commit(consensus,
+                     quorum_commit_offset(&consensus->set, consensus->matches,
+                                          consensus->epoch_start_offset,
+                                          consensus->committed)); /* W may be lower now. */
+    advance_reconfiguration(consensus);
+    progress_send(consensus);
+    ASSERT(now_ns >= consensus->leader_since_ns);
 }
 
 /* Return whether a final configuration without this leader is committed. */
-static bool is_struck_off(const struct replica *replica)
+static bool is_removal_committed(const struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    return replica->number == QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
-           replica->opening >= 0 && replica->committed > replica->opening &&
-           replica->committed >= replica->config_end; /* RPL-9 */
+    return consensus->number == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
+           consensus->epoch_start_offset >= 0 &&
+           consensus->committed > consensus->epoch_start_offset &&
+           consensus->committed >= consensus->config_end; /* RPL-9 */
 }
 
 /* Transfer leadership to the most up-to-date voter and step down. */
-static void leave(struct replica *replica, uint64_t now_ns)
+static void step_down_after_removal(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->number == QUORUM_NO_MEMBER);
+    ASSERT(consensus->number == QUORUM_NO_MEMBER);
 
     int32_t best = 0;
-    for (int32_t member = 1; member < replica->set.member_count; member++) {
-        best = replica->matches[member] > replica->matches[best] ? member : best;
+    for (int32_t member = 1; member < consensus->set.member_count; member++) {
+        best = consensus->matches[member] > consensus->matches[best] ? member : best;
     }
-    (void)effect_send(replica, best, REPLICA_HAND_OVER, replica->promise);
-    replica_become(replica, REPLICA_FOLLOWER, now_ns);
+    (void)effect_send(consensus, best, CONSENSUS_TIMEOUT_NOW, consensus->promised_epoch);
+    consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
 }
 
 /* Resend TIMEOUT_NOW, or abort the transfer if it has timed out. */
-static void hand_over_again(struct replica *replica, uint64_t now_ns)
+static void retry_transfer(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->successor != QUORUM_NO_MEMBER);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->successor != QUORUM_NO_MEMBER);
 
-    bool is_late = now_ns > replica->patient_ns + replica->timeout_ns;
+    bool is_late = now_ns > consensus->timer_start_ns + consensus->timeout_ns;
     if (!is_late) {
-        if (replica->has_handed_over) {
-            (void)effect_send(replica, replica->successor, REPLICA_HAND_OVER, replica->promise);
+        if (consensus->has_sent_timeout_now) {
+            (void)effect_send(consensus, consensus->successor, CONSENSUS_TIMEOUT_NOW,
+                              consensus->promised_epoch);
         }
         return;
     }
-    replica->successor = QUORUM_NO_MEMBER;
-    if (replica->has_handed_over && MUTANT(lease_after_hand_over)) {
-        replica->has_handed_over = false;
-    } else if (replica->has_handed_over) {
-        candidate_succeed(replica, replica->promise, now_ns);
+    consensus->successor = QUORUM_NO_MEMBER;
+    if (consensus->has_sent_timeout_now && MUTANT(lease_after_transfer)) {
+        consensus->has_sent_timeout_now = false;
+    } else if (consensus->has_sent_timeout_now) {
+        candidate_campaign_now(consensus, consensus->promised_epoch, now_ns);
     }
 }
 
-static void hand_over_begin(struct replica *replica, int32_t member, uint64_t now_ns)
+static void start_transfer(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
-    ASSERT(member >= 0 && member < replica->set.member_count);
-    ASSERT(member != replica->number);
+    ASSERT(member >= 0 && member < consensus->set.member_count);
+    ASSERT(member != consensus->number);
 
-    replica->successor = member;
-    replica->patient_ns = now_ns;
-    successor_tell(replica);
+    consensus->successor = member;
+    consensus->timer_start_ns = now_ns;
+    send_timeout_now_if_caught_up(consensus);
 }
 
-void leader_time(struct replica *replica, const struct replica_event *event)
+void leader_tick(struct consensus *consensus, const struct consensus_event *event)
 {
     uint64_t now_ns = event->now_ns;
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->timeout_ns > 0);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->timeout_ns > 0);
 
-    if (now_ns > reach_since_ns(replica, now_ns) + replica->timeout_ns) {
-        replica_become(replica, REPLICA_FOLLOWER, now_ns);
+    if (now_ns > last_quorum_contact_ns(consensus, now_ns) + consensus->timeout_ns) {
+        consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
-    if (is_struck_off(replica)) {
-        leave(replica, now_ns);
+    if (is_removal_committed(consensus)) {
+        step_down_after_removal(consensus, now_ns);
         return;
     }
-    replica->owes_final = false; /* Retry: the driver may have been unable to append it. */
-    change_go_on(replica);
-    int32_t better = slow_successor(replica, event);
-    if (replica->successor != QUORUM_NO_MEMBER) {
-        hand_over_again(replica, now_ns);
-    } else if (better != QUORUM_NO_MEMBER && replica->opening >= 0) {
-        hand_over_begin(replica, better, now_ns);
+    consensus->is_final_config_pending =
+        false; /* Retry: the driver may have been unable to append it. */
+    advance_reconfiguration(consensus);
+    int32_t better = slow_disk_choose_successor(consensus, event);
+    if (consensus->successor != QUORUM_NO_MEMBER) {
+        retry_transfer(consensus, now_ns);
+    } else if (better != QUORUM_NO_MEMBER && consensus->epoch_start_offset >= 0) {
+        start_transfer(consensus, better, now_ns);
     }
-    if (replica->role == REPLICA_LEADER) {
-        progress_time(replica, now_ns);
+    if (consensus->role == CONSENSUS_LEADER) {
+        progress_tick(consensus, now_ns);
     }
 }
 
-void leader_hand_over(struct replica *replica, const struct replica_event *event)
+void leader_transfer_leadership(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == REPLICA_EVENT_HAND_OVER);
-    ASSERT(event->now_ns >= replica->live_ns);
+    ASSERT(event->kind == CONSENSUS_EVENT_TRANSFER_LEADERSHIP);
+    ASSERT(event->now_ns >= consensus->leader_contact_ns);
 
-    bool is_possible = replica->role == REPLICA_LEADER && !replica->has_handed_over &&
-                       replica->opening >= 0 && event->member >= 0 &&
-                       event->member < replica->set.member_count &&
-                       event->member != replica->number;
+    bool is_possible = consensus->role == CONSENSUS_LEADER && !consensus->has_sent_timeout_now &&
+                       consensus->epoch_start_offset >= 0 && event->member >= 0 &&
+                       event->member < consensus->set.member_count &&
+                       event->member != consensus->number;
     if (is_possible) {
-        hand_over_begin(replica, event->member, event->now_ns);
+        start_transfer(consensus, event->member, event->now_ns);
     }
 }

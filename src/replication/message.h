@@ -27,39 +27,39 @@
 #include "quorum/config.h"
 #include "quorum/log_position.h"
 
-enum replica_message_kind {
-    REPLICA_MESSAGE_NONE,
-    REPLICA_PREVOTE,
-    REPLICA_PREVOTE_ANSWER,
-    REPLICA_VOTE,
-    REPLICA_VOTE_ANSWER,
-    REPLICA_APPEND,
-    REPLICA_APPEND_ANSWER,
-    REPLICA_HAND_OVER,
-    REPLICA_TAIL,
-    REPLICA_TAIL_ANSWER,
-    REPLICA_HEAD,
-    REPLICA_MEND,
-    REPLICA_MEND_ANSWER,
-    REPLICA_MESSAGE_KINDS
+enum consensus_message_kind {
+    CONSENSUS_MESSAGE_NONE,
+    CONSENSUS_PREVOTE,
+    CONSENSUS_PREVOTE_RESPONSE,
+    CONSENSUS_VOTE,
+    CONSENSUS_VOTE_RESPONSE,
+    CONSENSUS_APPEND,
+    CONSENSUS_APPEND_RESPONSE,
+    CONSENSUS_TIMEOUT_NOW,
+    CONSENSUS_GET_LOG_END,
+    CONSENSUS_GET_LOG_END_RESPONSE,
+    CONSENSUS_INSTALL_SNAPSHOT,
+    CONSENSUS_REPAIR,
+    CONSENSUS_REPAIR_RESPONSE,
+    CONSENSUS_MESSAGE_KINDS
 };
 
 /* PREVOTE and VOTE. */
-struct replica_candidacy {
+struct consensus_vote_request {
     struct quorum_position log; /* The end of the candidate's log. */
     /* In a leadership transfer, the epoch of the leader that requested it; otherwise EPOCH_NONE. */
-    int32_t handed_over;
+    int32_t transfer_epoch;
 };
 
-/* PREVOTE_ANSWER and VOTE_ANSWER. */
-struct replica_ballot {
+/* PREVOTE_RESPONSE and VOTE_RESPONSE. */
+struct consensus_vote_response {
     bool is_granted;
     bool is_removed; /* A committed configuration has removed the candidate. */
 };
 
 /* APPEND: describes consecutive batches of one epoch. Without batches it is a probe that asks
  * whether the follower has the position `before`. */
-struct replica_batches {
+struct consensus_batches {
     /* The offset of the first batch, and the epoch of the batch before it. */
     struct quorum_position before;
     int32_t epoch;      /* The epoch of all the batches. */
@@ -70,46 +70,48 @@ struct replica_batches {
 
 /* INSTALL_SNAPSHOT: the leader's log start. Everything below it was committed and has been
  * deleted. */
-struct replica_head {
-    struct quorum_position place; /* The log start offset and the epoch of the batch before it. */
-    uint64_t digest;              /* Digest of all batches up to that offset. */
-    int64_t committed;            /* The leader's commit offset. */
+struct consensus_install_snapshot {
+    struct quorum_position
+        position;      /* The log start offset and the epoch of the batch before it. */
+    uint64_t digest;   /* Digest of all batches up to that offset. */
+    int64_t committed; /* The leader's commit offset. */
 };
 
-enum replica_outcome {
-    REPLICA_OUTCOME_REFUSED, /* The sender's epoch is stale. */
-    REPLICA_OUTCOME_ALIKE,   /* The follower has the position that precedes the batches. */
-    REPLICA_OUTCOME_FORK,    /* The follower does not have that position. */
+enum consensus_outcome {
+    CONSENSUS_OUTCOME_STALE_EPOCH, /* The sender's epoch is stale. */
+    CONSENSUS_OUTCOME_MATCHED,     /* The follower has the position that precedes the batches. */
+    CONSENSUS_OUTCOME_DIVERGED,    /* The follower does not have that position. */
     /* The follower has not matched its log up to the commit offset and needs a probe. */
-    REPLICA_OUTCOME_UNKNOWN,
+    CONSENSUS_OUTCOME_UNKNOWN,
 };
 
-/* APPEND_ANSWER. */
-struct replica_answer {
-    enum replica_outcome outcome;
-    int64_t place;   /* The start offset of the APPEND being responded to. */
-    int64_t durable; /* If matched: the offset up to which the log matches and is durable. */
+/* APPEND_RESPONSE. */
+struct consensus_append_response {
+    enum consensus_outcome outcome;
+    int64_t position; /* The start offset of the APPEND being responded to. */
+    int64_t durable;  /* If matched: the offset up to which the log matches and is durable. */
     /* If matched: a higher offset that is only in memory (relaxed acknowledgement), or 0. */
-    int64_t held;
+    int64_t buffered;
     /* If diverged: the follower's epochs_end_of for the epoch that it lacked. */
-    struct quorum_position fork;
+    struct quorum_position epoch_end;
 };
 
 /* The request number used by the rollback check, as opposed to a quorum read. */
-#define RECALL_NUMBER 0
+#define ROLLBACK_CHECK_REQUEST 0
 
-/* TAIL and TAIL_ANSWER. */
-struct replica_tail {
-    uint64_t run;    /* The requester's nonce; see reads_is_ours. */
-    uint64_t number; /* The request number. */
+/* GET_LOG_END and GET_LOG_END_RESPONSE. */
+struct consensus_log_end {
+    uint64_t boot_id; /* The requester's nonce; see quorum_read_is_own_response. */
+    uint64_t number;  /* The request number. */
     /* The sender's log end. Set in responses and in rollback check requests. */
     struct quorum_position log;
     /* The highest durable state that the requester ever reported to the responder: a promised
      * epoch, and the durable offset in that epoch. */
-    struct quorum_position seen;
-    int32_t seen_batch; /* The epoch of the last batch of `seen`, or EPOCH_NONE if unknown. */
+    struct quorum_position reported;
+    int32_t
+        reported_batch_epoch; /* The epoch of the last batch of `reported`, or EPOCH_NONE if unknown. */
     /* Upper bound on what the responder has acknowledged before fsync. */
-    struct quorum_position reach;
+    struct quorum_position upper_bound;
 };
 
 /*
@@ -120,45 +122,45 @@ struct replica_tail {
  * snapshot instead. It is sent when the range has been deleted and the requester cannot read its
  * configuration (partition/replica/repair.c).
  */
-struct replica_mend {
+struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */
     int64_t offset_end; /* End offset, exclusive. */
 };
 
-struct replica_message {
-    enum replica_message_kind kind;
-    int32_t epoch;   /* The epoch that the sender campaigns for, leads, follows or responds to. */
-    int32_t promise; /* The sender's durable promised epoch. */
+struct consensus_message {
+    enum consensus_message_kind kind;
+    int32_t epoch; /* The epoch that the sender campaigns for, leads, follows or responds to. */
+    int32_t promised_epoch; /* The sender's durable promised epoch. */
     /* End offset of the sender's newest configuration batch, or QUORUM_END_UNKNOWN if it cannot
      * read it. */
     int64_t config_end;
 
     union {
-        struct replica_candidacy candidacy;
-        struct replica_ballot ballot;
-        struct replica_batches batches;
-        struct replica_answer answer;
-        struct replica_head head;
-        struct replica_tail tail;
-        struct replica_mend mend;
+        struct consensus_vote_request vote_request;
+        struct consensus_vote_response vote_response;
+        struct consensus_batches batches;
+        struct consensus_append_response response;
+        struct consensus_install_snapshot install_snapshot;
+        struct consensus_log_end log_end;
+        struct consensus_repair repair;
     } as;
 };
 
 /** Return whether the payload of @message is a state snapshot rather than batches. */
-static inline bool replica_message_has_fold(const struct replica_message *message)
+static inline bool consensus_message_has_snapshot(const struct consensus_message *message)
 {
-    const struct replica_mend *mend = &message->as.mend;
-    return message->kind == REPLICA_HEAD ||
-           (message->kind == REPLICA_MEND_ANSWER && mend->offset_end == mend->offset);
+    const struct consensus_repair *repair = &message->as.repair;
+    return message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
+           (message->kind == CONSENSUS_REPAIR_RESPONSE && repair->offset_end == repair->offset);
 }
 
 /* Identifies the sender and the log. It is the same for all messages of a replica until its process
  * restarts. */
-struct replica_envelope {
+struct consensus_envelope {
     struct log_id log;
-    struct quorum_member from;
+    struct replica_id from;
     uint64_t incarnation; /* Number of times that the sender's node has started. */
-    uint64_t run;         /* Random id chosen at the node's latest start. */
+    uint64_t boot_id;     /* Random id chosen at the node's latest start. */
 };
 
 #endif /* REPLICATION_MESSAGE_H */

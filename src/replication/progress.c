@@ -8,7 +8,7 @@
  * probes a lower offset (epoch_cache.h). Nothing else is sent meanwhile, so each attempt costs one
  * small message.
  *
- * Once a probe succeeds, the leader streams batches, with up to REPLICA_FLIGHTS_MAX messages and
+ * Once a probe succeeds, the leader streams batches, with up to REPLICA_IN_FLIGHT_MAX messages and
  * REPLICA_WINDOW_BYTES in flight. Each message holds batches of a single epoch, so that the
  * follower can maintain its epoch cache. Acknowledgements are cumulative, so the next one makes up
  * for a lost one. Lost batches are detected by probing again after a timeout.
@@ -21,154 +21,158 @@
  */
 #include "replication/internal.h"
 
-static void flights_clear(struct replica_progress *progress)
+static void clear_inflight(struct consensus_progress *progress)
 {
-    ASSERT(progress->flight_count <= REPLICA_FLIGHTS_MAX);
-    ASSERT(progress->flight_count > 0 || progress->bytes == 0);
+    ASSERT(progress->inflight_count <= REPLICA_IN_FLIGHT_MAX);
+    ASSERT(progress->inflight_count > 0 || progress->bytes == 0);
 
-    progress->flight_first = 0;
-    progress->flight_count = 0;
+    progress->inflight_first = 0;
+    progress->inflight_count = 0;
     progress->bytes = 0;
 }
 
-static void probe_from(struct replica_progress *progress, int64_t next, uint64_t now_ns)
+static void probe_from(struct consensus_progress *progress, int64_t next, uint64_t now_ns)
 {
-    flights_clear(progress);
+    clear_inflight(progress);
     progress->next = next;
     progress->is_probing = true;
-    progress->has_asked = false;
-    progress->moved_ns = now_ns;
+    progress->has_sent_request = false;
+    progress->last_activity_ns = now_ns;
 }
 
-void progress_meet(struct replica *replica, int32_t peer, uint64_t now_ns)
+void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns)
 {
-    ASSERT(peer < replica->progress_max);
-    ASSERT(replica->role == REPLICA_LEADER);
+    ASSERT(peer < consensus->progress_max);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    replica->progress[peer] = (struct replica_progress){.seen = replica->progress[peer].seen};
-    probe_from(&replica->progress[peer], replica->epochs.offset_end, now_ns);
+    consensus->progress[peer] =
+        (struct consensus_progress){.reported = consensus->progress[peer].reported};
+    probe_from(&consensus->progress[peer], consensus->epochs.offset_end, now_ns);
 }
 
-void progress_begin(struct replica *replica, uint64_t now_ns)
+void progress_reset_all(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(now_ns == replica->leading_ns);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(now_ns == consensus->leader_since_ns);
 
-    for (int32_t member = 0; member < replica->peer_count; member++) {
-        progress_meet(replica, member, now_ns);
+    for (int32_t member = 0; member < consensus->peer_count; member++) {
+        progress_init_peer(consensus, member, now_ns);
     }
 }
 
 /* Fill in @message for the batches from @next up to @offset_end or the end of their epoch,
  * whichever comes first. */
-static void batches_put(const struct replica *replica,
-                        int64_t next,
-                        int64_t offset_end,
-                        struct replica_message *message)
+static void describe_batches(const struct consensus *consensus,
+                             int64_t next,
+                             int64_t offset_end,
+                             struct consensus_message *message)
 {
     ASSERT(next <= offset_end);
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(offset_end <= replica->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(offset_end <= consensus->epochs.offset_end);
 
     message->as.batches =
-        (struct replica_batches){.before = {epochs_before(&replica->epochs, next), next},
-                                 .offset_end = offset_end,
-                                 .committed = replica->committed,
-                                 .durable = replica->durable};
+        (struct consensus_batches){.before = {epochs_before(&consensus->epochs, next), next},
+                                   .offset_end = offset_end,
+                                   .committed = consensus->committed,
+                                   .durable = consensus->durable};
     if (offset_end > next) {
-        int32_t epoch = epochs_before(&replica->epochs, next + 1);
-        int64_t stretch_end = epochs_end_of(&replica->epochs, epoch).end;
+        int32_t epoch = epochs_before(&consensus->epochs, next + 1);
+        int64_t epoch_end = epochs_end_of(&consensus->epochs, epoch).end;
         message->as.batches.epoch = epoch;
-        message->as.batches.offset_end = stretch_end < offset_end ? stretch_end : offset_end;
+        message->as.batches.offset_end = epoch_end < offset_end ? epoch_end : offset_end;
     }
 }
 
 /* Request that @member be sent the batches from @next on. Followers at the same offset share one
  * effect, which is the usual case. */
-static void batches_send(struct replica *replica, int32_t member, int64_t next)
+static void send_batches(struct consensus *consensus, int32_t member, int64_t next)
 {
-    ASSERT(member != replica->peer);
-    ASSERT(next < replica->epochs.offset_end);
+    ASSERT(member != consensus->peer);
+    ASSERT(next < consensus->epochs.offset_end);
 
-    const struct replica_effect *effects = replica->effects;
-    uint32_t count = replica->effect_count;
-    bool is_shared = count > 0 && effects[count - 1].kind == REPLICA_EFFECT_BATCHES &&
+    const struct replica_effect *effects = consensus->effects;
+    uint32_t count = consensus->effect_count;
+    bool is_shared = count > 0 && effects[count - 1].kind == CONSENSUS_EFFECT_SEND_BATCHES &&
                      effects[count - 1].message.as.batches.before.end == next;
     if (is_shared) {
-        replica->effects[count - 1].members |= UINT32_C(1) << member;
+        consensus->effects[count - 1].members |= UINT32_C(1) << member;
         return;
     }
-    struct replica_effect *effect = effect_add(replica, REPLICA_EFFECT_BATCHES);
+    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_SEND_BATCHES);
     effect->members = UINT32_C(1) << member;
-    effect->message.kind = REPLICA_APPEND;
-    effect->message.epoch = replica->promise;
-    effect->message.promise = replica->promise_durable;
-    effect->message.config_end = replica->config_end;
-    batches_put(replica, next, replica->epochs.offset_end, &effect->message);
+    effect->message.kind = CONSENSUS_APPEND;
+    effect->message.epoch = consensus->promised_epoch;
+    effect->message.promised_epoch = consensus->promised_epoch_durable;
+    effect->message.config_end = consensus->config_end;
+    describe_batches(consensus, next, consensus->epochs.offset_end, &effect->message);
 }
 
 /* Return whether the follower has been sent the whole log. */
-static inline bool has_all(const struct replica *replica, const struct replica_progress *progress)
+static inline bool is_fully_sent(const struct consensus *consensus,
+                                 const struct consensus_progress *progress)
 {
-    return progress->next == replica->epochs.offset_end && !progress->is_probing;
+    return progress->next == consensus->epochs.offset_end && !progress->is_probing;
 }
 
 /* Send @member a probe or more batches, if its window allows. */
-static void member_send(struct replica *replica, int32_t member)
+static void send_to_peer(struct consensus *consensus, int32_t member)
 {
-    struct replica_progress *progress = &replica->progress[member];
+    struct consensus_progress *progress = &consensus->progress[member];
     /* The log start has moved past the follower's position. */
-    if (progress->next < replica->floor.end) {
-        probe_from(progress, replica->floor.end, progress->moved_ns);
+    if (progress->next < consensus->log_start.end) {
+        probe_from(progress, consensus->log_start.end, progress->last_activity_ns);
     }
-    if (has_all(replica, progress)) {
+    if (is_fully_sent(consensus, progress)) {
         return;
     }
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(progress->next <= replica->epochs.offset_end);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(progress->next <= consensus->epochs.offset_end);
 
     if (progress->is_probing) {
-        if (!progress->has_asked) {
-            progress->has_asked = true;
-            struct replica_message *probe =
-                effect_send(replica, member, REPLICA_APPEND, replica->promise);
-            batches_put(replica, progress->next, progress->next, probe);
+        if (!progress->has_sent_request) {
+            progress->has_sent_request = true;
+            struct consensus_message *probe =
+                effect_send(consensus, member, CONSENSUS_APPEND, consensus->promised_epoch);
+            describe_batches(consensus, progress->next, progress->next, probe);
         }
         return;
     }
-    bool has_room = progress->flight_count < REPLICA_FLIGHTS_MAX &&
-                    progress->bytes < REPLICA_WINDOW_BYTES && !progress->is_reading;
-    if (has_room) {
+    bool has_space = progress->inflight_count < REPLICA_IN_FLIGHT_MAX &&
+                     progress->bytes < REPLICA_WINDOW_BYTES && !progress->is_reading;
+    if (has_space) {
         progress->is_reading = true;
-        batches_send(replica, member, progress->next);
+        send_batches(consensus, member, progress->next);
     }
 }
 
-void progress_lost(struct replica *replica, int32_t peer, uint64_t now_ns)
+void progress_reset_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(peer != replica->peer);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(peer != consensus->peer);
 
-    replica->progress[peer].seen = replica_told(replica, peer);
-    replica->matches[peer] = QUORUM_END_UNKNOWN;
-    progress_meet(replica, peer, now_ns);
+    consensus->progress[peer].reported = consensus_peer_reported(consensus, peer);
+    consensus->matches[peer] = QUORUM_END_UNKNOWN;
+    progress_init_peer(consensus, peer, now_ns);
 }
 
-void progress_send(struct replica *replica)
+void progress_send(struct consensus *consensus)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    for (int32_t member = 0; member < replica->peer_count; member++) {
-        if (member != replica->peer) {
-            member_send(replica, member);
+    for (int32_t member = 0; member < consensus->peer_count; member++) {
+        if (member != consensus->peer) {
+            send_to_peer(consensus, member);
         }
     }
 }
 
-static void member_sent(struct replica *replica, int32_t member, const struct replica_event *event)
+static void record_sent(struct consensus *consensus,
+                        int32_t member,
+                        const struct consensus_event *event)
 {
-    struct replica_progress *progress = &replica->progress[member];
-    ASSERT(member != replica->peer);
+    struct consensus_progress *progress = &consensus->progress[member];
+    ASSERT(member != consensus->peer);
     if (!progress->is_reading) {
         return;
     }
@@ -176,169 +180,176 @@ static void member_sent(struct replica *replica, int32_t member, const struct re
     if (progress->is_probing || event->offset_end <= progress->next) {
         return; /* Nothing could be read, or the follower's position changed during the read. */
     }
-    ASSERT(progress->flight_count < REPLICA_FLIGHTS_MAX);
-    if (progress->flight_count == 0) {
-        progress->moved_ns = event->now_ns;
+    ASSERT(progress->inflight_count < REPLICA_IN_FLIGHT_MAX);
+    if (progress->inflight_count == 0) {
+        progress->last_activity_ns = event->now_ns;
     }
-    uint32_t slot = (progress->flight_first + progress->flight_count) % REPLICA_FLIGHTS_MAX;
-    progress->flights[slot] = (struct replica_flight){event->offset_end, event->bytes};
-    progress->flight_count++;
+    uint32_t slot = (progress->inflight_first + progress->inflight_count) % REPLICA_IN_FLIGHT_MAX;
+    progress->inflight[slot] = (struct consensus_inflight){event->offset_end, event->bytes};
+    progress->inflight_count++;
     progress->bytes += event->bytes;
     progress->next = event->offset_end;
-    slow_sent(progress, event->offset_end, event->now_ns);
-    if (!has_all(replica, progress)) {
-        member_send(replica, member);
+    slow_disk_on_sent(progress, event->offset_end, event->now_ns);
+    if (!is_fully_sent(consensus, progress)) {
+        send_to_peer(consensus, member);
     }
 }
 
-void progress_sent(struct replica *replica, const struct replica_event *event)
+void progress_on_sent(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == REPLICA_EVENT_SENT);
+    ASSERT(event->kind == CONSENSUS_EVENT_SENT);
     ASSERT(event->members > 0);
 
-    bool is_ours = replica->role == REPLICA_LEADER && event->epoch == replica->promise;
-    for (int32_t member = 0; is_ours && member < replica->peer_count; member++) {
+    bool is_ours = consensus->role == CONSENSUS_LEADER && event->epoch == consensus->promised_epoch;
+    for (int32_t member = 0; is_ours && member < consensus->peer_count; member++) {
         if ((event->members >> member & 1) > 0) {
-            member_sent(replica, member, event);
+            record_sent(consensus, member, event);
         }
     }
 }
 
 /* Handle a successful APPEND response: @member has the log up to answer->durable, and possibly more
  * in memory. */
-static void answer_alike(struct replica *replica,
-                         const struct replica_answer *answer,
-                         int32_t member,
-                         uint64_t now_ns)
+static void on_matched(struct consensus *consensus,
+                       const struct consensus_append_response *response,
+                       int32_t member,
+                       uint64_t now_ns)
 {
-    struct replica_progress *progress = &replica->progress[member];
-    ASSERT(answer->durable <= replica->epochs.offset_end);
-    ASSERT(member != replica->peer);
+    struct consensus_progress *progress = &consensus->progress[member];
+    ASSERT(response->durable <= consensus->epochs.offset_end);
+    ASSERT(member != consensus->peer);
 
-    slow_answered(progress, answer->durable, now_ns);
-    if (answer->durable > replica->matches[member]) {
-        replica->matches[member] = answer->durable;
-        progress->moved_ns = now_ns;
-        leader_matched(replica, member);
+    slow_disk_on_ack(progress, response->durable, now_ns);
+    if (response->durable > consensus->matches[member]) {
+        consensus->matches[member] = response->durable;
+        progress->last_activity_ns = now_ns;
+        leader_on_matched(consensus, member);
     }
-    if (answer->held > progress->held) {
-        progress->held = answer->held;
-        progress->moved_ns = now_ns;
+    if (response->buffered > progress->buffered) {
+        progress->buffered = response->buffered;
+        progress->last_activity_ns = now_ns;
     }
-    int64_t arrived = answer->held > answer->durable ? answer->held : answer->durable;
-    while (progress->flight_count > 0 &&
-           progress->flights[progress->flight_first].offset_end <= arrived) {
-        progress->bytes -= progress->flights[progress->flight_first].bytes;
-        progress->flight_first = (progress->flight_first + 1) % REPLICA_FLIGHTS_MAX;
-        progress->flight_count--;
+    int64_t arrived =
+        response->buffered > response->durable ? response->buffered : response->durable;
+    while (progress->inflight_count > 0 &&
+           progress->inflight[progress->inflight_first].offset_end <= arrived) {
+        progress->bytes -= progress->inflight[progress->inflight_first].bytes;
+        progress->inflight_first = (progress->inflight_first + 1) % REPLICA_IN_FLIGHT_MAX;
+        progress->inflight_count--;
     }
-    if (progress->is_probing && answer->place == progress->next) {
+    if (progress->is_probing && response->position == progress->next) {
         progress->is_probing = false;
-        progress->moved_ns = now_ns;
+        progress->last_activity_ns = now_ns;
     }
-    if (answer->durable > progress->next) {
+    if (response->durable > progress->next) {
         /* Messages that were presumed lost have arrived after all. */
-        progress->next = answer->durable;
-        flights_clear(progress);
+        progress->next = response->durable;
+        clear_inflight(progress);
     }
 }
 
 /* Send INSTALL_SNAPSHOT to @member, whose log ends or diverges below the leader's log start. */
-static void head_send(struct replica *replica, int32_t member, uint64_t now_ns)
+static void send_install_snapshot(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
-    ASSERT(member != replica->peer);
+    ASSERT(member != consensus->peer);
 
-    struct replica_progress *progress = &replica->progress[member];
-    probe_from(progress, replica->floor.end, now_ns);
-    progress->has_asked = true; /* Its response is handled like the response to a probe. */
-    struct replica_message *message = effect_send(replica, member, REPLICA_HEAD, replica->promise);
-    message->as.head =
-        (struct replica_head){.place = replica->floor, .committed = replica->committed};
+    struct consensus_progress *progress = &consensus->progress[member];
+    probe_from(progress, consensus->log_start.end, now_ns);
+    progress->has_sent_request = true; /* Its response is handled like the response to a probe. */
+    struct consensus_message *message =
+        effect_send(consensus, member, CONSENSUS_INSTALL_SNAPSHOT, consensus->promised_epoch);
+    message->as.install_snapshot =
+        (struct consensus_install_snapshot){.position = consensus->log_start,
+                                            .committed = consensus->committed};
 }
 
-/* Handle a response saying that @member lacks the batch before answer->place. */
-static void answer_fork(struct replica *replica,
-                        const struct replica_answer *answer,
+/* Handle a response saying that @member lacks the batch before answer->position. */
+static void on_diverged(struct consensus *consensus,
+                        const struct consensus_append_response *response,
                         int32_t member,
                         uint64_t now_ns)
 {
-    struct replica_progress *progress = &replica->progress[member];
-    int64_t matched = replica->matches[member];
-    ASSERT(member != replica->peer);
-    ASSERT(matched <= replica->epochs.offset_end);
+    struct consensus_progress *progress = &consensus->progress[member];
+    int64_t matched = consensus->matches[member];
+    ASSERT(member != consensus->peer);
+    ASSERT(matched <= consensus->epochs.offset_end);
 
-    bool is_new = answer->place > 0 && answer->place > matched &&
-                  answer->place <= replica->epochs.offset_end &&
-                  (!progress->is_probing || answer->place == progress->next);
+    bool is_new = response->position > 0 && response->position > matched &&
+                  response->position <= consensus->epochs.offset_end &&
+                  (!progress->is_probing || response->position == progress->next);
     if (!is_new) {
         return;
     }
-    if (answer->place <= replica->floor.end) {
-        head_send(replica, member, now_ns);
+    if (response->position <= consensus->log_start.end) {
+        send_install_snapshot(consensus, member, now_ns);
         return;
     }
-    int64_t next = epochs_fork(&replica->epochs, answer->fork, answer->place);
+    int64_t next =
+        epochs_next_probe_offset(&consensus->epochs, response->epoch_end, response->position);
     probe_from(progress, next > matched ? next : matched, now_ns);
 }
 
 /* Probe a restarted follower that has not matched its log yet. It cannot advance its commit offset
  * until it has, and on an idle partition no APPEND would otherwise be sent. A message that is
  * already in flight serves the same purpose. */
-static void answer_unknown(struct replica *replica, int32_t member, uint64_t now_ns)
+static void on_match_unknown(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
-    struct replica_progress *progress = &replica->progress[member];
-    int64_t matched = replica->matches[member];
-    ASSERT(member != replica->peer);
-    ASSERT(matched <= replica->epochs.offset_end);
+    struct consensus_progress *progress = &consensus->progress[member];
+    int64_t matched = consensus->matches[member];
+    ASSERT(member != consensus->peer);
+    ASSERT(matched <= consensus->epochs.offset_end);
 
-    bool is_quiet = !progress->is_probing && !progress->is_reading && progress->flight_count == 0;
-    if (is_quiet) {
+    bool is_idle = !progress->is_probing && !progress->is_reading && progress->inflight_count == 0;
+    if (is_idle) {
         probe_from(progress, matched > QUORUM_END_UNKNOWN ? matched : progress->next, now_ns);
     }
 }
 
-void progress_answer(struct replica *replica, const struct replica_event *event, int32_t member)
+void progress_on_response(struct consensus *consensus,
+                          const struct consensus_event *event,
+                          int32_t member)
 {
-    const struct replica_message *message = event->message;
-    const struct replica_answer *answer = &message->as.answer;
-    ASSERT(message->kind == REPLICA_APPEND_ANSWER);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    const struct consensus_append_response *response = &message->as.response;
+    ASSERT(message->kind == CONSENSUS_APPEND_RESPONSE);
+    ASSERT(member != consensus->peer);
 
-    bool is_ours = replica->role == REPLICA_LEADER && message->epoch == replica->promise &&
-                   member < replica->peer_count;
-    if (!is_ours || answer->durable > replica->epochs.offset_end ||
-        answer->held > replica->epochs.offset_end) {
+    bool is_ours = consensus->role == CONSENSUS_LEADER &&
+                   message->epoch == consensus->promised_epoch && member < consensus->peer_count;
+    if (!is_ours || response->durable > consensus->epochs.offset_end ||
+        response->buffered > consensus->epochs.offset_end) {
         return;
     }
-    if (answer->outcome == REPLICA_OUTCOME_ALIKE) {
-        answer_alike(replica, answer, member, event->now_ns);
-    } else if (answer->outcome == REPLICA_OUTCOME_FORK) {
-        answer_fork(replica, answer, member, event->now_ns);
-    } else if (answer->outcome == REPLICA_OUTCOME_UNKNOWN) {
-        answer_unknown(replica, member, event->now_ns);
+    if (response->outcome == CONSENSUS_OUTCOME_MATCHED) {
+        on_matched(consensus, response, member, event->now_ns);
+    } else if (response->outcome == CONSENSUS_OUTCOME_DIVERGED) {
+        on_diverged(consensus, response, member, event->now_ns);
+    } else if (response->outcome == CONSENSUS_OUTCOME_UNKNOWN) {
+        on_match_unknown(consensus, member, event->now_ns);
     }
-    if (!has_all(replica, &replica->progress[member])) {
-        member_send(replica, member);
+    if (!is_fully_sent(consensus, &consensus->progress[member])) {
+        send_to_peer(consensus, member);
     }
 }
 
-void progress_time(struct replica *replica, uint64_t now_ns)
+void progress_tick(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(now_ns >= replica->leading_ns);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(now_ns >= consensus->leader_since_ns);
 
-    for (int32_t member = 0; member < replica->peer_count; member++) {
-        struct replica_progress *progress = &replica->progress[member];
-        bool is_waiting = progress->is_probing || progress->flight_count > 0 ||
-                          progress->next < replica->floor.end ||
-                          (progress->held > 0 && progress->held > replica->matches[member]);
-        bool is_silent = is_waiting && !progress->is_reading &&
-                         now_ns > progress->moved_ns + replica->timeout_ns / 2;
-        if (member == replica->peer || !is_silent) {
+    for (int32_t member = 0; member < consensus->peer_count; member++) {
+        struct consensus_progress *progress = &consensus->progress[member];
+        bool is_waiting =
+            progress->is_probing || progress->inflight_count > 0 ||
+            progress->next < consensus->log_start.end ||
+            (progress->buffered > 0 && progress->buffered > consensus->matches[member]);
+        bool has_timed_out = is_waiting && !progress->is_reading &&
+                             now_ns > progress->last_activity_ns + consensus->timeout_ns / 2;
+        if (member == consensus->peer || !has_timed_out) {
             continue;
         }
-        int64_t matched = replica->matches[member];
+        int64_t matched = consensus->matches[member];
         probe_from(progress, matched > QUORUM_END_UNKNOWN ? matched : progress->next, now_ns);
-        member_send(replica, member);
+        send_to_peer(consensus, member);
     }
 }

@@ -3,63 +3,70 @@
 
 #include "replication/internal.h"
 
-void reads_begin(struct quorum_read *read, const struct replica *replica, uint64_t number)
+void quorum_read_start(struct quorum_read *read, const struct consensus *consensus, uint64_t number)
 {
-    ASSERT(quorum_set_reads_allowed(&replica->set)); /* QUO-4 */
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(quorum_set_reads_allowed(&consensus->set)); /* QUO-4 */
+    ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
     *read = (struct quorum_read){.number = number,
-                                 .configured = replica->configured,
-                                 .config_end = replica->config_end};
+                                 .config_version = consensus->config_version,
+                                 .config_end = consensus->config_end};
     for (int32_t member = 0; member < QUORUM_MEMBERS_MAX; member++) {
-        read->answers[member] = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
+        read->responses[member] = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
     }
-    bool counts = replica->number != QUORUM_NO_MEMBER && replica->role != REPLICA_STOPPED &&
-                  !replica->is_asking && !replica_is_suspect(replica);
+    bool counts = consensus->number != QUORUM_NO_MEMBER && consensus->role != CONSENSUS_STOPPED &&
+                  !consensus->is_checking_rollback && !consensus_is_recovering(consensus);
     if (counts) {
-        read->answers[replica->number] = recall_reach(replica);
+        read->responses[consensus->number] = rollback_check_read_position(consensus);
     }
 }
 
-bool reads_asks(const struct quorum_read *read, const struct replica *replica, int32_t member)
+bool quorum_read_needs_response(const struct quorum_read *read,
+                                const struct consensus *consensus,
+                                int32_t member)
 {
     ASSERT(member >= 0);
-    ASSERT(member < replica->set.member_count);
+    ASSERT(member < consensus->set.member_count);
 
-    return member != replica->number && read->configured == replica->configured &&
-           read->answers[member].end == QUORUM_END_UNKNOWN;
+    return member != consensus->number && read->config_version == consensus->config_version &&
+           read->responses[member].end == QUORUM_END_UNKNOWN;
 }
 
-struct replica_message reads_question(const struct quorum_read *read, const struct replica *replica)
+struct consensus_message quorum_read_request(const struct quorum_read *read,
+                                             const struct consensus *consensus)
 {
-    ASSERT(replica->promise_durable <= replica->promise);
+    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
 
-    return (struct replica_message){.kind = REPLICA_TAIL,
-                                    .epoch = replica->promise,
-                                    .promise = replica->promise_durable,
-                                    .config_end = replica->config_end,
-                                    .as.tail = {.run = replica->mark, .number = read->number}};
+    return (struct consensus_message){
+        .kind = CONSENSUS_GET_LOG_END,
+        .epoch = consensus->promised_epoch,
+        .promised_epoch = consensus->promised_epoch_durable,
+        .config_end = consensus->config_end,
+        .as.log_end = {.boot_id = consensus->request_nonce, .number = read->number}};
 }
 
-bool reads_is_ours(const struct replica *replica, const struct replica_tail *answer)
+bool quorum_read_is_own_response(const struct consensus *consensus,
+                                 const struct consensus_log_end *response)
 {
-    return answer->run == replica->mark || answer->run == replica->self.run;
+    return response->boot_id == consensus->request_nonce ||
+           response->boot_id == consensus->self.boot_id;
 }
 
-void reads_answer(struct quorum_read *read,
-                  const struct replica *replica,
-                  const struct quorum_member *from,
-                  const struct replica_message *message)
+void quorum_read_on_response(struct quorum_read *read,
+                             const struct consensus *consensus,
+                             const struct replica_id *from,
+                             const struct consensus_message *message)
 {
-    ASSERT(message->kind == REPLICA_TAIL_ANSWER);
+    ASSERT(message->kind == CONSENSUS_GET_LOG_END_RESPONSE);
 
-    const struct replica_tail *tail = &message->as.tail;
-    int32_t member = quorum_set_find(&replica->set, from);
-    bool is_asked = tail->number == read->number || MUTANT(read_takes_stale_answer);
-    bool is_ours = reads_is_ours(replica, tail) && is_asked; /* QRD-1 */
-    bool counts = is_ours && member != QUORUM_NO_MEMBER && reads_asks(read, replica, member);
-    if (counts && tail->log.end >= 0 && tail->log.epoch >= EPOCH_NONE) {
-        read->answers[member] = tail->log;
+    const struct consensus_log_end *log_end = &message->as.log_end;
+    int32_t member = quorum_set_find(&consensus->set, from);
+    bool is_this_request = log_end->number == read->number || MUTANT(read_takes_stale_response);
+    bool is_ours = quorum_read_is_own_response(consensus, log_end) && is_this_request; /* QRD-1 */
+    bool counts = is_ours && member != QUORUM_NO_MEMBER &&
+                  quorum_read_needs_response(read, consensus, member);
+    if (counts && log_end->log.end >= 0 && log_end->log.epoch >= EPOCH_NONE) {
+        read->responses[member] = log_end->log;
     }
     if (is_ours && message->config_end > read->config_end) {
         read->config_end = message->config_end;
@@ -67,70 +74,74 @@ void reads_answer(struct quorum_read *read,
 }
 
 /* Find the highest reported position. Returns false if too few voters have responded. */
-static bool target_find(const struct quorum_read *read,
-                        const struct replica *replica,
+static bool find_target(const struct quorum_read *read,
+                        const struct consensus *consensus,
                         struct quorum_position *ret_target)
 {
-    ASSERT(read->configured == replica->configured);
-    ASSERT(replica->set.member_count > 0);
+    ASSERT(read->config_version == consensus->config_version);
+    ASSERT(consensus->set.member_count > 0);
 
-    if (!MUTANT(read_takes_first_answer)) {
-        return quorum_read_target(&replica->set, read->answers, ret_target);
+    if (!MUTANT(read_takes_first_response)) {
+        return quorum_read_target(&consensus->set, read->responses, ret_target);
     }
     int32_t member = 0;
-    while (member < replica->set.member_count && read->answers[member].end < 0) {
+    while (member < consensus->set.member_count && read->responses[member].end < 0) {
         member++;
     }
-    *ret_target = read->answers[member % replica->set.member_count];
-    return member < replica->set.member_count;
+    *ret_target = read->responses[member % consensus->set.member_count];
+    return member < consensus->set.member_count;
 }
 
-enum reads_state reads_state(const struct quorum_read *read, const struct replica *replica)
+enum quorum_read_state quorum_read_state(const struct quorum_read *read,
+                                         const struct consensus *consensus)
 {
-    ASSERT(read->configured <= replica->configured);
-    ASSERT(replica->committed <= replica->epochs.offset_end);
+    ASSERT(read->config_version <= consensus->config_version);
+    ASSERT(consensus->committed <= consensus->epochs.offset_end);
 
-    if (read->configured != replica->configured) {
-        return READS_AGAIN;
+    if (read->config_version != consensus->config_version) {
+        return QUORUM_READ_AGAIN;
     }
     struct quorum_position target;
-    bool is_newest = read->config_end <= replica->config_end || MUTANT(read_by_old_config);
-    if (!is_newest || !target_find(read, replica, &target)) {
-        return READS_ASKING;
+    bool is_newest = read->config_end <= consensus->config_end || MUTANT(read_by_old_config);
+    if (!is_newest || !find_target(read, consensus, &target)) {
+        return QUORUM_READ_ASKING;
     }
-    struct quorum_position here = {epochs_before(&replica->epochs, replica->committed),
-                                   replica->committed};
-    bool is_done = quorum_position_compare(here, target) >= 0; /* QRD-2 */
-    return is_done ? READS_DONE : READS_WAITING;
+    struct quorum_position local = {epochs_before(&consensus->epochs, consensus->committed),
+                                    consensus->committed};
+    bool is_done = quorum_position_compare(local, target) >= 0; /* QRD-2 */
+    return is_done ? QUORUM_READ_DONE : QUORUM_READ_WAITING;
 }
 
-void reads_tail(struct replica *replica, const struct replica_event *event, int32_t member)
+void quorum_read_on_get_log_end(struct consensus *consensus,
+                                const struct consensus_event *event,
+                                int32_t member)
 {
-    ASSERT(event->message->kind == REPLICA_TAIL);
-    ASSERT(replica->role != REPLICA_STOPPED);
+    ASSERT(event->message->kind == CONSENSUS_GET_LOG_END);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    struct quorum_position log = recall_reach(replica);
+    struct quorum_position log = rollback_check_read_position(consensus);
     /* The rollback check needs a position that some replica can actually supply. */
-    if (event->message->as.tail.number == RECALL_NUMBER) {
-        log = recall_offer(replica);
-        recall_heed(replica, member, event->message->as.tail.log);
-    } else if (replica_is_suspect(replica) && !MUTANT(suspect_answers_reads)) {
+    if (event->message->as.log_end.number == ROLLBACK_CHECK_REQUEST) {
+        log = rollback_check_advertised_position(consensus);
+        rollback_check_record_peer_log(consensus, member, event->message->as.log_end.log);
+    } else if (consensus_is_recovering(consensus) && !MUTANT(recovering_serves_reads)) {
         log = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
     }
-    struct quorum_position seen = replica_told(replica, member);
-    bool has_lost = event->message->as.tail.number == RECALL_NUMBER &&
-                    replica->role == REPLICA_LEADER && member < replica->peer_count &&
-                    event->message->as.tail.log.end < replica->matches[member];
+    struct quorum_position reported = consensus_peer_reported(consensus, member);
+    bool has_lost = event->message->as.log_end.number == ROLLBACK_CHECK_REQUEST &&
+                    consensus->role == CONSENSUS_LEADER && member < consensus->peer_count &&
+                    event->message->as.log_end.log.end < consensus->matches[member];
     if (has_lost) {
-        progress_lost(replica, member, event->now_ns);
+        progress_reset_peer(consensus, member, event->now_ns);
     }
-    struct replica_message *answer =
-        effect_send(replica, member, REPLICA_TAIL_ANSWER, event->message->epoch);
-    uint64_t mark = MUTANT(answer_without_mark) ? 0 : event->message->as.tail.run;
-    answer->as.tail = (struct replica_tail){.run = mark != 0 ? mark : event->from->run,
-                                            .number = event->message->as.tail.number,
-                                            .log = log,
-                                            .seen = seen,
-                                            .seen_batch = recall_batch(replica, seen),
-                                            .reach = suspect_reach(replica)};
+    struct consensus_message *response =
+        effect_send(consensus, member, CONSENSUS_GET_LOG_END_RESPONSE, event->message->epoch);
+    uint64_t nonce = MUTANT(response_to_closed_replica) ? 0 : event->message->as.log_end.boot_id;
+    response->as.log_end = (struct consensus_log_end){
+        .boot_id = nonce != 0 ? nonce : event->from->boot_id,
+        .number = event->message->as.log_end.number,
+        .log = log,
+        .reported = reported,
+        .reported_batch_epoch = rollback_check_last_batch_epoch(consensus, reported),
+        .upper_bound = recovering_upper_bound(consensus)};
 }

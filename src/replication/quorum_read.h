@@ -40,40 +40,45 @@
 
 #include "replication/consensus.h"
 
-enum reads_state {
-    READS_ASKING,
-    READS_WAITING,
-    READS_DONE,
-    READS_AGAIN,
+enum quorum_read_state {
+    QUORUM_READ_ASKING,
+    QUORUM_READ_WAITING,
+    QUORUM_READ_DONE,
+    QUORUM_READ_AGAIN,
 };
 
 /* A read in progress. It becomes invalid if the replica is initialized again. */
 struct quorum_read {
-    uint64_t number;     /* The request number. */
-    uint64_t configured; /* replica->configured when the read began. */
-    int64_t config_end;  /* End offset of the newest configuration reported in a response. */
-    struct quorum_position answers[QUORUM_MEMBERS_MAX]; /* Indexed by voter. */
+    uint64_t number;         /* The request number. */
+    uint64_t config_version; /* replica->config_version when the read began. */
+    int64_t config_end;      /* End offset of the newest configuration reported in a response. */
+    struct quorum_position responses[QUORUM_MEMBERS_MAX]; /* Indexed by voter. */
 };
 
-/** Start @read on @replica, whose configuration must allow quorum reads (quorum_set_reads_allowed).
+/** Start @read on @consensus, whose configuration must allow quorum reads (quorum_set_reads_allowed).
  * @number must not have been used since the replica was opened. */
-void reads_begin(struct quorum_read *read, const struct replica *replica, uint64_t number);
+void quorum_read_start(struct quorum_read *read,
+                       const struct consensus *consensus,
+                       uint64_t number);
 
 /** Return whether the request must be sent, or resent, to voter @member. */
-bool reads_asks(const struct quorum_read *read, const struct replica *replica, int32_t member);
+bool quorum_read_needs_response(const struct quorum_read *read,
+                                const struct consensus *consensus,
+                                int32_t member);
 
 /** Return the request message, which is the same for all voters. */
-struct replica_message reads_question(const struct quorum_read *read,
-                                      const struct replica *replica);
+struct consensus_message quorum_read_request(const struct quorum_read *read,
+                                             const struct consensus *consensus);
 
 /** Handle @message, a GET_LOG_END response from @from. Responses to other requests are ignored. */
-void reads_answer(struct quorum_read *read,
-                  const struct replica *replica,
-                  const struct quorum_member *from,
-                  const struct replica_message *message);
+void quorum_read_on_response(struct quorum_read *read,
+                             const struct consensus *consensus,
+                             const struct replica_id *from,
+                             const struct consensus_message *message);
 
 /** Return the state of @read. Once it is DONE, the local committed log contains everything that was
  * committed before the read began. */
-enum reads_state reads_state(const struct quorum_read *read, const struct replica *replica);
+enum quorum_read_state quorum_read_state(const struct quorum_read *read,
+                                         const struct consensus *consensus);
 
 #endif /* REPLICATION_QUORUM_READ_H */

@@ -8,7 +8,7 @@
  *     C             |==========|
  *     B crashes     |==========|           B and C could now elect a leader without the last 30
  *
- * B therefore assumes that its log may have held all of its last epoch: (5.1, SUSPECT_END). It
+ * B therefore assumes that its log may have held all of its last epoch: (5.1, RECOVERING_END_UNKNOWN). It
  * replicates and acknowledges as usual, but it does not campaign, vote for a log below that bound,
  * or respond to quorum reads. Recovery ends when it has a batch of a later epoch, or when its log
  * reaches the position reported by the leader of that epoch.
@@ -30,201 +30,208 @@
 #include "replication/internal.h"
 
 /* The bound reported by a replica whose rollback check is still running. */
-static const struct quorum_position anything = {INT32_MAX, SUSPECT_END};
+static const struct quorum_position unbounded = {INT32_MAX, RECOVERING_END_UNKNOWN};
 
-void suspect_begin(struct replica *replica)
+void recovering_start(struct consensus *consensus)
 {
-    int32_t epoch = epochs_position(&replica->epochs).epoch;
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->perhaps.end == 0);
+    int32_t epoch = epochs_position(&consensus->epochs).epoch;
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->possible_log_end.end == 0);
 
-    epoch = replica->had.epoch > epoch ? replica->had.epoch : epoch;
+    epoch = consensus->previous_log_end.epoch > epoch ? consensus->previous_log_end.epoch : epoch;
     if (epoch_is_valid(epoch) && !MUTANT(unsynced_votes)) {
-        replica->suspect_epoch = epoch;
-        replica->perhaps = (struct quorum_position){epoch, SUSPECT_END};
+        consensus->recovering_epoch = epoch;
+        consensus->possible_log_end = (struct quorum_position){epoch, RECOVERING_END_UNKNOWN};
     }
 }
 
 /* Return a bitmask of the voters on the node that led the epoch being recovered. It is 0 if that
  * node has been removed, in which case the configuration batches in this log follow everything it
  * acknowledged before fsync. */
-static uint32_t witnesses_of(const struct replica *replica)
+static uint32_t former_leader_mask(const struct consensus *consensus)
 {
-    ASSERT(epoch_is_valid(replica->suspect_epoch));
+    ASSERT(epoch_is_valid(consensus->recovering_epoch));
 
-    return peers_voters_of(replica, epoch_node(replica->suspect_epoch));
+    return peers_voters_of(consensus, epoch_node(consensus->recovering_epoch));
 }
 
-bool suspect_wants_more(const struct replica *replica, struct quorum_position log)
+bool recovering_blocks_election(const struct consensus *consensus, struct quorum_position log)
 {
-    return replica->perhaps.end > 0 && quorum_position_compare(replica->perhaps, log) > 0 &&
-           !quorum_set_may_lose(&replica->set) && witnesses_of(replica) != 0;
+    return consensus->possible_log_end.end > 0 &&
+           quorum_position_compare(consensus->possible_log_end, log) > 0 &&
+           !quorum_set_may_lose(&consensus->set) && former_leader_mask(consensus) != 0;
 }
 
-bool replica_is_suspect(const struct replica *replica)
+bool consensus_is_recovering(const struct consensus *consensus)
 {
-    ASSERT(replica->perhaps.end == 0 || epoch_is_valid(replica->suspect_epoch));
+    ASSERT(consensus->possible_log_end.end == 0 || epoch_is_valid(consensus->recovering_epoch));
 
-    return replica->perhaps.end > 0 &&
-           suspect_wants_more(replica, epochs_position(&replica->epochs));
+    return consensus->possible_log_end.end > 0 &&
+           recovering_blocks_election(consensus, epochs_position(&consensus->epochs));
 }
 
-struct quorum_position suspect_reach(const struct replica *replica)
+struct quorum_position recovering_upper_bound(const struct consensus *consensus)
 {
-    ASSERT(replica->role != REPLICA_STOPPED);
-    ASSERT(replica->had.end >= 0);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
+    ASSERT(consensus->previous_log_end.end >= 0);
 
-    if (replica->is_asking) {
-        return anything;
+    if (consensus->is_checking_rollback) {
+        return unbounded;
     }
     /* A removed replica reports only its commit offset. That suffices, because everything it
      * acknowledged is committed. */
-    struct quorum_position log = recall_offer(replica);
-    if (replica_is_suspect(replica) && !MUTANT(suspect_vouches)) {
-        log = replica->perhaps;
+    struct quorum_position log = rollback_check_advertised_position(consensus);
+    if (consensus_is_recovering(consensus) && !MUTANT(recovering_reports_end)) {
+        log = consensus->possible_log_end;
     }
-    return quorum_position_compare(replica->had, log) > 0 ? replica->had : log;
+    return quorum_position_compare(consensus->previous_log_end, log) > 0
+               ? consensus->previous_log_end
+               : log;
 }
 
 /* Return a bitmask of the voters that are not queried: this replica, a former disk of its node, and
  * voters declared lost by an operator. */
-static uint32_t absent_of(const struct replica *replica)
+static uint32_t skipped_voters(const struct consensus *consensus)
 {
-    ASSERT(replica->suspect_gone >> replica->set.member_count == 0);
+    ASSERT(consensus->recovering_excluded >> consensus->set.member_count == 0);
 
-    return peers_voters_of(replica, replica->self.from.node) | replica->suspect_gone;
+    return peers_voters_of(consensus, consensus->self.from.node) | consensus->recovering_excluded;
 }
 
 /* Return whether all voters must be queried, because the epoch's leader is this node or was
  * declared lost. */
-static bool asks_all(const struct replica *replica)
+static bool must_query_all(const struct consensus *consensus)
 {
-    uint32_t witnesses = witnesses_of(replica);
-    ASSERT(witnesses != 0);
+    uint32_t former_leader = former_leader_mask(consensus);
+    ASSERT(former_leader != 0);
 
-    return (witnesses & ~absent_of(replica)) == 0;
+    return (former_leader & ~skipped_voters(consensus)) == 0;
 }
 
 /* Return a bitmask of the voters whose response is needed. */
-static uint32_t needed_of(const struct replica *replica)
+static uint32_t required_voters(const struct consensus *consensus)
 {
-    uint32_t all = (UINT32_C(1) << replica->set.member_count) - 1;
-    ASSERT(replica->set.member_count <= QUORUM_MEMBERS_MAX);
-    ASSERT(replica->suspect_heard >> replica->set.member_count == 0);
+    uint32_t all = (UINT32_C(1) << consensus->set.member_count) - 1;
+    ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(consensus->recovering_responded >> consensus->set.member_count == 0);
 
-    if (!replica_is_suspect(replica)) {
+    if (!consensus_is_recovering(consensus)) {
         return 0;
     }
-    return (asks_all(replica) ? all : witnesses_of(replica)) & ~absent_of(replica);
+    return (must_query_all(consensus) ? all : former_leader_mask(consensus)) &
+           ~skipped_voters(consensus);
 }
 
-uint32_t replica_awaited(const struct replica *replica)
+uint32_t consensus_awaited_voters(const struct consensus *consensus)
 {
-    ASSERT(replica->suspect_heard == 0 || replica->suspect_epoch != EPOCH_NONE);
+    ASSERT(consensus->recovering_responded == 0 || consensus->recovering_epoch != EPOCH_NONE);
 
-    return needed_of(replica) & ~replica->suspect_heard;
+    return required_voters(consensus) & ~consensus->recovering_responded;
 }
 
-uint32_t replica_unheard(const struct replica *replica)
+uint32_t consensus_unresponsive_voters(const struct consensus *consensus)
 {
-    ASSERT(replica->suspect_alive >> replica->set.member_count == 0);
+    ASSERT(consensus->recovering_alive >> consensus->set.member_count == 0);
 
-    return replica_awaited(replica) & ~replica->suspect_alive;
+    return consensus_awaited_voters(consensus) & ~consensus->recovering_alive;
 }
 
-/* Lower the upper bound on the log's former end to @reach. */
-static void lower(struct replica *replica, struct quorum_position reach)
+/* Lower the upper bound on the log's former end to @bound. */
+static void lower_bound_to(struct consensus *consensus, struct quorum_position bound)
 {
-    if (quorum_position_compare(reach, replica->perhaps) < 0) { /* RPL-12 */
-        replica->perhaps = reach;
+    if (quorum_position_compare(bound, consensus->possible_log_end) < 0) { /* RPL-12 */
+        consensus->possible_log_end = bound;
     }
 }
 
-static void round_begin(struct replica *replica)
+static void start_round(struct consensus *consensus)
 {
-    ASSERT(replica->role != REPLICA_STOPPED);
-    ASSERT(replica->suspect_heard != 0 || replica->suspect_furthest.end == 0);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
+    ASSERT(consensus->recovering_responded != 0 || consensus->recovering_highest.end == 0);
 
-    replica->suspect_heard = 0;
-    replica->suspect_furthest = (struct quorum_position){0};
+    consensus->recovering_responded = 0;
+    consensus->recovering_highest = (struct quorum_position){0};
 }
 
 /* Complete a round of querying all voters if all of them have responded. */
-static void round_look(struct replica *replica)
+static void finish_round_if_complete(struct consensus *consensus)
 {
-    ASSERT(asks_all(replica));
+    ASSERT(must_query_all(consensus));
 
-    bool has_one = replica->suspect_heard != 0 && MUTANT(suspect_asks_one);
-    if (replica_awaited(replica) == 0 || has_one) {
-        lower(replica, replica->suspect_furthest);
-        round_begin(replica);
+    bool has_one = consensus->recovering_responded != 0 && MUTANT(recovering_asks_one);
+    if (consensus_awaited_voters(consensus) == 0 || has_one) {
+        lower_bound_to(consensus, consensus->recovering_highest);
+        start_round(consensus);
     }
 }
 
-void suspect_again(struct replica *replica)
+void recovering_reset_voters(struct consensus *consensus)
 {
-    ASSERT(replica->role != REPLICA_STOPPED);
-    ASSERT(replica->perhaps.end >= 0);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
+    ASSERT(consensus->possible_log_end.end >= 0);
 
-    replica->suspect_gone = 0;
-    replica->suspect_alive = 0;
-    round_begin(replica);
+    consensus->recovering_excluded = 0;
+    consensus->recovering_alive = 0;
+    start_round(consensus);
 }
 
-bool suspect_without(struct replica *replica, uint32_t gone)
+bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost)
 {
-    ASSERT(gone >> replica->set.member_count == 0);
-    ASSERT(replica->role != REPLICA_LEADER);
+    ASSERT(lost >> consensus->set.member_count == 0);
+    ASSERT(consensus->role != CONSENSUS_LEADER);
 
-    if (!replica_is_suspect(replica) ||
-        (gone & (needed_of(replica) | replica->suspect_gone)) == 0) {
+    if (!consensus_is_recovering(consensus) ||
+        (lost & (required_voters(consensus) | consensus->recovering_excluded)) == 0) {
         return false;
     }
-    replica->suspect_gone |= gone;
-    round_begin(replica);
-    if (MUTANT(order_clears_suspect)) {
-        replica->perhaps = (struct quorum_position){0};
+    consensus->recovering_excluded |= lost;
+    start_round(consensus);
+    if (MUTANT(force_ends_recovery)) {
+        consensus->possible_log_end = (struct quorum_position){0};
     }
     return true;
 }
 
-void suspect_time(struct replica *replica, uint64_t now_ns)
+void recovering_tick(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica_is_suspect(replica));
-    ASSERT(!replica->is_asking);
+    ASSERT(consensus_is_recovering(consensus));
+    ASSERT(!consensus->is_checking_rollback);
 
-    if (asks_all(replica)) {
-        round_look(replica); /* This replica may be the only voter. */
+    if (must_query_all(consensus)) {
+        finish_round_if_complete(consensus); /* This replica may be the only voter. */
     }
-    uint32_t awaited = replica_awaited(replica);
-    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
+    uint32_t awaited = consensus_awaited_voters(consensus);
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
         if ((awaited >> voter & 1) != 0) {
-            recall_ask(replica, voter);
+            rollback_check_query(consensus, voter);
         }
     }
-    replica->suspect_ns = now_ns;
+    consensus->recovering_ns = now_ns;
 }
 
-void suspect_take(struct replica *replica, const struct replica_message *message, int32_t member)
+void recovering_on_response(struct consensus *consensus,
+                            const struct consensus_message *message,
+                            int32_t member)
 {
-    const struct replica_tail *tail = &message->as.tail;
-    ASSERT(message->kind == REPLICA_TAIL_ANSWER);
-    ASSERT(member != replica->peer);
+    const struct consensus_log_end *log_end = &message->as.log_end;
+    ASSERT(message->kind == CONSENSUS_GET_LOG_END_RESPONSE);
+    ASSERT(member != consensus->peer);
 
-    bool is_awaited = member < replica->set.member_count &&
-                      (replica_awaited(replica) >> member & 1) != 0 &&
-                      tail->number == RECALL_NUMBER && tail->run == replica->mark;
-    if (!is_awaited || tail->log.end < 0 || tail->reach.end < 0) {
+    bool is_awaited = member < consensus->set.member_count &&
+                      (consensus_awaited_voters(consensus) >> member & 1) != 0 &&
+                      log_end->number == ROLLBACK_CHECK_REQUEST &&
+                      log_end->boot_id == consensus->request_nonce;
+    if (!is_awaited || log_end->log.end < 0 || log_end->upper_bound.end < 0) {
         return;
     }
-    replica->suspect_alive |= UINT32_C(1) << member;
-    if (!asks_all(replica)) {
-        lower(replica, tail->reach);
+    consensus->recovering_alive |= UINT32_C(1) << member;
+    if (!must_query_all(consensus)) {
+        lower_bound_to(consensus, log_end->upper_bound);
         return;
     }
-    replica->suspect_heard |= UINT32_C(1) << member;
-    if (quorum_position_compare(tail->log, replica->suspect_furthest) > 0) {
-        replica->suspect_furthest = tail->log;
+    consensus->recovering_responded |= UINT32_C(1) << member;
+    if (quorum_position_compare(log_end->log, consensus->recovering_highest) > 0) {
+        consensus->recovering_highest = log_end->log;
     }
-    round_look(replica);
+    finish_round_if_complete(consensus);
 }

@@ -17,7 +17,7 @@
  * never decreases: within an epoch the matched log only grows, and truncation happens only under a
  * higher epoch. Every replica records the highest pair from each peer. The leader learns it from
  * acknowledgements, and followers from the leader's APPENDs. The pairs are restored after a restart
- * (replica_remember), except possibly those of the last second.
+ * (consensus_restore_peer_report), except possibly those of the last second.
  *
  * A disk that was rolled back to between a new promised epoch and the following truncation has a
  * tail of an older epoch, which may be longer than the current log. The pair does not reveal this,
@@ -26,7 +26,7 @@
  *
  * If all nodes lose power at once and one disk drops its last writes, no peer may remember the
  * pair. But the replicas that counted on that disk have the records themselves. So responses also
- * carry the peer's log end, and for RECALL_HEEDS timeouts after startup the replica votes for no
+ * carry the peer's log end, and for LONGEST_LOG_WAIT_TIMEOUTS timeouts after startup the replica votes for no
  * log that is behind the highest one. That replica then becomes leader and restores the records;
  * after that time it is presumed lost. The same position is reported to quorum reads. Learners and
  * removed replicas cannot become leader, so they report only their commit offset.
@@ -36,8 +36,8 @@
  * ends when:
  *
  *     all voters have responded (the usual case), or
- *     RECALL_LATE timeouts have passed and max(E, W) have responded, including itself, or
- *     RECALL_VERY_LATE timeouts have passed and any peer has responded (it may be needed for W).
+ *     QUORUM_WAIT_TIMEOUTS timeouts have passed and max(E, W) have responded, including itself, or
+ *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (it may be needed for W).
  *
  * The replica's configuration may be stale, and all voters in it may be gone. So it also queries
  * any non-voter that sends it batches, or that campaigns with a newer configuration. If a response
@@ -46,15 +46,15 @@
  *
  * A removed leader keeps leading until shortly after the final configuration is committed, and only
  * it receives the acknowledgements of that period. So removed voters are queried as well, until the
- * change is known to be over (`is_ending` in the CONFIG event). After RECALL_LATE timeouts, only
+ * change is known to be over (`is_ending` in the CONFIG event). After QUORUM_WAIT_TIMEOUTS timeouts, only
  * the remaining voters are needed.
  *
  * A sole voter has no peers to query, but its disk may predate a membership change. If it has ever
- * promised an epoch and the cluster has other nodes, it waits RECALL_LATE timeouts for a current
+ * promised an epoch and the cluster has other nodes, it waits QUORUM_WAIT_TIMEOUTS timeouts for a current
  * leader to contact it.
  *
  * A replica that dropped a damaged segment at startup is not stopped. It knows its previous log end
- * (`had`), and uses that in votes and quorum reads until it has caught up again. It reports its
+ * (`previous_log_end`), and uses that in votes and quorum reads until it has caught up again. It reports its
  * actual log end to the leader, which resends the rest.
  *
  * No protocol can detect the loss of data that none of the responding peers knew about.
@@ -62,314 +62,340 @@
 #include "replication/internal.h"
 
 enum {
-    RECALL_TIMES = 8,      /* Queries are resent this many times per election timeout. */
-    RECALL_LATE = 4,       /* Election timeouts after which a quorum of responses is enough. */
-    RECALL_VERY_LATE = 12, /* Election timeouts after which a single response is enough. */
+    QUERIES_PER_TIMEOUT = 8,  /* Queries are resent this many times per election timeout. */
+    QUORUM_WAIT_TIMEOUTS = 4, /* Election timeouts after which a quorum of responses is enough. */
+    ANY_PEER_WAIT_TIMEOUTS = 12, /* Election timeouts after which a single response is enough. */
     /* Election timeouts after startup during which votes are reserved for the longest log. */
-    RECALL_HEEDS = 16,
+    LONGEST_LOG_WAIT_TIMEOUTS = 16,
 };
 
-void recall_begin(struct replica *replica, uint64_t now_ns)
+void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->promise == replica->promise_durable);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->promised_epoch == consensus->promised_epoch_durable);
 
     /* Check even an empty log, which may have lost everything, and even a sole voter, whose
      * configuration may be stale. */
-    replica->is_asking = true;
-    int64_t end = replica->epochs.offset_end;
+    consensus->is_checking_rollback = true;
+    int64_t end = consensus->epochs.offset_end;
     /* A tail dropped as damaged is a known loss, not a rollback. */
-    end = replica->had.end > end ? replica->had.end : end;
-    replica->remembered = (struct quorum_position){.epoch = replica->promise, .end = end};
-    recall_again(replica);
-    replica->deadline_ns = now_ns;
+    end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
+    consensus->state_at_start =
+        (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
+    rollback_check_restart(consensus);
+    consensus->deadline_ns = now_ns;
 }
 
-void recall_again(struct replica *replica)
+void rollback_check_restart(struct consensus *consensus)
 {
-    ASSERT(replica->is_asking);
+    ASSERT(consensus->is_checking_rollback);
 
     for (int32_t voter = 0; voter < QUORUM_MEMBERS_MAX; voter++) {
-        replica->answers[voter] = QUORUM_ANSWER_NONE;
+        consensus->responses[voter] = QUORUM_RESPONSE_NONE;
     }
-    if (replica->number != QUORUM_NO_MEMBER) {
-        replica->answers[replica->number] = QUORUM_ANSWER_GRANTED;
+    if (consensus->number != QUORUM_NO_MEMBER) {
+        consensus->responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
-    replica->started_ns = 0;
-    replica->deadline_ns = replica->live_ns; /* Query immediately. */
-    replica->is_behind = false;
-    replica->has_heard_leader = false;
-    replica->teller = QUORUM_NO_MEMBER;
+    consensus->started_ns = 0;
+    consensus->deadline_ns = consensus->leader_contact_ns; /* Query immediately. */
+    consensus->has_stale_config = false;
+    consensus->has_leader_response = false;
+    consensus->append_sender = QUORUM_NO_MEMBER;
 }
 
 /* Return whether max(E, W) voters have responded. */
-static bool has_quorum(const struct replica *replica)
+static bool has_quorum(const struct consensus *consensus)
 {
-    struct quorum_set set = replica->set;
+    struct quorum_set set = consensus->set;
     ASSERT(set.half_count >= 1);
-    ASSERT(!replica->asks_leavers || set.half_count == 2);
+    ASSERT(!consensus->queries_removed_voters || set.half_count == 2);
 
-    if (replica->asks_leavers) { /* Removed voters may never respond. */
+    if (consensus->queries_removed_voters) { /* Removed voters may never respond. */
         set.halves[0] = set.halves[1];
         set.half_count = 1;
     }
-    return quorum_enough_heard(&set, replica->answers);
+    return quorum_enough_responded(&set, consensus->responses);
 }
 
 /* Return whether the check can end, given the responses and the time waited so far. */
-static bool is_enough(const struct replica *replica, uint64_t now_ns)
+static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
 {
-    uint64_t waited_ns = replica->started_ns > 0 ? now_ns - replica->started_ns : 0;
-    ASSERT(now_ns >= replica->started_ns);
-    ASSERT(replica->is_asking);
+    uint64_t waited_ns = consensus->started_ns > 0 ? now_ns - consensus->started_ns : 0;
+    ASSERT(now_ns >= consensus->started_ns);
+    ASSERT(consensus->is_checking_rollback);
 
-    bool is_late = waited_ns >= RECALL_LATE * replica->timeout_ns;
-    bool is_very_late = waited_ns >= RECALL_VERY_LATE * replica->timeout_ns;
-    bool is_sole = replica->set.member_count == 1 && replica->number == 0;
-    bool listens = is_sole && replica->has_company && replica->remembered.epoch != EPOCH_NONE &&
-                   !MUTANT(sole_voter_leads_at_once);
-    bool is_behind = replica->is_behind && !MUTANT(recall_by_old_config);
-    bool has_all = !(is_behind || listens) || replica->has_heard_leader;
-    return (has_all && quorum_all_answered(&replica->set, replica->answers)) ||
-           (is_late && has_quorum(replica)) || (is_very_late && replica->has_heard);
+    bool is_late = waited_ns >= QUORUM_WAIT_TIMEOUTS * consensus->timeout_ns;
+    bool is_very_late = waited_ns >= ANY_PEER_WAIT_TIMEOUTS * consensus->timeout_ns;
+    bool is_sole = consensus->set.member_count == 1 && consensus->number == 0;
+    bool waits_for_leader = is_sole && consensus->has_other_nodes &&
+                            consensus->state_at_start.epoch != EPOCH_NONE &&
+                            !MUTANT(sole_voter_leads_at_once);
+    bool is_behind = consensus->has_stale_config && !MUTANT(rollback_check_old_config);
+    bool has_all = !(is_behind || waits_for_leader) || consensus->has_leader_response;
+    return (has_all && quorum_all_responded(&consensus->set, consensus->responses)) ||
+           (is_late && has_quorum(consensus)) || (is_very_late && consensus->has_peer_response);
 }
 
-static void go_on(struct replica *replica, uint64_t now_ns)
+static void finish_if_possible(struct consensus *consensus, uint64_t now_ns)
 {
-    if (is_enough(replica, now_ns)) {
-        replica->is_asking = false;
-        ASSERT(replica->leader == QUORUM_NO_MEMBER);
+    if (can_finish(consensus, now_ns)) {
+        consensus->is_checking_rollback = false;
+        ASSERT(consensus->leader == QUORUM_NO_MEMBER);
     }
 }
 
-void recall_heed(struct replica *replica, int32_t member, struct quorum_position log)
+void rollback_check_record_peer_log(struct consensus *consensus,
+                                    int32_t member,
+                                    struct quorum_position log)
 {
-    ASSERT(peers_know(replica, member));
-    ASSERT(member != replica->peer);
+    ASSERT(peers_is_valid_index(consensus, member));
+    ASSERT(member != consensus->peer);
 
-    if (log.end > 0 && quorum_position_compare(log, replica->furthest) > 0) {
-        replica->furthest = log;
+    if (log.end > 0 && quorum_position_compare(log, consensus->highest_peer_log) > 0) {
+        consensus->highest_peer_log = log;
     }
 }
 
-struct quorum_position recall_reach(const struct replica *replica)
+struct quorum_position rollback_check_read_position(const struct consensus *consensus)
 {
-    struct quorum_position log = epochs_position(&replica->epochs);
-    ASSERT(replica->role != REPLICA_STOPPED);
+    struct quorum_position log = epochs_position(&consensus->epochs);
+    ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    bool has_less =
-        quorum_position_compare(replica->furthest, log) > 0 && !MUTANT(reads_without_furthest);
-    log = has_less ? replica->furthest : log;
-    return quorum_position_compare(replica->had, log) > 0 ? replica->had : log;
+    bool has_less = quorum_position_compare(consensus->highest_peer_log, log) > 0 &&
+                    !MUTANT(reads_without_furthest);
+    log = has_less ? consensus->highest_peer_log : log;
+    return quorum_position_compare(consensus->previous_log_end, log) > 0
+               ? consensus->previous_log_end
+               : log;
 }
 
-bool recall_wants_more(const struct replica *replica, struct quorum_position log, uint64_t now_ns)
+bool rollback_check_blocks_election(const struct consensus *consensus,
+                                    struct quorum_position log,
+                                    uint64_t now_ns)
 {
-    ASSERT(now_ns >= replica->started_ns);
-    ASSERT(!replica->is_asking);
+    ASSERT(now_ns >= consensus->started_ns);
+    ASSERT(!consensus->is_checking_rollback);
 
-    bool has_just_started = replica->started_ns > 0 &&
-                            now_ns - replica->started_ns < RECALL_HEEDS * replica->timeout_ns;
-    bool is_behind = has_just_started && quorum_position_compare(replica->furthest, log) > 0 &&
+    bool has_just_started =
+        consensus->started_ns > 0 &&
+        now_ns - consensus->started_ns < LONGEST_LOG_WAIT_TIMEOUTS * consensus->timeout_ns;
+    bool is_behind = has_just_started &&
+                     quorum_position_compare(consensus->highest_peer_log, log) > 0 &&
                      !MUTANT(elects_without_furthest);
-    bool is_missing =
-        quorum_position_compare(replica->had, log) > 0 && !MUTANT(elects_without_what_it_had);
-    return is_behind || is_missing || suspect_wants_more(replica, log);
+    bool is_missing = quorum_position_compare(consensus->previous_log_end, log) > 0 &&
+                      !MUTANT(election_ignores_lost_tail);
+    return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
 
 /* Return whether this replica will be able to campaign after the check. During the check its set
  * includes removed voters, and it may be one of them. */
-static bool will_stand(const struct replica *replica)
+static bool will_campaign(const struct consensus *consensus)
 {
-    const struct quorum_half *last = &replica->set.halves[replica->set.half_count - 1];
-    ASSERT(replica->set.half_count >= 1);
-    if (!replica->asks_leavers) {
-        return peers_may_stand(replica);
+    const struct quorum_half *last = &consensus->set.halves[consensus->set.half_count - 1];
+    ASSERT(consensus->set.half_count >= 1);
+    if (!consensus->queries_removed_voters) {
+        return peers_can_campaign(consensus);
     }
-    bool stays = replica->committed < replica->config_end && !replica->is_misplaced;
+    bool stays = consensus->committed < consensus->config_end && !consensus->has_node_id_mismatch;
     for (int32_t index = 0; index < last->voter_count; index++) {
-        stays |= last->members[index] == replica->number;
+        stays |= last->members[index] == consensus->number;
     }
-    ASSERT(replica->set.half_count == 2);
-    return stays && !replica->is_removed;
+    ASSERT(consensus->set.half_count == 2);
+    return stays && !consensus->is_removed;
 }
 
-struct quorum_position recall_offer(const struct replica *replica)
+struct quorum_position rollback_check_advertised_position(const struct consensus *consensus)
 {
-    int64_t committed = replica->committed;
-    ASSERT(committed <= replica->epochs.offset_end);
+    int64_t committed = consensus->committed;
+    ASSERT(committed <= consensus->epochs.offset_end);
 
-    if (will_stand(replica) || MUTANT(offers_without_standing)) {
-        return epochs_position(&replica->epochs);
+    if (will_campaign(consensus) || MUTANT(offers_without_campaigning)) {
+        return epochs_position(&consensus->epochs);
     }
-    return (struct quorum_position){epochs_before(&replica->epochs, committed), committed};
+    return (struct quorum_position){epochs_before(&consensus->epochs, committed), committed};
 }
 
-void recall_ask(struct replica *replica, int32_t member)
+void rollback_check_query(struct consensus *consensus, int32_t member)
 {
-    ASSERT(member != replica->peer);
-    struct replica_message *question = effect_send(replica, member, REPLICA_TAIL, replica->promise);
-    question->as.tail = (struct replica_tail){.run = replica->mark,
-                                              .number = RECALL_NUMBER,
-                                              .log = recall_offer(replica)};
+    ASSERT(member != consensus->peer);
+    struct consensus_message *request =
+        effect_send(consensus, member, CONSENSUS_GET_LOG_END, consensus->promised_epoch);
+    request->as.log_end =
+        (struct consensus_log_end){.boot_id = consensus->request_nonce,
+                                   .number = ROLLBACK_CHECK_REQUEST,
+                                   .log = rollback_check_advertised_position(consensus)};
 }
 
-void recall_time(struct replica *replica, uint64_t now_ns)
+void rollback_check_tick(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->is_asking);
-    ASSERT(replica->role == REPLICA_FOLLOWER);
+    ASSERT(consensus->is_checking_rollback);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    replica->started_ns = replica->started_ns > 0 ? replica->started_ns : now_ns;
-    go_on(replica, now_ns);
-    for (int32_t voter = 0; replica->is_asking && voter < replica->set.member_count; voter++) {
-        if (replica->answers[voter] == QUORUM_ANSWER_NONE && voter != replica->peer) {
-            recall_ask(replica, voter);
+    consensus->started_ns = consensus->started_ns > 0 ? consensus->started_ns : now_ns;
+    finish_if_possible(consensus, now_ns);
+    for (int32_t voter = 0; consensus->is_checking_rollback && voter < consensus->set.member_count;
+         voter++) {
+        if (consensus->responses[voter] == QUORUM_RESPONSE_NONE && voter != consensus->peer) {
+            rollback_check_query(consensus, voter);
         }
     }
-    if (replica->is_asking) {
-        replica->deadline_ns = now_ns + replica->timeout_ns / RECALL_TIMES;
+    if (consensus->is_checking_rollback) {
+        consensus->deadline_ns = now_ns + consensus->timeout_ns / QUERIES_PER_TIMEOUT;
     }
 }
 
-void recall_note(struct replica *replica, const struct replica_message *message, int32_t member)
+void rollback_check_record_report(struct consensus *consensus,
+                                  const struct consensus_message *message,
+                                  int32_t member)
 {
-    bool is_matched =
-        message->kind == REPLICA_APPEND_ANSWER && message->promise == replica->promise;
-    if (member >= replica->peer_count || is_matched) {
+    bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
+                      message->promised_epoch == consensus->promised_epoch;
+    if (member >= consensus->peer_count || is_matched) {
         return; /* Non-members are not tracked, and acknowledgements are recorded in `matches`. */
     }
     ASSERT(member >= 0);
-    ASSERT(member < replica->progress_max);
+    ASSERT(member < consensus->progress_max);
 
-    struct quorum_position *seen = &replica->progress[member].seen;
-    if (message->promise > seen->epoch) {
-        *seen = (struct quorum_position){.epoch = message->promise};
+    struct quorum_position *reported = &consensus->progress[member].reported;
+    if (message->promised_epoch > reported->epoch) {
+        *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
-    if (message->epoch != seen->epoch || message->promise != seen->epoch) {
+    if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
         return; /* The message is not about the sender's promised epoch. */
     }
-    int64_t durable = message->kind == REPLICA_APPEND ? message->as.batches.durable : 0;
-    seen->end = durable > seen->end ? durable : seen->end;
+    int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
+    reported->end = durable > reported->end ? durable : reported->end;
 }
 
-void replica_remember(struct replica *replica,
-                      const struct quorum_member *member,
-                      struct quorum_position seen)
+void consensus_restore_peer_report(struct consensus *consensus,
+                                   const struct replica_id *member,
+                                   struct quorum_position reported)
 {
-    int32_t peer = replica_find(replica, member);
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->peer_count <= replica->progress_max);
+    int32_t peer = consensus_find(consensus, member);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->peer_count <= consensus->progress_max);
 
-    bool is_peer = peer != QUORUM_NO_MEMBER && peer < replica->peer_count;
-    if (is_peer && quorum_position_compare(seen, replica->progress[peer].seen) > 0) {
-        replica->progress[peer].seen = seen;
+    bool is_peer = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
+    if (is_peer && quorum_position_compare(reported, consensus->progress[peer].reported) > 0) {
+        consensus->progress[peer].reported = reported;
     }
 }
 
-struct quorum_position replica_told(const struct replica *replica, int32_t member)
+struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member)
 {
-    ASSERT(peers_know(replica, member));
-    ASSERT(replica->peer_count <= replica->progress_max);
+    ASSERT(peers_is_valid_index(consensus, member));
+    ASSERT(consensus->peer_count <= consensus->progress_max);
 
-    if (member >= replica->peer_count) {
+    if (member >= consensus->peer_count) {
         return (struct quorum_position){0};
     }
-    struct quorum_position seen = replica->progress[member].seen;
-    const struct quorum_position matched = {replica->matches_epoch, replica->matches[member]};
+    struct quorum_position reported = consensus->progress[member].reported;
+    const struct quorum_position matched = {consensus->matches_epoch, consensus->matches[member]};
     bool has_more = matched.epoch != EPOCH_NONE && matched.end >= 0 &&
-                    quorum_position_compare(matched, seen) > 0;
-    return has_more ? matched : seen;
+                    quorum_position_compare(matched, reported) > 0;
+    return has_more ? matched : reported;
 }
 
-int32_t recall_batch(const struct replica *replica, struct quorum_position seen)
+int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
+                                        struct quorum_position reported)
 {
-    const struct epoch_table *epochs = &replica->epochs;
+    const struct epoch_table *epochs = &consensus->epochs;
     ASSERT(epochs->count <= epochs->count_max);
-    ASSERT(seen.end >= 0 || seen.epoch == EPOCH_NONE);
+    ASSERT(reported.end >= 0 || reported.epoch == EPOCH_NONE);
 
     uint32_t row = epochs->count;
-    while (row > 0 && epochs->rows[row - 1].epoch > seen.epoch) {
+    while (row > 0 && epochs->rows[row - 1].epoch > reported.epoch) {
         row--;
     }
-    if (row == 0 || epochs->rows[row - 1].epoch != seen.epoch) {
+    if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
         return EPOCH_NONE; /* This log may differ from that leader's. */
     }
-    bool is_own = seen.end > epochs->rows[row - 1].offset_start;
-    return is_own ? seen.epoch : epochs_before(epochs, seen.end);
+    bool is_own = reported.end > epochs->rows[row - 1].offset_start;
+    return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
-/* Return whether the disk holds less than the state @seen that it once reported, whose last batch
- * had the epoch @batch. */
-static bool has_less(const struct replica *replica, struct quorum_position seen, int32_t batch)
+/* Return whether the disk holds less than the state @reported that it once reported, whose last batch
+ * had the epoch @batch_epoch. */
+static bool has_less(const struct consensus *consensus,
+                     struct quorum_position reported,
+                     int32_t batch_epoch)
 {
-    ASSERT(replica->is_asking);
+    ASSERT(consensus->is_checking_rollback);
 
-    if (quorum_position_compare(seen, replica->remembered) > 0) {
+    if (quorum_position_compare(reported, consensus->state_at_start) > 0) {
         return true;
     }
-    int32_t here = epochs_before(&replica->epochs, seen.end);
-    return seen.epoch == replica->remembered.epoch && batch != EPOCH_NONE && here != EPOCH_NONE &&
-           here != batch && !MUTANT(recall_by_length);
+    int32_t local_epoch = epochs_before(&consensus->epochs, reported.end);
+    return reported.epoch == consensus->state_at_start.epoch && batch_epoch != EPOCH_NONE &&
+           local_epoch != EPOCH_NONE && local_epoch != batch_epoch &&
+           !MUTANT(rollback_check_ignores_epoch);
 }
 
 /* Stop the replica permanently, because peer @member knows that it once had more. */
-static void forgotten(struct replica *replica, int32_t member, struct quorum_position seen)
+static void stop_rolled_back(struct consensus *consensus,
+                             int32_t member,
+                             struct quorum_position reported)
 {
-    ASSERT(replica->is_asking);
-    ASSERT(seen.epoch >= replica->remembered.epoch); /* RPL-11 */
+    ASSERT(consensus->is_checking_rollback);
+    ASSERT(reported.epoch >= consensus->state_at_start.epoch); /* RPL-11 */
 
-    struct replica_effect *effect = effect_add(replica, REPLICA_EFFECT_FORGOTTEN);
+    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_ROLLBACK_DETECTED);
     effect->member = member;
-    effect->epoch = seen.epoch;
-    effect->offset = seen.end;
-    replica->is_asking = false;
-    replica->role = REPLICA_STOPPED;
+    effect->epoch = reported.epoch;
+    effect->offset = reported.end;
+    consensus->is_checking_rollback = false;
+    consensus->role = CONSENSUS_STOPPED;
 }
 
-void recall_take(struct replica *replica, const struct replica_event *event, int32_t member)
+void rollback_check_on_message(struct consensus *consensus,
+                               const struct consensus_event *event,
+                               int32_t member)
 {
-    const struct replica_message *message = event->message;
-    const struct replica_tail *tail = &message->as.tail;
-    bool is_recall = (message->kind == REPLICA_TAIL || message->kind == REPLICA_TAIL_ANSWER) &&
-                     tail->number == RECALL_NUMBER;
-    ASSERT(replica->is_asking);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    const struct consensus_log_end *log_end = &message->as.log_end;
+    bool is_rollback_check = (message->kind == CONSENSUS_GET_LOG_END ||
+                              message->kind == CONSENSUS_GET_LOG_END_RESPONSE) &&
+                             log_end->number == ROLLBACK_CHECK_REQUEST;
+    ASSERT(consensus->is_checking_rollback);
+    ASSERT(member != consensus->peer);
 
-    if (!is_recall) { /* Drop the message; the sender will retry. */
-        bool leads = message->kind == REPLICA_APPEND;
+    if (!is_rollback_check) { /* Drop the message; the sender will retry. */
+        bool leads = message->kind == CONSENSUS_APPEND;
         bool would_lead =
-            message->kind == REPLICA_PREVOTE && message->config_end > replica->config_end;
-        if ((leads || would_lead) && member >= replica->set.member_count) {
-            member = peers_follow(replica, member);
-            replica->teller = leads                       ? member
-                              : replica->teller == member ? QUORUM_NO_MEMBER
-                                                          : replica->teller;
-            recall_ask(replica, member);
+            message->kind == CONSENSUS_PREVOTE && message->config_end > consensus->config_end;
+        if ((leads || would_lead) && member >= consensus->set.member_count) {
+            member = peers_retain(consensus, member);
+            consensus->append_sender = leads ? member
+                                       : consensus->append_sender == member
+                                           ? QUORUM_NO_MEMBER
+                                           : consensus->append_sender;
+            rollback_check_query(consensus, member);
         } else if (leads) {
-            replica->teller = member;
-            replica->has_heard_leader |= replica->answers[member] == QUORUM_ANSWER_GRANTED;
+            consensus->append_sender = member;
+            consensus->has_leader_response |=
+                consensus->responses[member] == QUORUM_RESPONSE_GRANTED;
         }
         return;
     }
-    if (message->kind == REPLICA_TAIL) {
-        reads_tail(replica, event, member);
+    if (message->kind == CONSENSUS_GET_LOG_END) {
+        quorum_read_on_get_log_end(consensus, event, member);
         return;
     }
-    if (!reads_is_ours(replica, tail) || tail->seen.end < 0) {
+    if (!quorum_read_is_own_response(consensus, log_end) || log_end->reported.end < 0) {
         return; /* A response to an earlier startup, or an invalid position. */
     }
-    bool has_forgotten = has_less(replica, tail->seen, tail->seen_batch);
-    if (has_forgotten && !MUTANT(rolled_back_votes)) {
-        forgotten(replica, member, tail->seen);
+    bool is_rolled_back = has_less(consensus, log_end->reported, log_end->reported_batch_epoch);
+    if (is_rolled_back && !MUTANT(rolled_back_votes)) {
+        stop_rolled_back(consensus, member, log_end->reported);
         return;
     }
-    recall_heed(replica, member, tail->log);
-    replica->has_heard = true;
-    replica->is_behind |= message->config_end > replica->config_end;
-    replica->has_heard_leader |= member == replica->teller;
+    rollback_check_record_peer_log(consensus, member, log_end->log);
+    consensus->has_peer_response = true;
+    consensus->has_stale_config |= message->config_end > consensus->config_end;
+    consensus->has_leader_response |= member == consensus->append_sender;
     /* Otherwise the sender is not a voter in the local configuration. */
-    if (member < replica->set.member_count) {
-        replica->answers[member] = QUORUM_ANSWER_GRANTED;
+    if (member < consensus->set.member_count) {
+        consensus->responses[member] = QUORUM_RESPONSE_GRANTED;
     }
-    go_on(replica, event->now_ns);
+    finish_if_possible(consensus, event->now_ns);
 }

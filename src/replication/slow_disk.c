@@ -20,10 +20,10 @@
 
 enum {
     /* Weight of the old average, against a weight of 1 for the new sample. */
-    PAST_TIMES = 7,
+    HISTORY_WEIGHT = 7,
 };
 
-void slow_sent(struct replica_progress *progress, int64_t offset_end, uint64_t now_ns)
+void slow_disk_on_sent(struct consensus_progress *progress, int64_t offset_end, uint64_t now_ns)
 {
     ASSERT(offset_end > 0);
 
@@ -35,7 +35,7 @@ void slow_sent(struct replica_progress *progress, int64_t offset_end, uint64_t n
     ASSERT(progress->timed_end > 0);
 }
 
-void slow_answered(struct replica_progress *progress, int64_t durable, uint64_t now_ns)
+void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint64_t now_ns)
 {
     ASSERT(progress->timed_end >= 0);
     ASSERT(now_ns >= progress->timed_ns);
@@ -44,47 +44,50 @@ void slow_answered(struct replica_progress *progress, int64_t durable, uint64_t 
         return;
     }
     uint64_t spent_ns = now_ns - progress->timed_ns;
-    bool is_first = !progress->has_answered;
-    progress->answer_ns =
-        is_first ? spent_ns : (PAST_TIMES * progress->answer_ns + spent_ns) / (PAST_TIMES + 1);
-    progress->has_answered = true;
+    bool is_first = !progress->has_ack_latency;
+    progress->ack_latency_ns =
+        is_first ? spent_ns
+                 : (HISTORY_WEIGHT * progress->ack_latency_ns + spent_ns) / (HISTORY_WEIGHT + 1);
+    progress->has_ack_latency = true;
     progress->timed_end = 0;
 }
 
 /* Return the best successor, or QUORUM_NO_MEMBER if no voter qualifies. */
-static int32_t successor_of(const struct replica *replica, uint64_t now_ns)
+static int32_t best_successor(const struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(replica->set.half_count >= 1);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->set.half_count >= 1);
 
-    const struct quorum_half *newest = &replica->set.halves[replica->set.half_count - 1];
+    const struct quorum_half *newest = &consensus->set.halves[consensus->set.half_count - 1];
     int32_t best = QUORUM_NO_MEMBER;
     for (int32_t voter = 0; voter < newest->voter_count; voter++) {
         int32_t member = newest->members[voter];
-        const struct replica_progress *progress = &replica->progress[member];
-        bool is_level = member != replica->number && progress->has_answered &&
-                        replica->matches[member] >= replica->committed &&
-                        replica->confirmed_ns[member] + replica->timeout_ns > now_ns;
-        bool is_faster =
-            best == QUORUM_NO_MEMBER || progress->answer_ns < replica->progress[best].answer_ns;
-        best = is_level && is_faster ? member : best;
+        const struct consensus_progress *progress = &consensus->progress[member];
+        bool is_eligible = member != consensus->number && progress->has_ack_latency &&
+                           consensus->matches[member] >= consensus->committed &&
+                           consensus->confirmed_ns[member] + consensus->timeout_ns > now_ns;
+        bool is_faster = best == QUORUM_NO_MEMBER ||
+                         progress->ack_latency_ns < consensus->progress[best].ack_latency_ns;
+        best = is_eligible && is_faster ? member : best;
     }
     return best;
 }
 
-int32_t slow_successor(struct replica *replica, const struct replica_event *event)
+int32_t slow_disk_choose_successor(struct consensus *consensus, const struct consensus_event *event)
 {
     uint64_t now_ns = event->now_ns;
-    ASSERT(replica->role == REPLICA_LEADER);
-    ASSERT(now_ns >= replica->leading_ns);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(now_ns >= consensus->leader_since_ns);
 
-    if (replica->number == QUORUM_NO_MEMBER || replica->durable >= replica->slow_mark) {
-        replica->slow_mark = replica->committed;
-        replica->slow_ns = now_ns;
+    if (consensus->number == QUORUM_NO_MEMBER || consensus->durable >= consensus->slow_mark) {
+        consensus->slow_mark = consensus->committed;
+        consensus->slow_ns = now_ns;
     }
-    bool is_behind = replica->number != QUORUM_NO_MEMBER && replica->durable < replica->committed;
-    bool is_slow = is_behind && (event->waiting_ns > replica->timeout_ns ||
-                                 now_ns > replica->slow_ns + replica->timeout_ns);
-    bool lets_go = is_slow || (event->is_full && replica->number != QUORUM_NO_MEMBER);
-    return lets_go ? successor_of(replica, now_ns) : QUORUM_NO_MEMBER;
+    bool is_behind =
+        consensus->number != QUORUM_NO_MEMBER && consensus->durable < consensus->committed;
+    bool is_slow = is_behind && (event->flush_age_ns > consensus->timeout_ns ||
+                                 now_ns > consensus->slow_ns + consensus->timeout_ns);
+    bool should_transfer =
+        is_slow || (event->is_disk_full && consensus->number != QUORUM_NO_MEMBER);
+    return should_transfer ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;
 }

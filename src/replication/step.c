@@ -14,93 +14,97 @@
 #include "replication/internal.h"
 
 /* Accept an APPEND that continues exactly at the log end, or return false. The other checks of
- * follower_append are unnecessary here: the leader is unchanged, the whole log matches, and the
+ * follower_on_append are unnecessary here: the leader is unchanged, the whole log matches, and the
  * batches continue its last epoch. */
-static bool take_next(struct replica *replica, const struct replica_event *event)
+static bool try_fast_append(struct consensus *consensus, const struct consensus_event *event)
 {
-    const struct replica_batches *batches = &event->message->as.batches;
-    const struct epoch_row *last = epochs_last(&replica->epochs);
-    int64_t end = replica->epochs.offset_end;
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->floor.end <= end);
+    const struct consensus_batches *batches = &event->message->as.batches;
+    const struct epoch_row *last = epochs_last(&consensus->epochs);
+    int64_t end = consensus->epochs.offset_end;
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->log_start.end <= end);
 
     bool is_next = batches->before.end == end && batches->offset_end > end &&
-                   replica->alike == end && last && last->epoch == batches->epoch &&
+                   consensus->matched == end && last && last->epoch == batches->epoch &&
                    last->epoch == batches->before.epoch;
-    bool owes = replica->owes_answer || replica->owes_fork || replica->owes_unknown ||
-                replica->owes_ballot || (replica->perhaps.end > 0 && replica_is_suspect(replica)) ||
-                MUTANT(ack_before_flush);
-    if (!is_next || owes || replica->number == QUORUM_NO_MEMBER) {
+    bool has_pending_work =
+        consensus->is_ack_pending || consensus->is_diverged_pending ||
+        consensus->is_unknown_pending || consensus->is_vote_pending ||
+        (consensus->possible_log_end.end > 0 && consensus_is_recovering(consensus)) ||
+        MUTANT(ack_before_flush);
+    if (!is_next || has_pending_work || consensus->number == QUORUM_NO_MEMBER) {
         return false;
     }
-    replica->deadline_ns += event->now_ns - replica->patient_ns;
-    replica->live_ns = event->now_ns;
-    replica->patient_ns = event->now_ns;
-    replica->place = end;
-    replica->place_epoch = last->epoch;
-    effect_add(replica, REPLICA_EFFECT_APPEND)->offset = end;
-    replica->epochs.offset_end = batches->offset_end;
-    replica->alike = batches->offset_end;
-    struct quorum_position *seen = &replica->progress[replica->leader].seen;
-    if (seen->epoch == replica->promise) { /* Inlined from recall_note. */
-        seen->end = batches->durable > seen->end ? batches->durable : seen->end;
+    consensus->deadline_ns += event->now_ns - consensus->timer_start_ns;
+    consensus->leader_contact_ns = event->now_ns;
+    consensus->timer_start_ns = event->now_ns;
+    consensus->prev_offset = end;
+    consensus->prev_epoch = last->epoch;
+    effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = end;
+    consensus->epochs.offset_end = batches->offset_end;
+    consensus->matched = batches->offset_end;
+    struct quorum_position *reported = &consensus->progress[consensus->leader].reported;
+    if (reported->epoch ==
+        consensus->promised_epoch) { /* Inlined from rollback_check_record_report. */
+        reported->end = batches->durable > reported->end ? batches->durable : reported->end;
     } else {
-        recall_note(replica, event->message, replica->leader);
+        rollback_check_record_report(consensus, event->message, consensus->leader);
     }
-    follower_committed(replica, batches->committed);
+    follower_update_commit(consensus, batches->committed);
     return true;
 }
 
 /* Handle an APPEND or APPEND response from a voter in the epoch that both sides have promised,
  * which needs no fencing checks. Returns false if the message needs the general path. */
-static bool take_message(struct replica *replica, const struct replica_event *event)
+static bool try_fast_message(struct consensus *consensus, const struct consensus_event *event)
 {
-    const struct replica_message *message = event->message;
-    ASSERT(message->kind > REPLICA_MESSAGE_NONE && message->kind < REPLICA_MESSAGE_KINDS);
+    const struct consensus_message *message = event->message;
+    ASSERT(message->kind > CONSENSUS_MESSAGE_NONE && message->kind < CONSENSUS_MESSAGE_KINDS);
 
-    bool is_settled = message->epoch == replica->promise && message->promise == replica->promise &&
-                      log_id_equal(&event->from->log, &replica->self.log);
-    if (!is_settled) {
+    bool is_same_epoch = message->epoch == consensus->promised_epoch &&
+                         message->promised_epoch == consensus->promised_epoch &&
+                         log_id_equal(&event->from->log, &consensus->self.log);
+    if (!is_same_epoch) {
         return false;
     }
-    int32_t member = quorum_set_find(&replica->set, &event->from->from);
+    int32_t member = quorum_set_find(&consensus->set, &event->from->from);
     if (member == QUORUM_NO_MEMBER) {
         return false;
     }
-    if (message->kind == REPLICA_APPEND_ANSWER && member != replica->peer) {
-        progress_answer(replica, event, member);
+    if (message->kind == CONSENSUS_APPEND_RESPONSE && member != consensus->peer) {
+        progress_on_response(consensus, event, member);
         return true;
     }
-    return message->kind == REPLICA_APPEND && member == replica->leader &&
-           take_next(replica, event);
+    return message->kind == CONSENSUS_APPEND && member == consensus->leader &&
+           try_fast_append(consensus, event);
 }
 
 /* Return whether a DURABLE event can only advance offsets, because no vote is waiting for it. */
-static bool is_plain(const struct replica *replica)
+static bool can_fast_path_durable(const struct consensus *consensus)
 {
-    return replica->role == REPLICA_LEADER ||
-           (replica->role == REPLICA_FOLLOWER && !replica->owes_ballot);
+    return consensus->role == CONSENSUS_LEADER ||
+           (consensus->role == CONSENSUS_FOLLOWER && !consensus->is_vote_pending);
 }
 
-void replica_step(struct replica *replica, const struct replica_event *event)
+void consensus_step(struct consensus *consensus, const struct consensus_event *event)
 {
-    enum replica_event_kind kind = event->kind;
-    replica->effect_count = 0;
-    if (replica->role == REPLICA_STOPPED) {
+    enum consensus_event_kind kind = event->kind;
+    consensus->effect_count = 0;
+    if (consensus->role == CONSENSUS_STOPPED) {
         return;
     }
-    if (kind == REPLICA_EVENT_DURABLE && is_plain(replica)) {
-        replica_durable(replica, event);
-        if (replica->role == REPLICA_LEADER) {
-            leader_durable(replica);
+    if (kind == CONSENSUS_EVENT_DURABLE && can_fast_path_durable(consensus)) {
+        consensus_record_durable(consensus, event);
+        if (consensus->role == CONSENSUS_LEADER) {
+            leader_on_durable(consensus);
         } else {
-            follower_durable(replica);
+            follower_send_responses(consensus);
         }
-    } else if (kind == REPLICA_EVENT_APPENDED) {
-        leader_appended(replica, event);
-    } else if (kind == REPLICA_EVENT_SENT) {
-        progress_sent(replica, event);
-    } else if (kind != REPLICA_EVENT_MESSAGE || !take_message(replica, event)) {
-        replica_take(replica, event);
+    } else if (kind == CONSENSUS_EVENT_APPENDED) {
+        leader_on_appended(consensus, event);
+    } else if (kind == CONSENSUS_EVENT_SENT) {
+        progress_on_sent(consensus, event);
+    } else if (kind != CONSENSUS_EVENT_MESSAGE || !try_fast_message(consensus, event)) {
+        consensus_step_general(consensus, event);
     }
 }

@@ -18,94 +18,102 @@
 #include "replication/internal.h"
 
 /* Return whether a live leader's lease may depend on this voter granting no vote. */
-static bool is_bound(const struct replica *replica, uint64_t now_ns)
+static bool is_bound_by_lease(const struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(now_ns >= replica->live_ns);
+    ASSERT(now_ns >= consensus->leader_contact_ns);
 
-    return !peers_are_none(replica) && /* RPL-7 */
-           (replica->role == REPLICA_LEADER || now_ns < replica->live_ns + replica->timeout_ns);
+    return !peers_is_sole_voter(consensus) && /* RPL-7 */
+           (consensus->role == CONSENSUS_LEADER ||
+            now_ns < consensus->leader_contact_ns + consensus->timeout_ns);
 }
 
-static bool would_grant(const struct replica *replica,
-                        const struct replica_message *message,
+static bool would_grant(const struct consensus *consensus,
+                        const struct consensus_message *message,
                         uint64_t now_ns)
 {
-    ASSERT(message->kind == REPLICA_PREVOTE || message->kind == REPLICA_VOTE);
+    ASSERT(message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE);
     ASSERT(epoch_is_valid(message->epoch));
 
-    const struct replica_candidacy *candidacy = &message->as.candidacy;
-    bool is_handed = candidacy->handed_over != EPOCH_NONE &&
-                     candidacy->handed_over == replica->promise && message->kind == REPLICA_VOTE;
-    bool is_free = is_handed || !is_bound(replica, now_ns);
-    if (candidacy->log.end < 0) {
+    const struct consensus_vote_request *request = &message->as.vote_request;
+    bool is_transfer = request->transfer_epoch != EPOCH_NONE &&
+                       request->transfer_epoch == consensus->promised_epoch &&
+                       message->kind == CONSENSUS_VOTE;
+    bool may_vote = is_transfer || !is_bound_by_lease(consensus, now_ns);
+    if (request->log.end < 0) {
         return false; /* Untrusted input. */
     }
-    bool is_level = quorum_candidate_is_level(candidacy->log, epochs_position(&replica->epochs)) ||
-                    MUTANT(vote_without_log);
-    return is_free && is_level && message->epoch > replica->promise &&
-           !recall_wants_more(replica, candidacy->log, now_ns);
+    bool is_up_to_date =
+        quorum_candidate_is_up_to_date(request->log, epochs_position(&consensus->epochs)) ||
+        MUTANT(vote_without_log);
+    return may_vote && is_up_to_date && message->epoch > consensus->promised_epoch &&
+           !rollback_check_blocks_election(consensus, request->log, now_ns);
 }
 
-static void ballot_send(struct replica *replica,
-                        int32_t member,
-                        enum replica_message_kind kind,
-                        int32_t epoch,
-                        struct replica_ballot ballot)
+static void send_vote_response(struct consensus *consensus,
+                               int32_t member,
+                               enum consensus_message_kind kind,
+                               int32_t epoch,
+                               struct consensus_vote_response vote)
 {
-    bool may_leave = !ballot.is_granted || kind == REPLICA_PREVOTE_ANSWER ||
-                     replica->promise_durable >= epoch || MUTANT(promise_after_answer);
-    ASSERT(may_leave); /* RPL-2 */
-    ASSERT(kind == REPLICA_PREVOTE_ANSWER || kind == REPLICA_VOTE_ANSWER);
-    struct replica_message *answer = effect_send(replica, member, kind, epoch);
-    answer->as.ballot = ballot;
+    bool may_send = !vote.is_granted || kind == CONSENSUS_PREVOTE_RESPONSE ||
+                    consensus->promised_epoch_durable >= epoch || MUTANT(promise_after_response);
+    ASSERT(may_send); /* RPL-2 */
+    ASSERT(kind == CONSENSUS_PREVOTE_RESPONSE || kind == CONSENSUS_VOTE_RESPONSE);
+    struct consensus_message *response = effect_send(consensus, member, kind, epoch);
+    response->as.vote_response = vote;
 }
 
-void voter_prevote(struct replica *replica, const struct replica_event *event, int32_t member)
+void voter_on_prevote(struct consensus *consensus,
+                      const struct consensus_event *event,
+                      int32_t member)
 {
-    const struct replica_message *message = event->message;
-    ASSERT(message->kind == REPLICA_PREVOTE);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    ASSERT(message->kind == CONSENSUS_PREVOTE);
+    ASSERT(member != consensus->peer);
 
-    bury_heed(replica, member, message->as.candidacy.log);
-    bool is_granted = would_grant(replica, message, event->now_ns);
-    ballot_send(replica, member, REPLICA_PREVOTE_ANSWER, message->epoch,
-                (struct replica_ballot){.is_granted = is_granted,
-                                        .is_removed = peers_have_removed(replica, event, member)});
+    force_reconfigure_record_candidate(consensus, member, message->as.vote_request.log);
+    bool is_granted = would_grant(consensus, message, event->now_ns);
+    send_vote_response(
+        consensus, member, CONSENSUS_PREVOTE_RESPONSE, message->epoch,
+        (struct consensus_vote_response){.is_granted = is_granted,
+                                         .is_removed = peers_is_removed(consensus, event, member)});
 }
 
-void voter_vote(struct replica *replica, const struct replica_event *event, int32_t member)
+void voter_on_vote(struct consensus *consensus, const struct consensus_event *event, int32_t member)
 {
-    const struct replica_message *message = event->message;
-    ASSERT(message->kind == REPLICA_VOTE);
-    ASSERT(member != replica->peer);
+    const struct consensus_message *message = event->message;
+    ASSERT(message->kind == CONSENSUS_VOTE);
+    ASSERT(member != consensus->peer);
 
-    if (message->epoch == replica->promise && replica->candidate == member) {
-        replica->owes_ballot = true; /* A repeated request: the response may have been lost. */
-        voter_durable(replica);
+    if (message->epoch == consensus->promised_epoch && consensus->candidate == member) {
+        consensus->is_vote_pending =
+            true; /* A repeated request: the response may have been lost. */
+        voter_on_durable(consensus);
         return;
     }
-    if (!would_grant(replica, message, event->now_ns)) {
-        ballot_send(replica, member, REPLICA_VOTE_ANSWER, message->epoch,
-                    (struct replica_ballot){.is_granted = false});
+    if (!would_grant(consensus, message, event->now_ns)) {
+        send_vote_response(consensus, member, CONSENSUS_VOTE_RESPONSE, message->epoch,
+                           (struct consensus_vote_response){.is_granted = false});
         return;
     }
-    replica_promise(replica, message->epoch, event->now_ns);
-    replica->owes_ballot = true;
-    replica->candidate = peers_follow(replica, member);
-    if (MUTANT(promise_after_answer)) {
-        voter_durable(replica);
+    consensus_promise_epoch(consensus, message->epoch, event->now_ns);
+    consensus->is_vote_pending = true;
+    consensus->candidate = peers_retain(consensus, member);
+    if (MUTANT(promise_after_response)) {
+        voter_on_durable(consensus);
     }
 }
 
-void voter_durable(struct replica *replica)
+void voter_on_durable(struct consensus *consensus)
 {
-    ASSERT(replica->promise_durable <= replica->promise);
-    ASSERT(!replica->owes_ballot || replica->candidate != QUORUM_NO_MEMBER);
+    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
+    ASSERT(!consensus->is_vote_pending || consensus->candidate != QUORUM_NO_MEMBER);
 
-    bool is_durable = replica->promise_durable == replica->promise; /* RPL-2 */
-    if (replica->owes_ballot && (is_durable || MUTANT(promise_after_answer))) {
-        replica->owes_ballot = false;
-        ballot_send(replica, replica->candidate, REPLICA_VOTE_ANSWER, replica->promise,
-                    (struct replica_ballot){.is_granted = true});
+    bool is_durable = consensus->promised_epoch_durable == consensus->promised_epoch; /* RPL-2 */
+    if (consensus->is_vote_pending && (is_durable || MUTANT(promise_after_response))) {
+        consensus->is_vote_pending = false;
+        send_vote_response(consensus, consensus->candidate, CONSENSUS_VOTE_RESPONSE,
+                           consensus->promised_epoch,
+                           (struct consensus_vote_response){.is_granted = true});
     }
 }

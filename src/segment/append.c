@@ -21,9 +21,9 @@ static bool must_roll(const struct segment_log *log, const struct segment *last,
     if (!last || last->state != SEGMENT_STATE_OPEN) {
         return true;
     }
-    bool is_empty = last->shape.end.position == 0;
-    bool is_old = log->age_max_ms > 0 && clock_ms - last->shape.start.clock_ms >= log->age_max_ms;
-    return !is_empty && (is_old || last->shape.end.position >= log->bytes_max);
+    bool is_empty = last->info.end.position == 0;
+    bool is_old = log->age_max_ms > 0 && clock_ms - last->info.start.clock_ms >= log->age_max_ms;
+    return !is_empty && (is_old || last->info.end.position >= log->bytes_max);
 }
 
 /* Use direct I/O if the first batch is large and the log is not memory-mapped. */
@@ -52,20 +52,20 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         return err;
     }
     if (log->is_appending || log->is_truncating) {
-        return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
     err = segment_log_reserve(log, 1);
     if (err == PYR_OK) {
         err = segment_log_reserve_epochs(log, SEGMENT_APPEND_EPOCHS_MAX);
     }
     if (err != PYR_OK) {
-        return err_set(reterr, err, "cannot grow the segment or epoch table of '%s'", log->folder);
+        return err_set(reterr, err, "cannot grow the segment or epoch table of '%s'", log->dir);
     }
 
     struct segment *last = segment_log_last(log);
     *job = (struct segment_append){
         .io = log->io,
-        .folder = log->folder,
+        .dir = log->dir,
         .parts = parts,
         .part_count = part_count,
         .clock_ms = clock_ms,
@@ -73,20 +73,20 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .has_prepared = log->has_prepared,
     };
     if (must_roll(log, last, clock_ms)) {
-        struct segment_point end = segment_log_point(log);
-        job->shape = segment_shape_after(&log->log, &end, clock_ms);
-        job->fresh = segment_create(log->io, &job->shape, SEGMENT_STATE_OPEN);
-        if (!job->fresh) {
+        struct digest_entry end = segment_log_end_entry(log);
+        job->info = segment_info_after(&log->log, &end, clock_ms);
+        job->new_segment = segment_create(log->io, &job->info, SEGMENT_STATE_OPEN);
+        if (!job->new_segment) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a segment");
         }
     } else {
-        job->shape = last->shape;
-        job->handle = segment_files_get(log->files, last, 0, true);
+        job->info = last->info;
+        job->handle = file_cache_get(log->files, last, 0, true);
     }
-    ASSERT(job->shape.end.offset == segment_log_point(log).offset);
+    ASSERT(job->info.end.offset == segment_log_end_entry(log).offset);
     if (is_direct(log, parts, part_count)) {
         /* NULL falls back to buffered I/O. */
-        job->buffer.data = segment_files_take_buffer(log->files);
+        job->buffer.data = file_cache_acquire_buffer(log->files);
         job->buffer.count = log->files->direct_buffer_bytes;
     }
     log->is_appending = true;
@@ -96,47 +96,47 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 /* -- Run -- */
 
 /* Rename the preallocated file, if any, to @path. */
-static void take_prepared(struct segment_append *job, const char *path)
+static void use_preallocated_file(struct segment_append *job, const char *path)
 {
     char from[PATH_BYTES_MAX];
-    if (job->has_prepared && segment_path_join(from, job->folder, SEGMENT_PREPARED_FILE_NAME) &&
+    if (job->has_prepared && segment_path_join(from, job->dir, SEGMENT_PREPARED_FILE_NAME) &&
         io_rename(job->io, from, path) == 0) {
         job->has_prepared = false;
     }
 }
 
 /* Create the files of a new segment, overwriting leftovers of a failed append. */
-static enum pyr_err begin_segment(struct segment_append *job)
+static enum pyr_err create_segment_files(struct segment_append *job)
 {
     ASSERT(!job->handle);
-    ASSERT(job->shape.end.position == 0);
+    ASSERT(job->info.end.position == 0);
 
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!segment_path(path, job->folder, job->shape.identity.offset_base, SEGMENT_KIND_LOG,
+    if (!segment_path(path, job->dir, job->info.identity.offset_base, SEGMENT_KIND_LOG,
                       SEGMENT_SUFFIX_NONE)) {
-        return err_set(&job->error, PYR_ERR_INVALID, "the path of '%s' is too long", job->folder);
+        return err_set(&job->error, PYR_ERR_INVALID, "the path of '%s' is too long", job->dir);
     }
     bool had_prepared = job->has_prepared;
-    take_prepared(job, path);
+    use_preallocated_file(job, path);
     bool is_prepared = had_prepared && !job->has_prepared;
     int number = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (number != 0) {
         return err_set_errno(&job->error, number, "open '%s'", path);
     }
-    number = is_prepared ? io_bytes(job->io, file, &job->shape.bytes_allocated)
+    number = is_prepared ? io_bytes(job->io, file, &job->info.bytes_allocated)
                          : io_truncate(job->io, file, 0);
     io_close(job->io, file);
     if (number != 0) {
         return err_set_errno(&job->error, number, "truncate '%s'", path);
     }
-    struct segment_writer sides = {0};
-    enum pyr_err err = segment_writer_open(&sides, job->io, job->folder, SEGMENT_SUFFIX_NONE,
-                                           &job->shape, &job->error);
+    struct segment_writer index_writer = {0};
+    enum pyr_err err = segment_writer_open(&index_writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
+                                           &job->info, &job->error);
     if (err == PYR_OK) {
-        err = segment_writer_begin(&sides, &job->error);
+        err = segment_writer_create_files(&index_writer, &job->error);
     }
-    segment_writer_close(&sides);
+    segment_writer_close(&index_writer);
     return err;
 }
 
@@ -145,19 +145,19 @@ static bool is_past_segment(const struct segment_append *job, const struct segme
 {
     ASSERT(batch->offset_end > batch->offset_base);
 
-    if (job->shape.end.position == 0) {
+    if (job->info.end.position == 0) {
         return false;
     }
-    return (int64_t)job->shape.end.position + batch->bytes > job->bytes_max ||
-           batch->offset_end - 1 - job->shape.identity.offset_base > INT32_MAX;
+    return (int64_t)job->info.end.position + batch->bytes > job->bytes_max ||
+           batch->offset_end - 1 - job->info.identity.offset_base > INT32_MAX;
 }
 
 /* Record a new epoch if @batch starts one. Returns false if the job's epoch array is full. */
-static bool note_epoch(struct segment_append *job, const struct segment_batch *batch)
+static bool record_epoch(struct segment_append *job, const struct segment_batch *batch)
 {
     ASSERT(job->epoch_count <= SEGMENT_APPEND_EPOCHS_MAX);
 
-    if (batch->epoch == job->shape.end.epoch) {
+    if (batch->epoch == job->info.end.epoch) {
         return true;
     }
     if (job->epoch_count == SEGMENT_APPEND_EPOCHS_MAX) {
@@ -174,7 +174,7 @@ static enum pyr_err add_part(struct segment_append *job,
                              struct bytes part,
                              bool *ret_is_done)
 {
-    ASSERT(writer->shape == &job->shape);
+    ASSERT(writer->info == &job->info);
     ASSERT(!*ret_is_done);
 
     while (part.count > 0) {
@@ -185,17 +185,17 @@ static enum pyr_err add_part(struct segment_append *job,
             *ret_is_done = true;
             return PYR_OK;
         }
-        if (!why && !note_epoch(job, &batch)) {
+        if (!why && !record_epoch(job, &batch)) {
             *ret_is_done = true;
             return PYR_OK;
         }
         if (why) {
-            return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->folder, why);
+            return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
         enum pyr_err err =
             segment_writer_add(writer, part, job->clock_ms, &batch, &why, &job->error);
         if (err == PYR_ERR_CORRUPT && why) {
-            return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->folder, why);
+            return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
         if (err != PYR_OK) {
             return err;
@@ -209,11 +209,11 @@ static enum pyr_err add_part(struct segment_append *job,
 /* Open the .log for direct I/O, or return NULL if that is not possible. */
 static struct io_file *open_direct(struct segment_append *job)
 {
-    ASSERT(job->shape.end.position <= SEGMENT_BYTES_MAX);
+    ASSERT(job->info.end.position <= SEGMENT_BYTES_MAX);
 
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!job->buffer.data || !segment_path(path, job->folder, job->shape.identity.offset_base,
+    if (!job->buffer.data || !segment_path(path, job->dir, job->info.identity.offset_base,
                                            SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return NULL;
     }
@@ -228,19 +228,19 @@ static enum pyr_err write_parts(struct segment_append *job)
 
     struct segment_writer writer = {0};
     bool is_done = false;
-    enum pyr_err err = segment_writer_open(&writer, job->io, job->folder, SEGMENT_SUFFIX_NONE,
-                                           &job->shape, &job->error);
+    enum pyr_err err = segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
+                                           &job->info, &job->error);
     if (err != PYR_OK) {
         return err;
     }
     writer.writes_log = true;
     writer.allocates = true;
     writer.bytes_max = job->bytes_max;
-    segment_writer_lend(&writer, SEGMENT_KIND_LOG, job->handle->log);
-    segment_writer_lend(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
+    segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
+    segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
     struct io_file *direct = open_direct(job);
     if (direct) {
-        segment_writer_lend_direct(&writer, direct, job->buffer);
+        segment_writer_set_direct(&writer, direct, job->buffer);
     }
     for (size_t index = 0; index < job->part_count && !is_done && err == PYR_OK; index++) {
         err = add_part(job, &writer, job->parts[index], &is_done);
@@ -258,44 +258,44 @@ void segment_append_run(struct segment_append *job)
     ASSERT(job->epoch_count == 0);
 
     struct segment_handle_options options = {
-        .folder = job->folder,
-        .offset_base = job->shape.identity.offset_base,
+        .dir = job->dir,
+        .offset_base = job->info.identity.offset_base,
         .is_writable = true,
     };
-    ASSERT(!job->fresh || !job->handle);
+    ASSERT(!job->new_segment || !job->handle);
 
-    job->err = job->fresh ? begin_segment(job) : PYR_OK;
+    job->err = job->new_segment ? create_segment_files(job) : PYR_OK;
     if (job->err == PYR_OK && !job->handle) {
         job->err = segment_handle_open(job->io, &options, &job->handle, &job->error);
     }
     if (job->err == PYR_OK) {
         job->err = write_parts(job);
     }
-    job->offset_end = job->shape.end.offset;
+    job->offset_end = job->info.end.offset;
 }
 
 /* -- Apply -- */
 
-static void fold_in(struct segment_log *log, struct segment_append *job)
+static void apply_result(struct segment_log *log, struct segment_append *job)
 {
     ASSERT(job->handle);
     ASSERT(job->err == PYR_OK);
-    ASSERT(!job->fresh || log->count < log->capacity);
+    ASSERT(!job->new_segment || log->count < log->capacity);
     ASSERT(log->epoch_count + job->epoch_count <= log->epoch_capacity);
 
-    if (job->fresh) {
+    if (job->new_segment) {
         struct segment *last = segment_log_last(log);
         if (last && last->state == SEGMENT_STATE_OPEN) {
             segment_state_set(last, SEGMENT_STATE_FULL);
         }
-        segment_log_push(log, job->fresh);
-        log->folder_dirty = true;
-        job->fresh = NULL;
+        segment_log_push(log, job->new_segment);
+        log->dir_dirty = true;
+        job->new_segment = NULL;
     }
     struct segment *open = segment_log_last(log);
     ASSERT(open->state == SEGMENT_STATE_OPEN);
-    ASSERT(job->shape.end.offset >= open->shape.end.offset);
-    open->shape = job->shape;
+    ASSERT(job->info.end.offset >= open->info.end.offset);
+    open->info = job->info;
     for (uint32_t index = 0; index < job->epoch_count; index++) {
         log->epochs[log->epoch_count++] = job->epochs[index];
         log->epochs_dirty = true;
@@ -304,29 +304,29 @@ static void fold_in(struct segment_log *log, struct segment_append *job)
     if (job->is_full) {
         segment_state_set(open, SEGMENT_STATE_FULL);
     }
-    segment_files_put(log->files, open, job->handle);
+    file_cache_put(log->files, open, job->handle);
 }
 
 enum pyr_err segment_append_apply(struct segment_log *log,
                                   struct segment_append *job,
                                   struct pyr_error *reterr)
 {
-    ASSERT(job->folder == log->folder);
+    ASSERT(job->dir == log->dir);
     ASSERT(!log->is_truncating);
     ASSERT(log->is_appending);
     log->is_appending = false;
     log->has_prepared = job->has_prepared;
     if (job->err == PYR_OK) {
-        fold_in(log, job);
+        apply_result(log, job);
     } else {
-        segment_log_note(log, job->err); /* SEG-6 */
+        segment_log_record_error(log, job->err); /* SEG-6 */
         job->bytes_taken = 0;
-        job->offset_end = segment_log_point(log).offset;
-        segment_destroy(log->io, job->fresh);
-        job->fresh = NULL;
-        segment_give_error(reterr, &job->error);
+        job->offset_end = segment_log_end_entry(log).offset;
+        segment_destroy(log->io, job->new_segment);
+        job->new_segment = NULL;
+        segment_copy_error(reterr, &job->error);
     }
-    segment_files_give_buffer(log->files, job->buffer.data);
+    file_cache_release_buffer(log->files, job->buffer.data);
     job->buffer = (struct bytes_mut){.data = NULL};
     segment_handle_release(job->handle);
     job->handle = NULL;
@@ -342,7 +342,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
 
     const struct segment *last = segment_log_last(log);
     bool is_due = last && last->state == SEGMENT_STATE_OPEN &&
-                  (int64_t)last->shape.end.position > log->bytes_max / 2;
+                  (int64_t)last->info.end.position > log->bytes_max / 2;
     if (!is_due || log->has_prepared || log->is_preparing || log->is_appending ||
         log->is_truncating || log->has_failed) {
         return false;
@@ -350,7 +350,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     int64_t bytes = log->bytes_max;
     *job = (struct segment_prepare){
         .io = log->io,
-        .folder = log->folder,
+        .dir = log->dir,
         .bytes = bytes > SEGMENT_ALLOCATE_BYTES_MAX ? SEGMENT_ALLOCATE_BYTES_MAX : bytes,
     };
     log->is_preparing = true;
@@ -364,7 +364,7 @@ void segment_prepare_run(struct segment_prepare *job)
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     ASSERT(job->bytes > 0);
-    if (!segment_path_join(path, job->folder, SEGMENT_PREPARED_FILE_NAME)) {
+    if (!segment_path_join(path, job->dir, SEGMENT_PREPARED_FILE_NAME)) {
         job->error = ENAMETOOLONG;
         return;
     }
@@ -381,7 +381,7 @@ void segment_prepare_run(struct segment_prepare *job)
 
 void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 {
-    ASSERT(job->folder == log->folder);
+    ASSERT(job->dir == log->dir);
     ASSERT(job->error >= 0);
     ASSERT(log->is_preparing);
     ASSERT(!log->has_prepared);

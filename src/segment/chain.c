@@ -46,10 +46,10 @@ const char *segment_batch_peek(const uint8_t *header,
     return NULL;
 }
 
-/* Return why @batch does not continue from @point, or NULL if it does (SEG-4). */
-static const char *follow(const struct segment_shape *shape,
-                          const struct segment_point *point,
-                          const struct segment_batch *batch)
+/* Return why @batch does not continue from @entry, or NULL if it does (SEG-4). */
+static const char *check_continuity(const struct segment_info *shape,
+                                    const struct digest_entry *point,
+                                    const struct segment_batch *batch)
 {
     ASSERT(point->offset >= shape->identity.offset_base);
     ASSERT(batch->offset_end > batch->offset_base);
@@ -73,10 +73,10 @@ static const char *follow(const struct segment_shape *shape,
     return NULL;
 }
 
-enum pyr_err segment_chain_step(const struct segment_shape *shape,
+enum pyr_err segment_chain_step(const struct segment_info *info,
                                 const uint8_t *header,
                                 int64_t bytes_left,
-                                struct segment_point *point,
+                                struct digest_entry *entry,
                                 struct segment_batch *ret_batch,
                                 const char **ret_why)
 {
@@ -84,127 +84,127 @@ enum pyr_err segment_chain_step(const struct segment_shape *shape,
 
     const char *why = segment_batch_peek(header, bytes_left, &batch);
     if (!why) {
-        why = follow(shape, point, &batch);
+        why = check_continuity(info, entry, &batch);
     }
     if (why) {
         *ret_why = why;
         return PYR_ERR_CORRUPT;
     }
 
-    struct segment_step step = {
-        .log = shape->identity.log,
+    struct digest_input step = {
+        .log = info->identity.log,
         .offset_base = batch.offset_base,
         .epoch = batch.epoch,
         .bytes = batch.bytes,
         .crc = batch.crc,
     };
-    if (batch.timestamp_max > point->timestamp_max) {
-        point->timestamp_max = batch.timestamp_max;
-        point->timestamp_offset = (uint32_t)(batch.offset_end - 1 - shape->identity.offset_base);
+    if (batch.timestamp_max > entry->timestamp_max) {
+        entry->timestamp_max = batch.timestamp_max;
+        entry->timestamp_offset = (uint32_t)(batch.offset_end - 1 - info->identity.offset_base);
     }
-    point->digest = segment_digest_next(point->digest, &step);
-    point->position += batch.bytes;
-    point->offset = batch.offset_end;
-    point->epoch = batch.epoch;
+    entry->digest = segment_digest_next(entry->digest, &step);
+    entry->position += batch.bytes;
+    entry->offset = batch.offset_end;
+    entry->epoch = batch.epoch;
     *ret_batch = batch;
-    ASSERT(point->offset > batch.offset_base);
-    ASSERT(point->position <= SEGMENT_BYTES_MAX);
-    ASSERT(point->epoch >= 0);
+    ASSERT(entry->offset > batch.offset_base);
+    ASSERT(entry->position <= SEGMENT_BYTES_MAX);
+    ASSERT(entry->epoch >= 0);
     return PYR_OK;
 }
 
 /* Return the kinds of digest entry due before @batch: at the index interval, a new epoch, or a
  * stride boundary. */
-static uint16_t point_due(const struct segment_shape *shape, const struct segment_batch *batch)
+static uint16_t entry_kinds_due(const struct segment_info *shape, const struct segment_batch *batch)
 {
     ASSERT(shape->end.position >= shape->index_position);
     ASSERT(batch->epoch >= shape->end.epoch);
 
     unsigned kind = 0;
     if (shape->end.position - shape->index_position > SEGMENT_INDEX_INTERVAL_BYTES) {
-        kind |= SEGMENT_POINT_INDEX;
+        kind |= DIGEST_ENTRY_INDEX;
     }
     if (batch->epoch != shape->end.epoch) {
-        kind |= SEGMENT_POINT_EPOCH;
+        kind |= DIGEST_ENTRY_EPOCH;
     }
     if (shape->is_stride_due) {
-        kind |= SEGMENT_POINT_STRIDE;
+        kind |= DIGEST_ENTRY_STRIDE;
     }
     return (uint16_t)kind;
 }
 
-bool segment_shape_count(struct segment_shape *shape, const struct segment_point *point)
+bool segment_info_count_entry(struct segment_info *info, const struct digest_entry *entry)
 {
-    ASSERT(shape->point_count > shape->history_count);
-    ASSERT(shape->time_count <= shape->index_count);
-    ASSERT(point->kind != 0);
+    ASSERT(info->entry_count > info->history_count);
+    ASSERT(info->time_count <= info->index_count);
+    ASSERT(entry->kind != 0);
 
-    shape->point_count++;
-    if (!(point->kind & SEGMENT_POINT_INDEX)) {
+    info->entry_count++;
+    if (!(entry->kind & DIGEST_ENTRY_INDEX)) {
         return false;
     }
-    shape->index_count++;
-    shape->index_position = point->position;
-    if (point->timestamp_max <= shape->time_last) {
+    info->index_count++;
+    info->index_position = entry->position;
+    if (entry->timestamp_max <= info->time_last) {
         return false;
     }
-    shape->time_last = point->timestamp_max;
-    shape->time_count++;
+    info->time_last = entry->timestamp_max;
+    info->time_count++;
     return true;
 }
 
-enum pyr_err segment_shape_add(struct segment_shape *shape,
-                               struct bytes data,
-                               int64_t clock_ms,
-                               struct segment_point *ret_point,
-                               struct segment_batch *ret_batch,
-                               const char **ret_why)
+enum pyr_err segment_info_add_batch(struct segment_info *info,
+                                    struct bytes data,
+                                    int64_t clock_ms,
+                                    struct digest_entry *ret_entry,
+                                    struct segment_batch *ret_batch,
+                                    const char **ret_why)
 {
-    ASSERT(shape->end.offset >= shape->start.offset);
+    ASSERT(info->end.offset >= info->start.offset);
 
-    struct segment_point next = shape->end;
+    struct digest_entry next = info->end;
     struct segment_batch batch;
     enum pyr_err err =
-        segment_chain_step(shape, data.data, (int64_t)data.count, &next, &batch, ret_why);
+        segment_chain_step(info, data.data, (int64_t)data.count, &next, &batch, ret_why);
     if (err != PYR_OK) {
         return err;
     }
 
-    struct segment_point point = shape->end;
-    point.kind = point_due(shape, &batch);
+    struct digest_entry point = info->end;
+    point.kind = entry_kinds_due(info, &batch);
     point.clock_ms = clock_ms;
     point.timestamp_max = next.timestamp_max;
     point.timestamp_offset = next.timestamp_offset;
-    point.batch_delta = (uint32_t)(batch.offset_end - 1 - shape->end.offset);
+    point.batch_delta = (uint32_t)(batch.offset_end - 1 - info->end.offset);
     point.batch_epoch = batch.epoch;
 
-    shape->is_stride_due =
-        next.offset / SEGMENT_STRIDE_OFFSETS > shape->end.offset / SEGMENT_STRIDE_OFFSETS;
+    info->is_stride_due =
+        next.offset / SEGMENT_STRIDE_OFFSETS > info->end.offset / SEGMENT_STRIDE_OFFSETS;
     next.clock_ms = clock_ms;
-    shape->end = next;
-    if (!shape->is_cleaned) {
-        shape->history_digest = next.digest;
+    info->end = next;
+    if (!info->is_cleaned) {
+        info->history_digest = next.digest;
     }
-    ASSERT(shape->end.offset >= shape->start.offset);
-    *ret_point = point;
+    ASSERT(info->end.offset >= info->start.offset);
+    *ret_entry = point;
     *ret_batch = batch;
-    ASSERT(shape->end.offset == batch.offset_end);
+    ASSERT(info->end.offset == batch.offset_end);
     return PYR_OK;
 }
 
-struct segment_point segment_shape_end_point(const struct segment_shape *shape)
+struct digest_entry segment_info_end_entry(const struct segment_info *info)
 {
-    ASSERT(shape->index_count < shape->point_count);
+    ASSERT(info->index_count < info->entry_count);
 
-    struct segment_point point = shape->end;
+    struct digest_entry point = info->end;
 
-    point.kind = SEGMENT_POINT_END;
-    if (shape->is_stride_due) {
-        point.kind |= SEGMENT_POINT_STRIDE;
+    point.kind = DIGEST_ENTRY_END;
+    if (info->is_stride_due) {
+        point.kind |= DIGEST_ENTRY_STRIDE;
     }
     point.batch_epoch = point.epoch;
     /* The END entry has no batch, so this field holds the index count. */
-    point.batch_delta = shape->index_count;
-    ASSERT(point.offset >= shape->identity.offset_base);
+    point.batch_delta = info->index_count;
+    ASSERT(point.offset >= info->identity.offset_base);
     return point;
 }

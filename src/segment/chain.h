@@ -35,36 +35,36 @@ const char *segment_batch_peek(const uint8_t *header,
                                struct segment_batch *ret_batch);
 
 /**
- * Check that the batch at @header continues the chain from @point, and advance @point past it.
+ * Check that the batch at @header continues the chain from @entry, and advance @entry past it.
  *
- * @bytes_left counts from the header to the end of the data. On PYR_ERR_CORRUPT, @point is
+ * @bytes_left counts from the header to the end of the data. On PYR_ERR_CORRUPT, @entry is
  * unchanged and *@ret_why gives the reason.
  */
-MUST_CHECK enum pyr_err segment_chain_step(const struct segment_shape *shape,
+MUST_CHECK enum pyr_err segment_chain_step(const struct segment_info *info,
                                            const uint8_t *header,
                                            int64_t bytes_left,
-                                           struct segment_point *point,
+                                           struct digest_entry *entry,
                                            struct segment_batch *ret_batch,
                                            const char **ret_why);
 
 /**
- * Check the first batch in @data like segment_chain_step, and add it to the end of @shape.
+ * Check the first batch in @data like segment_chain_step, and add it to the end of @info.
  *
- * @ret_point is the digest entry due before the batch (kind 0 if none). The caller stores it in
- * slot shape->point_count and then calls segment_shape_count.
+ * @ret_entry is the digest entry due before the batch (kind 0 if none). The caller stores it in
+ * slot shape->entry_count and then calls segment_info_count_entry.
  */
-MUST_CHECK enum pyr_err segment_shape_add(struct segment_shape *shape,
-                                          struct bytes data,
-                                          int64_t clock_ms,
-                                          struct segment_point *ret_point,
-                                          struct segment_batch *ret_batch,
-                                          const char **ret_why);
+MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
+                                               struct bytes data,
+                                               int64_t clock_ms,
+                                               struct digest_entry *ret_entry,
+                                               struct segment_batch *ret_batch,
+                                               const char **ret_why);
 
-/** Update the entry counts in @shape for the digest entry @point. Returns whether it also needs a
+/** Update the entry counts in @info for the digest entry @entry. Returns whether it also needs a
  * .timeindex entry. */
-bool segment_shape_count(struct segment_shape *shape, const struct segment_point *point);
+bool segment_info_count_entry(struct segment_info *info, const struct digest_entry *entry);
 
-/** Return the END digest entry for @shape. */
-struct segment_point segment_shape_end_point(const struct segment_shape *shape);
+/** Return the END digest entry for @info. */
+struct digest_entry segment_info_end_entry(const struct segment_info *info);
 
 #endif /* SEGMENT_CHAIN_H */

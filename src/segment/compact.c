@@ -3,7 +3,7 @@
  * The compaction state machine. The phases after the first repeat for each group of segments.
  *
  *   phase        next(), on the owner                 run(), on any thread
- *   PHASE_LEARN  takes a view of the next segment     adds its keys to the offset map
+ *   PHASE_BUILD_MAP  takes a view of the next segment     adds its keys to the offset map
  *   PHASE_GROUP  selects and claims the next group    -
  *   PHASE_OPEN   pins handles, waits for readers      opens files, collects history entries
  *   PHASE_WRITE  installs the new segment             filters, writes, syncs, swaps
@@ -21,7 +21,7 @@
 #include "segment/writer.h"
 
 enum phase {
-    PHASE_LEARN,
+    PHASE_BUILD_MAP,
     PHASE_GROUP,
     PHASE_OPEN,
     PHASE_WRITE,
@@ -34,23 +34,23 @@ struct group {
     struct segment_view views[SEGMENT_COMPACT_INPUTS_MAX];
     struct segment *inputs[SEGMENT_COMPACT_INPUTS_MAX];
     uint32_t count;
-    struct segment *fresh; /* Allocated early, so that installing it cannot fail. */
-    struct segment_shape shape;
+    struct segment *output; /* Allocated early, so that installing it cannot fail. */
+    struct segment_info shape;
     struct segment_writer writer;
     bool is_writing; /* The writer is open. */
     uint32_t input;  /* Index of the input being read. */
     int64_t offset;  /* Next offset to read. */
     struct segment_cursor cursor;
     uint64_t dropped_before; /* Dropped record count when the group started. */
-    bool is_over;            /* Finished: swapped in or left unchanged. */
-    bool is_kept;            /* Left unchanged. */
+    bool is_done;            /* Finished: swapped in or left unchanged. */
+    bool is_unchanged;       /* Left unchanged. */
     bool is_swapping;        /* Renames are in progress or failed partway. */
 };
 
 struct segment_compact {
     struct segment_log *log;
     struct io *io;
-    const char *folder;
+    const char *dir;
     struct segment_compact_options options;
     enum phase phase;
     struct segment_rewrite rewrite;
@@ -58,11 +58,11 @@ struct segment_compact {
     struct segment_view view; /* Used while building the offset map. */
     bool has_view;
     struct segment_cursor cursor;
-    int64_t learnt;     /* The map holds all keys from offset_clean up to this offset. */
+    int64_t mapped_end; /* The map holds all keys from offset_clean up to this offset. */
     bool is_full;       /* The offset map is full. */
     int64_t group_next; /* Base offset of the next group. */
     struct group group;
-    struct segment_point *history;
+    struct digest_entry *history;
     uint32_t history_count;
     uint32_t history_capacity;
     struct segment_compact_report report;
@@ -70,7 +70,7 @@ struct segment_compact {
     struct pyr_error error;
 };
 
-static uint64_t dropped(const struct segment_compact *compact)
+static uint64_t dropped_count(const struct segment_compact *compact)
 {
     return compact->rewrite.records_dropped + compact->rewrite.tombstones_dropped;
 }
@@ -85,7 +85,7 @@ static enum pyr_err read_run(struct segment_compact *compact,
                              struct segment_run *ret_run)
 {
     ASSERT(view->io == compact->io);
-    ASSERT(offset < view->shape.end.offset);
+    ASSERT(offset < view->info.end.offset);
 
     enum pyr_err err = PYR_ERR_TOO_LARGE;
     size_t wanted = SEGMENT_READ_BYTES;
@@ -98,7 +98,7 @@ static enum pyr_err read_run(struct segment_compact *compact,
         if (!compact->buffer.data) {
             compact->buffer.count = 0;
             return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
-                           compact->folder);
+                           compact->dir);
         }
         struct segment_read want = {
             .offset = offset,
@@ -128,44 +128,44 @@ static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_bat
 
 /* -- Building the offset map -- */
 
-static enum pyr_err learn_run(struct segment_compact *compact, struct bytes data)
+static enum pyr_err map_batches(struct segment_compact *compact, struct bytes data)
 {
-    ASSERT(compact->phase == PHASE_LEARN);
+    ASSERT(compact->phase == PHASE_BUILD_MAP);
     ASSERT(!compact->is_full);
 
     while (data.count > 0 && !compact->is_full) {
         struct segment_batch batch = {0};
         struct bytes one = next_batch(&data, &batch);
-        enum pyr_err err = segment_rewrite_learn(&compact->rewrite, one, &compact->is_full);
+        enum pyr_err err = segment_rewrite_map_keys(&compact->rewrite, one, &compact->is_full);
         if (err != PYR_OK) {
-            return err_set(&compact->error, err, "no memory to compact '%s'", compact->folder);
+            return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
         }
         if (!compact->is_full) {
-            compact->learnt = batch.offset_end;
+            compact->mapped_end = batch.offset_end;
         }
     }
     return PYR_OK;
 }
 
-static enum pyr_err learn(struct segment_compact *compact, uint64_t bytes)
+static enum pyr_err build_map(struct segment_compact *compact, uint64_t bytes)
 {
-    ASSERT(compact->phase == PHASE_LEARN);
+    ASSERT(compact->phase == PHASE_BUILD_MAP);
     ASSERT(compact->has_view);
 
     uint64_t done = 0;
     enum pyr_err err = PYR_OK;
-    int64_t end = compact->view.shape.end.offset;
-    while (err == PYR_OK && done < bytes && compact->learnt < end && !compact->is_full) {
+    int64_t end = compact->view.info.end.offset;
+    while (err == PYR_OK && done < bytes && compact->mapped_end < end && !compact->is_full) {
         struct segment_run run = {0};
-        err = read_run(compact, &compact->view, compact->learnt, &compact->cursor, &run);
+        err = read_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run);
         if (err != PYR_OK) {
             break;
         }
-        err = learn_run(compact, run.data);
+        err = map_batches(compact, run.data);
         segment_handle_release(run.handle);
         done += run.data.count + 1;
         if (!compact->is_full && err == PYR_OK) {
-            compact->learnt = run.offset_next;
+            compact->mapped_end = run.offset_next;
         }
     }
     return err;
@@ -173,21 +173,21 @@ static enum pyr_err learn(struct segment_compact *compact, uint64_t bytes)
 
 /* -- Opening a group -- */
 
-static enum pyr_err keep_history(struct segment_compact *compact,
-                                 const struct segment_point *point,
-                                 uint16_t kind)
+static enum pyr_err add_history_entry(struct segment_compact *compact,
+                                      const struct digest_entry *point,
+                                      uint16_t kind)
 {
     ASSERT(kind != 0);
     ASSERT(compact->history_count <= compact->history_capacity);
-    ASSERT(point->offset >= compact->group.views[0].shape.identity.offset_base);
+    ASSERT(point->offset >= compact->group.views[0].info.identity.offset_base);
 
     if (compact->history_count == compact->history_capacity) {
         uint32_t capacity = compact->history_capacity ? compact->history_capacity * 2 : 64;
-        struct segment_point *rows =
-            io_alloc(compact->io, capacity * sizeof *rows, _Alignof(struct segment_point));
+        struct digest_entry *rows =
+            io_alloc(compact->io, capacity * sizeof *rows, _Alignof(struct digest_entry));
         if (!rows) {
             return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
-                           compact->folder);
+                           compact->dir);
         }
         if (compact->history_count > 0) {
             memcpy(rows, compact->history, compact->history_count * sizeof *rows);
@@ -197,7 +197,7 @@ static enum pyr_err keep_history(struct segment_compact *compact,
         compact->history_capacity = capacity;
     }
     ASSERT(compact->history_count < compact->history_capacity);
-    struct segment_point kept = *point;
+    struct digest_entry kept = *point;
     kept.kind = kind;
     kept.position = 0;
     compact->history[compact->history_count++] = kept;
@@ -206,71 +206,69 @@ static enum pyr_err keep_history(struct segment_compact *compact,
 
 /* Collects the digest entries that replicas compare. */
 struct history_visit {
-    struct segment_point_visit visit;
+    struct digest_visitor visit;
     struct segment_compact *compact;
     enum pyr_err err;
 };
 
-static void visit_history(struct segment_point_visit *visit, const struct segment_point *point)
+static void visit_history(struct digest_visitor *visit, const struct digest_entry *point)
 {
     ASSERT(point->kind != 0);
 
     struct history_visit *history = container_of(visit, struct history_visit, visit);
-    uint16_t kind = point->kind & (SEGMENT_POINT_EPOCH | SEGMENT_POINT_STRIDE);
+    uint16_t kind = point->kind & (DIGEST_ENTRY_EPOCH | DIGEST_ENTRY_STRIDE);
     if (kind != 0 && history->err == PYR_OK) {
-        history->err = keep_history(history->compact, point, kind);
+        history->err = add_history_entry(history->compact, point, kind);
     }
 }
 
 /* Collect history entries from a segment that was never compacted. */
-static enum pyr_err history_of_plain(struct segment_compact *compact,
-                                     const struct segment_view *view)
+static enum pyr_err collect_history(struct segment_compact *compact,
+                                    const struct segment_view *view)
 {
-    ASSERT(!view->shape.is_cleaned);
+    ASSERT(!view->info.is_cleaned);
     ASSERT(compact->phase == PHASE_OPEN);
 
-    struct history_visit history = {.visit.take = visit_history, .compact = compact};
-    struct segment_shape start = segment_shape_after(&view->shape.identity.log, &view->shape.start,
-                                                     view->shape.start.clock_ms);
-    struct segment_points points = {.io = compact->io,
-                                    .digest = view->handle->digest,
-                                    .shape = &start};
+    struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
+    struct segment_info start =
+        segment_info_after(&view->info.identity.log, &view->info.start, view->info.start.clock_ms);
+    struct digest_index points = {.io = compact->io,
+                                  .digest = view->handle->digest,
+                                  .shape = &start};
     struct segment_restored restored;
     enum pyr_err err =
-        segment_points_restore(&points, INT64_MAX, &history.visit, &restored, &compact->error);
+        digest_index_restore(&points, INT64_MAX, &history.visit, &restored, &compact->error);
     if (err != PYR_OK) {
         return err;
     }
-    if (!restored.is_sound || !restored.has_end) {
+    if (!restored.is_valid || !restored.has_end) {
         return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
-                       compact->folder);
+                       compact->dir);
     }
     visit_history(&history.visit, &restored.end);
     return history.err;
 }
 
 /* Copy the history entries of a compacted segment, except its END entry. */
-static enum pyr_err history_of_cleaned(struct segment_compact *compact,
-                                       const struct segment_view *view)
+static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
-    ASSERT(view->shape.is_cleaned);
+    ASSERT(view->info.is_cleaned);
     ASSERT(compact->phase == PHASE_OPEN);
 
-    struct history_visit history = {.visit.take = visit_history, .compact = compact};
-    for (uint32_t slot = 0; slot < view->shape.history_count; slot++) {
-        uint8_t data[SEGMENT_POINT_BYTES];
-        struct segment_point point;
+    struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
+    for (uint32_t slot = 0; slot < view->info.history_count; slot++) {
+        uint8_t data[DIGEST_ENTRY_BYTES];
+        struct digest_entry point;
         size_t count = 0;
         int number = io_read_whole(compact->io, view->handle->digest,
                                    (struct bytes_mut){.data = data, .count = sizeof data},
-                                   segment_point_position(slot), &count);
+                                   digest_entry_position(slot), &count);
         if (number != 0) {
-            return err_set_errno(&compact->error, number, "read a .digest of '%s'",
-                                 compact->folder);
+            return err_set_errno(&compact->error, number, "read a .digest of '%s'", compact->dir);
         }
-        if (count < sizeof data || !segment_point_get(data, &view->shape.identity, slot, &point)) {
+        if (count < sizeof data || !digest_entry_get(data, &view->info.identity, slot, &point)) {
             return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
-                           compact->folder);
+                           compact->dir);
         }
         visit_history(&history.visit, &point);
     }
@@ -290,44 +288,44 @@ static enum pyr_err open_group(struct segment_compact *compact)
         struct segment_view *view = &group->views[index];
         err = segment_view_open(view, &compact->error);
         if (err == PYR_OK) {
-            err = view->shape.is_cleaned ? history_of_cleaned(compact, view)
-                                         : history_of_plain(compact, view);
+            err = view->info.is_cleaned ? copy_history(compact, view)
+                                        : collect_history(compact, view);
         }
     }
-    const struct segment_shape *last = &group->views[group->count - 1].shape;
-    struct segment_point end = last->end;
+    const struct segment_info *last = &group->views[group->count - 1].info;
+    struct digest_entry end = last->end;
     end.digest = last->history_digest;
     if (err == PYR_OK) {
-        err = keep_history(compact, &end, SEGMENT_POINT_END);
+        err = add_history_entry(compact, &end, DIGEST_ENTRY_END);
     }
-    const struct segment_shape *first = &group->views[0].shape;
-    group->shape = segment_shape_after(&first->identity.log, &first->start, first->start.clock_ms);
+    const struct segment_info *first = &group->views[0].info;
+    group->shape = segment_info_after(&first->identity.log, &first->start, first->start.clock_ms);
     group->shape.is_cleaned = true;
     group->shape.history_digest = last->history_digest;
     group->shape.history_count = compact->history_count;
-    group->shape.point_count = compact->history_count + 1;
-    ASSERT(group->shape.point_count > group->shape.history_count);
+    group->shape.entry_count = compact->history_count + 1;
+    ASSERT(group->shape.entry_count > group->shape.history_count);
     return err;
 }
 
 /* -- Writing a group -- */
 
-static enum pyr_err begin_writing(struct segment_compact *compact)
+static enum pyr_err start_output(struct segment_compact *compact)
 {
     ASSERT(!compact->group.is_writing);
     ASSERT(compact->group.shape.is_cleaned);
 
     struct group *group = &compact->group;
-    enum pyr_err err = segment_writer_open(&group->writer, compact->io, compact->folder,
+    enum pyr_err err = segment_writer_open(&group->writer, compact->io, compact->dir,
                                            SEGMENT_SUFFIX_CLEANED, &group->shape, &compact->error);
     if (err != PYR_OK) {
         return err;
     }
     group->is_writing = true;
     group->writer.writes_log = true;
-    group->offset = group->views[0].shape.identity.offset_base;
-    group->dropped_before = dropped(compact);
-    err = segment_writer_begin(&group->writer, &compact->error);
+    group->offset = group->views[0].info.identity.offset_base;
+    group->dropped_before = dropped_count(compact);
+    err = segment_writer_create_files(&group->writer, &compact->error);
     if (err == PYR_OK) {
         err = segment_writer_history(&group->writer, compact->history, compact->history_count,
                                      &compact->error);
@@ -349,10 +347,10 @@ static enum pyr_err write_run(struct segment_compact *compact, struct bytes data
         struct bytes one = next_batch(&data, &batch);
         err = segment_rewrite_batch(&compact->rewrite, one, &kept);
         if (err != PYR_OK) {
-            return err_set(&compact->error, err, "no memory to compact '%s'", compact->folder);
+            return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
         }
         if (kept.count > 0) {
-            int64_t clock_ms = group->views[group->input].shape.end.clock_ms;
+            int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
             ASSERT(!why); /* The input was verified, so the chain check cannot fail. */
         }
@@ -361,28 +359,28 @@ static enum pyr_err write_run(struct segment_compact *compact, struct bytes data
 }
 
 /* Seal and sync the output and swap it in, or discard it if nothing changed. */
-static enum pyr_err end_writing(struct segment_compact *compact)
+static enum pyr_err finish_output(struct segment_compact *compact)
 {
     ASSERT(compact->group.is_writing);
     ASSERT(compact->group.input == compact->group.count);
-    ASSERT(!compact->group.is_over);
+    ASSERT(!compact->group.is_done);
     ASSERT(!compact->group.is_swapping);
 
     struct group *group = &compact->group;
-    const struct segment_shape *last = &group->views[group->count - 1].shape;
+    const struct segment_info *last = &group->views[group->count - 1].info;
     int64_t offset_base = group->shape.identity.offset_base;
-    group->is_over = true;
-    group->is_kept = group->count == 1 && dropped(compact) == group->dropped_before;
-    if (group->is_kept) {
+    group->is_done = true;
+    group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before;
+    if (group->is_unchanged) {
         segment_writer_close(&group->writer);
         group->is_writing = false;
-        return segment_cleaned_remove(compact->io, compact->folder, offset_base, &compact->error);
+        return segment_cleaned_remove(compact->io, compact->dir, offset_base, &compact->error);
     }
     ASSERT(group->shape.end.offset <= last->end.offset);
     group->shape.end.offset = last->end.offset;
     group->shape.end.epoch = last->end.epoch;
     group->shape.end.clock_ms = last->end.clock_ms;
-    enum pyr_err err = segment_writer_end(&group->writer, &compact->error);
+    enum pyr_err err = segment_writer_seal(&group->writer, &compact->error);
     if (err == PYR_OK) {
         err = segment_writer_sync(&group->writer, &compact->error);
     }
@@ -390,10 +388,10 @@ static enum pyr_err end_writing(struct segment_compact *compact)
     group->is_writing = false;
     if (err == PYR_OK) {
         group->is_swapping = true;
-        err = segment_swap_begin(compact->io, compact->folder, offset_base, &compact->error);
+        err = segment_swap_commit(compact->io, compact->dir, offset_base, &compact->error);
     }
     if (err == PYR_OK) {
-        err = segment_swap_finish(compact->io, compact->folder, offset_base, last->end.offset,
+        err = segment_swap_finish(compact->io, compact->dir, offset_base, last->end.offset,
                                   &compact->error);
     }
     group->is_swapping = err != PYR_OK && group->is_swapping;
@@ -404,14 +402,14 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->phase == PHASE_WRITE);
     ASSERT(compact->group.input <= compact->group.count);
-    ASSERT(!compact->group.is_over);
+    ASSERT(!compact->group.is_done);
 
     struct group *group = &compact->group;
-    enum pyr_err err = group->is_writing ? PYR_OK : begin_writing(compact);
+    enum pyr_err err = group->is_writing ? PYR_OK : start_output(compact);
     uint64_t done = 0;
     while (err == PYR_OK && done < bytes && group->input < group->count) {
         struct segment_view *view = &group->views[group->input];
-        if (group->offset >= view->shape.end.offset) {
+        if (group->offset >= view->info.end.offset) {
             group->input++;
             continue;
         }
@@ -426,7 +424,7 @@ static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
         group->offset = run.offset_next;
     }
     if (err == PYR_OK && group->input == group->count) {
-        err = end_writing(compact);
+        err = finish_output(compact);
     }
     return err;
 }
@@ -435,8 +433,8 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->err == PYR_OK);
     switch (compact->phase) {
-    case PHASE_LEARN:
-        compact->err = learn(compact, bytes);
+    case PHASE_BUILD_MAP:
+        compact->err = build_map(compact, bytes);
         return;
     case PHASE_OPEN:
         compact->err = open_group(compact);
@@ -455,9 +453,9 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
 /* -- On the owner's thread -- */
 
 /* Return the sealed segment that holds @offset and ends at or below the limit, or NULL. */
-static struct segment *eligible(const struct segment_compact *compact, int64_t offset)
+static struct segment *eligible_segment(const struct segment_compact *compact, int64_t offset)
 {
-    ASSERT(compact->log->is_compacting || compact->phase == PHASE_LEARN);
+    ASSERT(compact->log->is_compacting || compact->phase == PHASE_BUILD_MAP);
 
     const struct segment_log *log = compact->log;
     size_t index = segment_log_index_of(log, offset);
@@ -467,7 +465,7 @@ static struct segment *eligible(const struct segment_compact *compact, int64_t o
     struct segment *segment = log->rows[index];
     bool is_sealed =
         segment->state == SEGMENT_STATE_SEALED || segment->state == SEGMENT_STATE_CLEANED;
-    return is_sealed && segment->shape.end.offset <= compact->options.offset_limit ? segment : NULL;
+    return is_sealed && segment->info.end.offset <= compact->options.offset_limit ? segment : NULL;
 }
 
 static void drop_view(struct segment_compact *compact)
@@ -480,27 +478,28 @@ static void drop_view(struct segment_compact *compact)
     }
 }
 
-static enum segment_compact_step next_learn(struct segment_compact *compact)
+static enum segment_compact_step next_build_map(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_LEARN);
-    ASSERT(compact->learnt >= compact->group_next);
+    ASSERT(compact->phase == PHASE_BUILD_MAP);
+    ASSERT(compact->mapped_end >= compact->group_next);
 
-    bool is_through = compact->has_view && compact->learnt >= compact->view.shape.end.offset;
+    bool is_through = compact->has_view && compact->mapped_end >= compact->view.info.end.offset;
     if (compact->is_full || is_through) {
         drop_view(compact);
     }
     if (compact->has_view) {
         return SEGMENT_COMPACT_RUN;
     }
-    struct segment *segment = compact->is_full ? NULL : eligible(compact, compact->learnt);
+    struct segment *segment =
+        compact->is_full ? NULL : eligible_segment(compact, compact->mapped_end);
     if (segment) {
         segment_log_take_view(compact->log, segment, &compact->view);
         compact->has_view = true;
         return SEGMENT_COMPACT_RUN;
     }
-    compact->report.offset_end = compact->learnt;
-    if (compact->rewrite.purge_horizon > compact->learnt && !MUTANT(purge_past_the_map)) {
-        compact->rewrite.purge_horizon = compact->learnt; /* SEG-13 */
+    compact->report.offset_end = compact->mapped_end;
+    if (compact->rewrite.purge_horizon > compact->mapped_end && !MUTANT(purge_past_the_map)) {
+        compact->rewrite.purge_horizon = compact->mapped_end; /* SEG-13 */
     }
     compact->phase = PHASE_GROUP;
     return SEGMENT_COMPACT_WAIT;
@@ -539,22 +538,22 @@ static bool claim_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_GROUP);
     ASSERT(compact->group.count == 0);
-    ASSERT(!compact->group.fresh);
+    ASSERT(!compact->group.output);
 
     struct segment_log *log = compact->log;
     struct group *group = &compact->group;
     int64_t offset = compact->group_next;
     uint64_t bytes = 0;
     *group = (struct group){0};
-    while (group->count < SEGMENT_COMPACT_INPUTS_MAX && offset < compact->learnt) {
-        struct segment *segment = eligible(compact, offset);
+    while (group->count < SEGMENT_COMPACT_INPUTS_MAX && offset < compact->mapped_end) {
+        struct segment *segment = eligible_segment(compact, offset);
         if (!segment) {
             break;
         }
-        bytes += segment->shape.end.position;
-        int64_t base = group->count ? group->inputs[0]->shape.identity.offset_base : offset;
+        bytes += segment->info.end.position;
+        int64_t base = group->count ? group->inputs[0]->info.identity.offset_base : offset;
         bool fits =
-            bytes <= (uint64_t)log->bytes_max && segment->shape.end.offset - 1 - base <= INT32_MAX;
+            bytes <= (uint64_t)log->bytes_max && segment->info.end.offset - 1 - base <= INT32_MAX;
         if (group->count > 0 && !fits) {
             break;
         }
@@ -563,7 +562,7 @@ static bool claim_group(struct segment_compact *compact)
         segment_log_take_view(log, segment, &group->views[group->count]);
         segment->is_claimed = true;
         group->count++;
-        offset = segment->shape.end.offset;
+        offset = segment->info.end.offset;
     }
     compact->group_next = offset;
     return group->count > 0;
@@ -604,64 +603,64 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     if (is_waiting) {
         return SEGMENT_COMPACT_WAIT; /* SEG-3 */
     }
-    if (!group->fresh) {
-        group->fresh = segment_create(compact->io, &group->shape, SEGMENT_STATE_CLEANED);
+    if (!group->output) {
+        group->output = segment_create(compact->io, &group->shape, SEGMENT_STATE_CLEANED);
     }
-    if (!group->fresh) {
+    if (!group->output) {
         compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for a segment");
         compact->phase = PHASE_FAILED;
         return SEGMENT_COMPACT_FAILED;
     }
     compact->phase = PHASE_WRITE;
-    ASSERT(group->fresh);
+    ASSERT(group->output);
     return SEGMENT_COMPACT_RUN;
 }
 
 /* Replace the input segments with the output in the log's list. */
-static void fold_in(struct segment_compact *compact)
+static void install_output(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_WRITE);
-    ASSERT(compact->group.is_over);
+    ASSERT(compact->group.is_done);
     ASSERT(!compact->group.is_writing);
     ASSERT(!compact->group.is_swapping);
-    ASSERT(compact->group.fresh);
+    ASSERT(compact->group.output);
 
     struct segment_log *log = compact->log;
     struct group *group = &compact->group;
     uint32_t count = group->count;
     compact->report.segments_read += count;
     for (uint32_t index = 0; index < count; index++) {
-        compact->report.bytes_before += group->views[index].shape.end.position;
+        compact->report.bytes_before += group->views[index].info.end.position;
     }
-    int64_t offset_base = group->inputs[0]->shape.identity.offset_base;
+    int64_t offset_base = group->inputs[0]->info.identity.offset_base;
     release_group(compact);
-    if (group->is_kept) {
+    if (group->is_unchanged) {
         compact->report.bytes_after += group->shape.end.position;
-        segment_destroy(compact->io, group->fresh);
+        segment_destroy(compact->io, group->output);
     } else {
         size_t first = 0;
-        while (log->rows[first]->shape.identity.offset_base != offset_base) {
+        while (log->rows[first]->info.identity.offset_base != offset_base) {
             first++;
             ASSERT(first < log->count);
         }
-        group->fresh->shape = group->shape;
-        segment_log_replace(log, first, first + count, group->fresh);
+        group->output->info = group->shape;
+        segment_log_replace(log, first, first + count, group->output);
         compact->report.segments_made++;
         compact->report.bytes_after += group->shape.end.position;
     }
-    group->fresh = NULL;
+    group->output = NULL;
 }
 
 static enum segment_compact_step next_write(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_WRITE);
 
-    if (!compact->group.is_over) {
+    if (!compact->group.is_done) {
         return SEGMENT_COMPACT_RUN;
     }
-    fold_in(compact);
+    install_output(compact);
     compact->phase = PHASE_GROUP;
-    ASSERT(!compact->group.fresh);
+    ASSERT(!compact->group.output);
     return SEGMENT_COMPACT_WAIT;
 }
 
@@ -678,8 +677,8 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {
-        case PHASE_LEARN:
-            step = next_learn(compact);
+        case PHASE_BUILD_MAP:
+            step = next_build_map(compact);
             break;
         case PHASE_GROUP:
             step = next_group(compact);
@@ -711,39 +710,38 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         return err;
     }
     if (log->is_compacting || log->is_truncating) {
-        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress",
-                       log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     struct segment_compact *compact =
         io_alloc(log->io, sizeof *compact, _Alignof(struct segment_compact));
     if (!compact) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to compact '%s'", log->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to compact '%s'", log->dir);
     }
     compact->log = log;
     compact->io = log->io;
-    compact->folder = log->folder;
+    compact->dir = log->dir;
     compact->options = *options;
     compact->rewrite.io = log->io;
     compact->rewrite.purge_horizon = options->purge_horizon;
     compact->rewrite.keyless_end = options->keyless_end;
-    compact->learnt = log->count ? log->rows[0]->shape.identity.offset_base : 0;
-    compact->group_next = compact->learnt;
-    if (options->offset_clean > compact->learnt) {
-        compact->learnt = options->offset_clean;
+    compact->mapped_end = log->count ? log->rows[0]->info.identity.offset_base : 0;
+    compact->group_next = compact->mapped_end;
+    if (options->offset_clean > compact->mapped_end) {
+        compact->mapped_end = options->offset_clean;
     }
-    compact->report.offset_end = compact->learnt;
-    bool has_work = log->count > 0 && eligible(compact, compact->learnt);
+    compact->report.offset_end = compact->mapped_end;
+    bool has_work = log->count > 0 && eligible_segment(compact, compact->mapped_end);
     if (!has_work) {
         io_free(log->io, compact);
         *ret_compact = NULL;
         return PYR_OK;
     }
-    err = segment_keymap_init(&compact->rewrite.map, log->io, options->map_bytes, options->seed);
+    err = offset_map_init(&compact->rewrite.map, log->io, options->map_bytes, options->seed);
     if (err != PYR_OK) {
         io_free(log->io, compact);
-        return err_set(reterr, err, "no memory for the keys of '%s'", log->folder);
+        return err_set(reterr, err, "no memory for the keys of '%s'", log->dir);
     }
-    ASSERT(compact->phase == PHASE_LEARN);
+    ASSERT(compact->phase == PHASE_BUILD_MAP);
     log->is_compacting = true;
     *ret_compact = compact;
     return PYR_OK;
@@ -764,7 +762,7 @@ enum pyr_err segment_compact_error(const struct segment_compact *compact, struct
 {
     ASSERT(compact->log->is_compacting);
 
-    segment_give_error(reterr, &compact->error);
+    segment_copy_error(reterr, &compact->error);
     return compact->err;
 }
 
@@ -779,7 +777,7 @@ void segment_compact_destroy(struct segment_compact *compact)
     release_group(compact);
     ASSERT(!compact->has_view);
     ASSERT(compact->group.count == 0);
-    segment_destroy(compact->io, compact->group.fresh);
+    segment_destroy(compact->io, compact->group.output);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);

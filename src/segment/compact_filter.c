@@ -9,7 +9,9 @@
 
 /* -- Scratch -- */
 
-static enum pyr_err need(struct segment_rewrite *rewrite, struct bytes_mut *scratch, size_t count)
+static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
+                                   struct bytes_mut *scratch,
+                                   size_t count)
 {
     ASSERT(rewrite->io);
 
@@ -30,12 +32,12 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 {
     ASSERT(!rewrite->map.rows || rewrite->io);
 
-    segment_keymap_deinit(&rewrite->map);
+    offset_map_deinit(&rewrite->map);
     if (rewrite->io) {
-        io_free(rewrite->io, rewrite->unpacked.data);
+        io_free(rewrite->io, rewrite->decompressed.data);
         io_free(rewrite->io, rewrite->workspace.data);
         io_free(rewrite->io, rewrite->built.data);
-        io_free(rewrite->io, rewrite->packed.data);
+        io_free(rewrite->io, rewrite->compressed.data);
     }
     *rewrite = (struct segment_rewrite){0};
 }
@@ -43,11 +45,11 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 /* -- Decoding -- */
 
 /* Decompress the batch's records. Clears *@ret_is_readable if they cannot be decoded. */
-static enum pyr_err unpack(struct segment_rewrite *rewrite,
-                           struct bytes data,
-                           const struct batch_header *header,
-                           struct bytes *ret_records,
-                           bool *ret_is_readable)
+static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
+                                       struct bytes data,
+                                       const struct batch_header *header,
+                                       struct bytes *ret_records,
+                                       bool *ret_is_readable)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
 
@@ -60,56 +62,56 @@ static enum pyr_err unpack(struct segment_rewrite *rewrite,
         return PYR_OK;
     }
     *ret_is_readable = compress_is_built_in(codec) &&
-                       compress_unpacked_bytes_max(codec, packed, &count, NULL) == PYR_OK;
+                       compress_decoded_bytes_max(codec, packed, &count, NULL) == PYR_OK;
     if (!*ret_is_readable) {
         return PYR_OK;
     }
-    enum pyr_err err = need(rewrite, &rewrite->unpacked, count);
+    enum pyr_err err = ensure_scratch(rewrite, &rewrite->decompressed, count);
     if (err == PYR_OK) {
-        err = need(rewrite, &rewrite->workspace, compress_unpack_workspace_bytes(codec));
+        err = ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec));
     }
     if (err != PYR_OK) {
         return err;
     }
     size_t got = 0;
-    *ret_is_readable =
-        compress_unpack(codec, packed, rewrite->workspace, rewrite->unpacked, &got, NULL) == PYR_OK;
-    *ret_records = (struct bytes){.data = rewrite->unpacked.data, .count = got};
+    *ret_is_readable = compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed,
+                                       &got, NULL) == PYR_OK;
+    *ret_records = (struct bytes){.data = rewrite->decompressed.data, .count = got};
     return PYR_OK;
 }
 
-static bool is_walkable(const struct batch_header *header, struct bytes records)
+static bool records_are_valid(const struct batch_header *header, struct bytes records)
 {
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, header, records);
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, header, records);
+    while (record_iter_next(&walk, &view)) {
     }
-    return walk_end(&walk, NULL) == PYR_OK;
+    return record_iter_end(&walk, NULL) == PYR_OK;
 }
 
-enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
-                                  struct bytes data,
-                                  struct batch_header *ret_header,
-                                  struct bytes *ret_records,
-                                  bool *ret_is_whole)
+enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
+                                    struct bytes data,
+                                    struct batch_header *ret_header,
+                                    struct bytes *ret_records,
+                                    bool *ret_must_keep)
 {
     bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
     ASSERT(err == PYR_OK); /* The batch was already verified. */
-    *ret_is_whole = batch_is_control(ret_header) || batch_is_transactional(ret_header);
-    if (*ret_is_whole) {
+    *ret_must_keep = batch_is_control(ret_header) || batch_is_transactional(ret_header);
+    if (*ret_must_keep) {
         return PYR_OK;
     }
-    err = unpack(rewrite, data, ret_header, ret_records, &is_readable);
+    err = decompress_records(rewrite, data, ret_header, ret_records, &is_readable);
     if (err != PYR_OK) {
         return err;
     }
-    is_readable = is_readable && is_walkable(ret_header, *ret_records);
+    is_readable = is_readable && records_are_valid(ret_header, *ret_records);
     if (!is_readable) {
         rewrite->batches_undecodable++;
     }
-    *ret_is_whole = !is_readable;
+    *ret_must_keep = !is_readable;
     return PYR_OK;
 }
 
@@ -123,49 +125,49 @@ static struct bytes producer_key(const struct batch_header *header, uint8_t *mem
 
 /* -- Building the offset map -- */
 
-enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
-                                   struct bytes data,
-                                   bool *ret_is_full)
+enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
+                                      struct bytes data,
+                                      bool *ret_is_full)
 {
     ASSERT(rewrite->map.rows);
 
     struct batch_header header;
     struct bytes records = {0};
-    bool is_whole = false;
+    bool must_keep = false;
     uint8_t memory[sizeof(uint64_t)];
     uint64_t undecodable = rewrite->batches_undecodable;
-    enum pyr_err err = segment_rewrite_open(rewrite, data, &header, &records, &is_whole);
+    enum pyr_err err = segment_rewrite_decode(rewrite, data, &header, &records, &must_keep);
     if (err != PYR_OK) {
         return err;
     }
     rewrite->batches_undecodable = undecodable; /* Counted in the write phase instead. */
-    *ret_is_full = segment_keymap_room(&rewrite->map) < (uint64_t)header.record_count + 1;
+    *ret_is_full = offset_map_space(&rewrite->map) < (uint64_t)header.record_count + 1;
     if (*ret_is_full) {
         return PYR_OK;
     }
     if (header.producer_id >= 0) {
-        segment_keymap_put(&rewrite->map, SEGMENT_KEYMAP_PRODUCER, producer_key(&header, memory),
-                           header.base_offset);
+        offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
+                       header.base_offset);
     }
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    if (is_whole) {
+    if (must_keep) {
         return PYR_OK;
     }
-    walk_init(&walk, &header, records);
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, &header, records);
+    while (record_iter_next(&walk, &view)) {
         if (!record_is_null(view.key)) {
-            segment_keymap_put(&rewrite->map, SEGMENT_KEYMAP_RECORD, view.key, view.offset);
+            offset_map_put(&rewrite->map, OFFSET_MAP_RECORD, view.key, view.offset);
         }
     }
-    ASSERT(walk_end(&walk, NULL) == PYR_OK);
+    ASSERT(record_iter_end(&walk, NULL) == PYR_OK);
     return PYR_OK;
 }
 
 /* -- Rewriting -- */
 
 /* Return whether to keep the record, and count it if it is dropped. */
-static bool stays(struct segment_rewrite *rewrite, const struct record_view *view)
+static bool keep_record(struct segment_rewrite *rewrite, const struct record_view *view)
 {
     ASSERT(rewrite->map.rows);
 
@@ -174,13 +176,14 @@ static bool stays(struct segment_rewrite *rewrite, const struct record_view *vie
         rewrite->records_dropped += !is_needed;
         return is_needed;
     }
-    int64_t newest = segment_keymap_get(&rewrite->map, SEGMENT_KEYMAP_RECORD, view->key);
+    int64_t newest = offset_map_get(&rewrite->map, OFFSET_MAP_RECORD, view->key);
     if (newest > view->offset || (MUTANT(compaction_drops_newest) && newest == view->offset)) {
         rewrite->records_dropped++;
         return false;
     }
-    bool may_go = view->offset < rewrite->purge_horizon && !rewrite->has_passed; /* SEG-13 */
-    if (record_is_null(view->value) && may_go) {
+    bool may_purge =
+        view->offset < rewrite->purge_horizon && !rewrite->has_unfiltered_batch; /* SEG-13 */
+    if (record_is_null(view->value) && may_purge) {
         rewrite->tombstones_dropped++;
         return false;
     }
@@ -195,16 +198,16 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
 {
     ASSERT(rewrite->map.rows);
 
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    enum pyr_err err = need(rewrite, &rewrite->built, BATCH_HEADER_BYTES + records.count);
+    enum pyr_err err = ensure_scratch(rewrite, &rewrite->built, BATCH_HEADER_BYTES + records.count);
     if (err != PYR_OK) {
         return err;
     }
     builder_init_from(builder, rewrite->built, header);
-    walk_init(&walk, header, records);
-    while (walk_next(&walk, &view)) {
-        if (stays(rewrite, &view)) {
+    record_iter_init(&walk, header, records);
+    while (record_iter_next(&walk, &view)) {
+        if (keep_record(rewrite, &view)) {
             err =
                 builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp, NULL);
         }
@@ -225,7 +228,7 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
 {
     ASSERT(builder->record_count < header->record_count || header->record_count == 0);
 
-    struct batch_stamp stamp = {
+    struct batch_identity stamp = {
         .producer_id = header->producer_id,
         .producer_epoch = header->producer_epoch,
         .base_sequence = header->base_sequence,
@@ -239,25 +242,26 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
         *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
         return PYR_OK;
     }
-    size_t room = BATCH_HEADER_BYTES + compress_packed_bytes_max(records.count);
+    size_t space = BATCH_HEADER_BYTES + compress_encoded_bytes_max(records.count);
     size_t count = 0;
-    enum pyr_err err = need(rewrite, &rewrite->packed, room);
+    enum pyr_err err = ensure_scratch(rewrite, &rewrite->compressed, space);
     if (err == PYR_OK) {
-        err = need(rewrite, &rewrite->workspace, compress_pack_workspace_bytes());
+        err = ensure_scratch(rewrite, &rewrite->workspace, compress_encode_workspace_bytes());
     }
     if (err == PYR_OK) {
-        struct bytes_mut out = {.data = rewrite->packed.data + BATCH_HEADER_BYTES,
-                                .count = rewrite->packed.count - BATCH_HEADER_BYTES};
-        err = compress_pack(records, rewrite->workspace, out, &count, NULL);
+        struct bytes_mut out = {.data = rewrite->compressed.data + BATCH_HEADER_BYTES,
+                                .count = rewrite->compressed.count - BATCH_HEADER_BYTES};
+        err = compress_encode(records, rewrite->workspace, out, &count, NULL);
     }
     if (err != PYR_OK) {
         return err;
     }
-    struct bytes_mut batch = {.data = rewrite->packed.data, .count = BATCH_HEADER_BYTES + count};
+    struct bytes_mut batch = {.data = rewrite->compressed.data,
+                              .count = BATCH_HEADER_BYTES + count};
     if (batch.count > BATCH_BYTES_MAX) {
         return PYR_ERR_TOO_LARGE;
     }
-    builder_seal_packed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+    builder_seal_compressed(builder, &stamp, BATCH_CODEC_LZ4, batch);
     *ret_data = (struct bytes){.data = batch.data, .count = batch.count};
     return PYR_OK;
 }
@@ -271,8 +275,8 @@ static bool is_last_of_producer(const struct segment_rewrite *rewrite,
     if (header->producer_id < 0) {
         return false;
     }
-    return segment_keymap_get(&rewrite->map, SEGMENT_KEYMAP_PRODUCER,
-                              producer_key(header, memory)) <= header->base_offset;
+    return offset_map_get(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(header, memory)) <=
+           header->base_offset;
 }
 
 enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
@@ -282,10 +286,10 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     struct batch_header header;
     struct bytes records = {0};
     struct builder builder;
-    bool is_whole = false;
-    enum pyr_err err = segment_rewrite_open(rewrite, data, &header, &records, &is_whole);
-    if (err != PYR_OK || is_whole) {
-        rewrite->has_passed = rewrite->has_passed || !batch_is_control(&header);
+    bool must_keep = false;
+    enum pyr_err err = segment_rewrite_decode(rewrite, data, &header, &records, &must_keep);
+    if (err != PYR_OK || must_keep) {
+        rewrite->has_unfiltered_batch = rewrite->has_unfiltered_batch || !batch_is_control(&header);
         *ret_data = data;
         return err;
     }
@@ -307,7 +311,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         /* The original codec compressed better than ours, so keep the batch unchanged. */
         rewrite->records_dropped = dropped;
         rewrite->tombstones_dropped = tombstones;
-        rewrite->has_passed = true;
+        rewrite->has_unfiltered_batch = true;
         *ret_data = data;
         return PYR_OK;
     }

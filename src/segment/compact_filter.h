@@ -22,33 +22,33 @@
 /* Filter state and scratch buffers. Not thread-safe. */
 struct segment_rewrite {
     struct io *io;
-    struct segment_keymap map;
+    struct offset_map map;
     int64_t purge_horizon;
-    int64_t keyless_end;        /* Drop records without a key below this offset. */
-    bool has_passed;            /* A data batch was kept without examining its keys. */
-    struct bytes_mut unpacked;  /* Decompressed records. */
-    struct bytes_mut workspace; /* Codec workspace. */
-    struct bytes_mut built;     /* The rebuilt batch. */
-    struct bytes_mut packed;    /* The rebuilt batch, compressed. */
+    int64_t keyless_end;           /* Drop records without a key below this offset. */
+    bool has_unfiltered_batch;     /* A data batch was kept without examining its keys. */
+    struct bytes_mut decompressed; /* Decompressed records. */
+    struct bytes_mut workspace;    /* Codec workspace. */
+    struct bytes_mut built;        /* The rebuilt batch. */
+    struct bytes_mut compressed;   /* The rebuilt batch, compressed. */
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
     uint64_t batches_undecodable;
 };
 
 /** Decode the verified batch @data. *@ret_records holds the decompressed records until the next
- * call, unless *@ret_is_whole says that the batch must be kept unchanged. Fails only with
+ * call, unless *@ret_must_keep says that the batch must be kept unchanged. Fails only with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_open(struct segment_rewrite *rewrite,
-                                             struct bytes data,
-                                             struct batch_header *ret_header,
-                                             struct bytes *ret_records,
-                                             bool *ret_is_whole);
+MUST_CHECK enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
+                                               struct bytes data,
+                                               struct batch_header *ret_header,
+                                               struct bytes *ret_records,
+                                               bool *ret_must_keep);
 
 /** Add the keys of the verified batch @data to the offset map. If they might not fit, adds none and
  * sets *@ret_is_full. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_rewrite_learn(struct segment_rewrite *rewrite,
-                                              struct bytes data,
-                                              bool *ret_is_full);
+MUST_CHECK enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
+                                                 struct bytes data,
+                                                 bool *ret_is_full);
 
 /** Filter the verified batch @data. *@ret_data is the original batch, a rebuilt one valid until the
  * next call, or empty. Fails only with PYR_ERR_NO_MEMORY. */

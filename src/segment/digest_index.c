@@ -13,24 +13,24 @@ enum {
 
 /* Consecutive encoded digest entries. */
 struct block {
-    uint8_t data[BLOCK_POINTS * SEGMENT_POINT_BYTES];
+    uint8_t data[BLOCK_POINTS * DIGEST_ENTRY_BYTES];
     uint32_t first;
     uint32_t count;
 };
 
-static int read_bytes(const struct segment_points *points,
+static int read_bytes(const struct digest_index *points,
                       struct bytes_mut span,
                       int64_t position,
                       size_t *ret_count)
 {
     ASSERT(points->digest);
 
-    return points->is_resident
-               ? io_read_resident(points->io, points->digest, span, position, ret_count)
+    return points->is_cache_only
+               ? io_read_hosted(points->io, points->digest, span, position, ret_count)
                : io_read_whole(points->io, points->digest, span, position, ret_count);
 }
 
-static enum pyr_err read_block(const struct segment_points *points,
+static enum pyr_err read_block(const struct digest_index *points,
                                uint32_t first,
                                uint32_t count,
                                struct block *block,
@@ -42,33 +42,33 @@ static enum pyr_err read_block(const struct segment_points *points,
     size_t bytes = 0;
     int number = read_bytes(
         points,
-        (struct bytes_mut){.data = block->data, .count = (size_t)count * SEGMENT_POINT_BYTES},
-        segment_point_position(first), &bytes);
+        (struct bytes_mut){.data = block->data, .count = (size_t)count * DIGEST_ENTRY_BYTES},
+        digest_entry_position(first), &bytes);
     if (number != 0) {
         return err_set_errno(reterr, number, "read %020lld.digest",
                              (long long)points->shape->identity.offset_base);
     }
     block->first = first;
-    block->count = (uint32_t)(bytes / SEGMENT_POINT_BYTES);
+    block->count = (uint32_t)(bytes / DIGEST_ENTRY_BYTES);
     return PYR_OK;
 }
 
 /* Decode the entry in @slot. Return false if it is corrupt or not in @block. */
-static bool block_point(const struct segment_points *points,
+static bool block_entry(const struct digest_index *points,
                         const struct block *block,
                         uint32_t slot,
-                        struct segment_point *ret_point)
+                        struct digest_entry *ret_point)
 {
     ASSERT(block->count <= BLOCK_POINTS);
 
     if (slot < block->first || slot - block->first >= block->count) {
         return false;
     }
-    const uint8_t *data = block->data + (size_t)(slot - block->first) * SEGMENT_POINT_BYTES;
-    return segment_point_get(data, &points->shape->identity, slot, ret_point);
+    const uint8_t *data = block->data + (size_t)(slot - block->first) * DIGEST_ENTRY_BYTES;
+    return digest_entry_get(data, &points->shape->identity, slot, ret_point);
 }
 
-static bool is_before(const struct segment_point *point, enum segment_key key, int64_t value)
+static bool is_before(const struct digest_entry *point, enum segment_key key, int64_t value)
 {
     ASSERT(point->kind != 0);
     ASSERT(key <= SEGMENT_KEY_TIMESTAMP);
@@ -91,18 +91,18 @@ struct search {
     int64_t value;
     uint32_t low;
     uint32_t high;
-    struct segment_point point; /* Last valid entry at or below `low`. */
-    uint32_t slot;              /* Slot of that entry. */
-    struct segment_point
-        behind; /* First valid entry seen at or above `high`, or the segment's end. */
-    uint32_t behind_slot;
+    struct digest_entry point; /* Last valid entry at or below `low`. */
+    uint32_t slot;             /* Slot of that entry. */
+    struct digest_entry
+        after; /* First valid entry seen at or above `high`, or the segment's end. */
+    uint32_t after_slot;
     uint32_t bad_count;
 };
 
-static void consider(struct search *search,
-                     bool is_good,
-                     uint32_t slot,
-                     const struct segment_point *point)
+static void narrow_search(struct search *search,
+                          bool is_good,
+                          uint32_t slot,
+                          const struct digest_entry *point)
 {
     ASSERT(slot > search->low);
     ASSERT(slot < search->high);
@@ -116,20 +116,20 @@ static void consider(struct search *search,
         search->point = *point;
     } else {
         search->high = slot;
-        search->behind = *point;
-        search->behind_slot = slot;
+        search->after = *point;
+        search->after_slot = slot;
     }
 }
 
-static enum pyr_err halve(const struct segment_points *points,
-                          struct search *search,
-                          struct pyr_error *reterr)
+static enum pyr_err bisect(const struct digest_index *points,
+                           struct search *search,
+                           struct pyr_error *reterr)
 {
     ASSERT(search->low < search->high);
     ASSERT(search->slot <= search->low);
 
     struct block block;
-    struct segment_point point;
+    struct digest_entry point;
     while (search->high - search->low > BLOCK_POINTS && search->bad_count <= BAD_POINTS_MAX) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
         enum pyr_err err = read_block(points, middle, PROBE_POINTS, &block, reterr);
@@ -137,11 +137,11 @@ static enum pyr_err halve(const struct segment_points *points,
             return err;
         }
         uint32_t slot = middle;
-        while (slot < middle + PROBE_POINTS && !block_point(points, &block, slot, &point)) {
+        while (slot < middle + PROBE_POINTS && !block_entry(points, &block, slot, &point)) {
             slot++;
         }
         if (slot < middle + PROBE_POINTS) {
-            consider(search, true, slot, &point);
+            narrow_search(search, true, slot, &point);
         } else {
             search->bad_count++;
             search->high = middle; /* Search the lower half; the caller scans forward from there. */
@@ -151,14 +151,14 @@ static enum pyr_err halve(const struct segment_points *points,
 }
 
 /* Bisect down to one block, then scan it. */
-static enum pyr_err search_from(const struct segment_points *points,
+static enum pyr_err search_from(const struct digest_index *points,
                                 struct search *search,
                                 struct pyr_error *reterr)
 {
     ASSERT(search->low < search->high);
     ASSERT(search->bad_count == 0);
 
-    enum pyr_err err = halve(points, search, reterr);
+    enum pyr_err err = bisect(points, search, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -170,9 +170,9 @@ static enum pyr_err search_from(const struct segment_points *points,
         err = read_block(points, first, count, &block, reterr);
     }
     for (uint32_t slot = first; slot < first + block.count && err == PYR_OK; slot++) {
-        struct segment_point point;
-        bool is_good = block_point(points, &block, slot, &point);
-        consider(search, is_good, slot, &point);
+        struct digest_entry point;
+        bool is_good = block_entry(points, &block, slot, &point);
+        narrow_search(search, is_good, slot, &point);
         if (search->high == slot) {
             break;
         }
@@ -184,55 +184,55 @@ static enum pyr_err search_from(const struct segment_points *points,
     return err;
 }
 
-enum pyr_err segment_points_floor(const struct segment_points *points,
-                                  enum segment_key key,
-                                  int64_t value,
-                                  struct segment_stretch *ret_stretch,
-                                  struct pyr_error *reterr)
+enum pyr_err digest_index_floor(const struct digest_index *points,
+                                enum segment_key key,
+                                int64_t value,
+                                struct digest_range *ret_range,
+                                struct pyr_error *reterr)
 {
-    const struct segment_shape *shape = points->shape;
-    ASSERT(shape->point_count > shape->history_count);
+    const struct segment_info *shape = points->shape;
+    ASSERT(shape->entry_count > shape->history_count);
     struct search search = {
         .key = key,
         .value = value,
         .low = shape->history_count,
-        .high = shape->point_count,
+        .high = shape->entry_count,
         .point = shape->start,
         .slot = shape->history_count,
-        .behind = shape->end,
-        .behind_slot = shape->point_count,
+        .after = shape->end,
+        .after_slot = shape->entry_count,
     };
     enum pyr_err err = search_from(points, &search, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(search.slot >= shape->history_count && search.slot < shape->point_count);
-    ASSERT(search.slot < search.behind_slot);
-    *ret_stretch = (struct segment_stretch){
+    ASSERT(search.slot >= shape->history_count && search.slot < shape->entry_count);
+    ASSERT(search.slot < search.after_slot);
+    *ret_range = (struct digest_range){
         .before = search.point,
         .slot = search.slot,
         /* After skipping corrupt entries, the following one may be too far away to use. */
-        .has_behind = search.behind_slot - search.slot <= BAD_POINTS_MAX,
-        .behind = search.behind,
+        .has_after = search.after_slot - search.slot <= BAD_POINTS_MAX,
+        .after = search.after,
     };
     return PYR_OK;
 }
 
 /* Search the block starting at *@slot for the first valid entry at or after @position, and update
  * *@slot. */
-static enum pyr_err look_behind(const struct segment_points *points,
-                                uint32_t position,
-                                uint32_t *slot,
-                                struct segment_point *ret_point,
-                                bool *ret_found,
-                                struct pyr_error *reterr)
+static enum pyr_err scan_block_from(const struct digest_index *points,
+                                    uint32_t position,
+                                    uint32_t *slot,
+                                    struct digest_entry *ret_point,
+                                    bool *ret_found,
+                                    struct pyr_error *reterr)
 {
-    const struct segment_shape *shape = points->shape;
+    const struct segment_info *shape = points->shape;
     ASSERT(*slot > shape->history_count); /* START is stored separately. */
     ASSERT(position <= shape->end.position);
 
     struct block block;
-    uint32_t left = *slot < shape->point_count ? shape->point_count - *slot : 0;
+    uint32_t left = *slot < shape->entry_count ? shape->entry_count - *slot : 0;
     *ret_found = false;
     if (left == 0) {
         return PYR_OK;
@@ -243,48 +243,48 @@ static enum pyr_err look_behind(const struct segment_points *points,
         return err;
     }
     for (uint32_t at = block.first; at < block.first + block.count && !*ret_found; at++) {
-        struct segment_point point;
-        if (block_point(points, &block, at, &point) && point.position >= position) {
+        struct digest_entry point;
+        if (block_entry(points, &block, at, &point) && point.position >= position) {
             *slot = at;
             *ret_point = point;
             *ret_found = true;
         }
     }
     if (!*ret_found && left <= BLOCK_POINTS) {
-        *slot = shape->point_count; /* No more entries. */
+        *slot = shape->entry_count; /* No more entries. */
         *ret_point = shape->end;
         *ret_found = true;
     }
     return PYR_OK;
 }
 
-enum pyr_err segment_points_behind(const struct segment_points *points,
-                                   uint32_t position,
-                                   uint32_t *slot,
-                                   struct segment_point *ret_point,
-                                   struct pyr_error *reterr)
+enum pyr_err digest_index_ceiling(const struct digest_index *points,
+                                  uint32_t position,
+                                  uint32_t *slot,
+                                  struct digest_entry *ret_point,
+                                  struct pyr_error *reterr)
 {
-    const struct segment_shape *shape = points->shape;
+    const struct segment_info *shape = points->shape;
     bool is_found = false;
     uint32_t guess = *slot > GUESS_SLOTS ? *slot - GUESS_SLOTS : 0;
     *slot = guess > shape->history_count ? guess : shape->history_count + 1;
-    enum pyr_err err = look_behind(points, position, slot, ret_point, &is_found, reterr);
+    enum pyr_err err = scan_block_from(points, position, slot, ret_point, &is_found, reterr);
     if (err != PYR_OK || is_found) {
         return err;
     }
-    struct segment_stretch stretch;
-    err = segment_points_floor(points, SEGMENT_KEY_POSITION, position, &stretch, reterr);
+    struct digest_range stretch;
+    err = digest_index_floor(points, SEGMENT_KEY_POSITION, position, &stretch, reterr);
     if (err != PYR_OK) {
         return err;
     }
     *slot = stretch.slot + 1;
-    if (stretch.has_behind) {
-        *ret_point = stretch.behind;
+    if (stretch.has_after) {
+        *ret_point = stretch.after;
         return PYR_OK;
     }
-    err = look_behind(points, position, slot, ret_point, &is_found, reterr);
+    err = scan_block_from(points, position, slot, ret_point, &is_found, reterr);
     if (err == PYR_OK && !is_found) {
-        *slot = shape->point_count;
+        *slot = shape->entry_count;
         *ret_point = shape->end; /* The segment's end is always a valid, if distant, result. */
     }
     return err;
@@ -294,64 +294,64 @@ enum pyr_err segment_points_behind(const struct segment_points *points,
 
 /* State of a sequential scan. */
 struct pass {
-    struct segment_shape shape; /* Counts all entries except `last`. */
-    struct segment_point last;
+    struct segment_info shape; /* Counts all entries except `last`. */
+    struct digest_entry last;
     bool has_last;
-    bool is_over;
+    bool is_done;
     struct segment_restored *restored;
 };
 
-static bool is_in_order(const struct pass *pass, const struct segment_point *point)
+static bool is_in_order(const struct pass *pass, const struct digest_entry *point)
 {
-    ASSERT(!pass->is_over);
+    ASSERT(!pass->is_done);
     ASSERT(point->kind != 0);
 
-    const struct segment_point *before = pass->has_last ? &pass->last : &pass->shape.start;
+    const struct digest_entry *before = pass->has_last ? &pass->last : &pass->shape.start;
     return point->offset >= before->offset && point->position >= before->position &&
            point->epoch >= before->epoch && point->timestamp_max >= before->timestamp_max &&
-           (point->kind & SEGMENT_POINT_START) == 0;
+           (point->kind & DIGEST_ENTRY_START) == 0;
 }
 
-static void pass_point(struct pass *pass,
-                       const struct segment_point *point,
+static void scan_entry(struct pass *pass,
+                       const struct digest_entry *point,
                        int64_t offset_limit,
-                       struct segment_point_visit *visit)
+                       struct digest_visitor *visit)
 {
-    ASSERT(!pass->is_over);
-    ASSERT(pass->restored->is_sound);
+    ASSERT(!pass->is_done);
+    ASSERT(pass->restored->is_valid);
 
     struct segment_restored *restored = pass->restored;
     if (!is_in_order(pass, point)) {
-        restored->is_sound = false;
-        pass->is_over = true;
+        restored->is_valid = false;
+        pass->is_done = true;
         return;
     }
-    if (point->kind & SEGMENT_POINT_END) {
+    if (point->kind & DIGEST_ENTRY_END) {
         restored->has_end = true;
         restored->end = *point;
-        pass->is_over = true;
+        pass->is_done = true;
         return;
     }
     if (point->offset >= offset_limit) {
-        pass->is_over = true;
+        pass->is_done = true;
         return;
     }
     if (pass->has_last) {
-        (void)segment_shape_count(&pass->shape, &pass->last);
+        (void)segment_info_count_entry(&pass->shape, &pass->last);
     }
     pass->last = *point;
     pass->has_last = true;
     if (visit) {
-        visit->take(visit, point);
+        visit->on_entry(visit, point);
     }
 }
 
 /* Read the next block unless @block already contains @slot. */
-static enum pyr_err need_block(const struct segment_points *points,
-                               uint32_t slot,
-                               uint32_t slots,
-                               struct block *block,
-                               struct pyr_error *reterr)
+static enum pyr_err ensure_block(const struct digest_index *points,
+                                 uint32_t slot,
+                                 uint32_t slots,
+                                 struct block *block,
+                                 struct pyr_error *reterr)
 {
     ASSERT(slot < slots);
     if (slot < block->first + block->count) {
@@ -361,15 +361,15 @@ static enum pyr_err need_block(const struct segment_points *points,
     return read_block(points, slot, left > BLOCK_POINTS ? BLOCK_POINTS : left, block, reterr);
 }
 
-enum pyr_err segment_points_restore(const struct segment_points *points,
-                                    int64_t offset_limit,
-                                    struct segment_point_visit *visit,
-                                    struct segment_restored *ret_restored,
-                                    struct pyr_error *reterr)
+enum pyr_err digest_index_restore(const struct digest_index *points,
+                                  int64_t offset_limit,
+                                  struct digest_visitor *visit,
+                                  struct segment_restored *ret_restored,
+                                  struct pyr_error *reterr)
 {
     ASSERT(points->digest);
     ASSERT(offset_limit >= 0);
-    ASSERT(!visit || visit->take);
+    ASSERT(!visit || visit->on_entry);
 
     int64_t bytes = 0;
     int number = io_bytes(points->io, points->digest, &bytes);
@@ -377,37 +377,37 @@ enum pyr_err segment_points_restore(const struct segment_points *points,
         return err_set_errno(reterr, number, "get the size of %020lld.digest",
                              (long long)points->shape->identity.offset_base);
     }
-    struct segment_restored restored = {.shape = *points->shape, .is_sound = true};
-    restored.slots = segment_point_slots(bytes);
+    struct segment_restored restored = {.shape = *points->shape, .is_valid = true};
+    restored.slots = digest_entry_slots(bytes);
     struct pass pass = {.shape = *points->shape, .restored = &restored};
     pass.shape.end = pass.shape.start;
     pass.shape.history_digest = pass.shape.is_cleaned ? 0 : pass.shape.start.digest;
-    pass.shape.point_count = pass.shape.history_count + 1;
+    pass.shape.entry_count = pass.shape.history_count + 1;
     ASSERT(pass.shape.index_count == 0 && pass.shape.time_count == 0);
 
     struct block block = {.count = 0};
-    for (uint32_t slot = pass.shape.point_count; slot < restored.slots && !pass.is_over; slot++) {
-        enum pyr_err err = need_block(points, slot, restored.slots, &block, reterr);
+    for (uint32_t slot = pass.shape.entry_count; slot < restored.slots && !pass.is_done; slot++) {
+        enum pyr_err err = ensure_block(points, slot, restored.slots, &block, reterr);
         if (err != PYR_OK) {
             return err;
         }
-        struct segment_point point;
-        if (!block_point(points, &block, slot, &point)) {
-            restored.is_sound = false;
+        struct digest_entry point;
+        if (!block_entry(points, &block, slot, &point)) {
+            restored.is_valid = false;
             break;
         }
-        pass_point(&pass, &point, offset_limit, visit);
+        scan_entry(&pass, &point, offset_limit, visit);
     }
     if (pass.has_last) {
         pass.shape.end = pass.last;
-        pass.shape.end.kind = SEGMENT_POINT_START;
+        pass.shape.end.kind = DIGEST_ENTRY_START;
         pass.shape.end.batch_delta = 0;
-        pass.shape.is_stride_due = (pass.last.kind & SEGMENT_POINT_STRIDE) != 0;
+        pass.shape.is_stride_due = (pass.last.kind & DIGEST_ENTRY_STRIDE) != 0;
         pass.shape.history_digest = pass.last.digest;
     }
     restored.shape = pass.shape;
     *ret_restored = restored;
     ASSERT(restored.shape.end.offset >= restored.shape.start.offset);
-    ASSERT(restored.shape.point_count > restored.shape.history_count);
+    ASSERT(restored.shape.entry_count > restored.shape.history_count);
     return PYR_OK;
 }

@@ -12,11 +12,11 @@
 #include "segment/chain.h"
 
 /* A segment's open digest index. */
-struct segment_points {
+struct digest_index {
     struct io *io;
     struct io_file *digest;
-    const struct segment_shape *shape;
-    bool is_resident; /* Read only from the page cache, without blocking. */
+    const struct segment_info *shape;
+    bool is_cache_only; /* Read only from the page cache, without blocking. */
 };
 
 /* The field to search by. */
@@ -27,55 +27,55 @@ enum segment_key {
 };
 
 /* The digest entries on either side of a search target. */
-struct segment_stretch {
-    struct segment_point before; /* Last entry before the target, or START. */
-    uint32_t slot;               /* Slot of that entry. */
-    bool has_behind;             /* The search also found the following entry. */
-    struct segment_point behind; /* The following entry, or the segment's end. */
+struct digest_range {
+    struct digest_entry before; /* Last entry before the target, or START. */
+    uint32_t slot;              /* Slot of that entry. */
+    bool has_after;             /* The search also found the following entry. */
+    struct digest_entry after;  /* The following entry, or the segment's end. */
 };
 
 /** Find the entries around @value by @key. Returns PYR_ERR_CORRUPT if too many entries are
  * corrupt. */
-MUST_CHECK enum pyr_err segment_points_floor(const struct segment_points *points,
-                                             enum segment_key key,
-                                             int64_t value,
-                                             struct segment_stretch *ret_stretch,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err digest_index_floor(const struct digest_index *points,
+                                           enum segment_key key,
+                                           int64_t value,
+                                           struct digest_range *ret_range,
+                                           struct pyr_error *reterr);
 
 /** Find the first entry at or after @position, or the segment's end. *@slot is a hint (or 0) and
  * receives the slot found. A hint that is too high yields a later entry. */
-MUST_CHECK enum pyr_err segment_points_behind(const struct segment_points *points,
-                                              uint32_t position,
-                                              uint32_t *slot,
-                                              struct segment_point *ret_point,
-                                              struct pyr_error *reterr);
+MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
+                                             uint32_t position,
+                                             uint32_t *slot,
+                                             struct digest_entry *ret_point,
+                                             struct pyr_error *reterr);
 
-/* Result of segment_points_restore. */
+/* Result of digest_index_restore. */
 struct segment_restored {
     /* Metadata as of the last valid entry before the limit, which is not yet counted. */
-    struct segment_shape shape;
-    uint32_t slots;           /* Slots in the file. */
-    bool is_sound;            /* All entries read were valid and in order. */
-    bool has_end;             /* The file has an END entry. */
-    struct segment_point end; /* The END entry, if any. */
+    struct segment_info shape;
+    uint32_t slots;          /* Slots in the file. */
+    bool is_valid;           /* All entries read were valid and in order. */
+    bool has_end;            /* The file has an END entry. */
+    struct digest_entry end; /* The END entry, if any. */
 };
 
 /* Callback for each entry, in file order. */
-struct segment_point_visit {
-    void (*take)(struct segment_point_visit *visit, const struct segment_point *point);
+struct digest_visitor {
+    void (*on_entry)(struct digest_visitor *visit, const struct digest_entry *point);
 };
 
 /**
  * Restore a segment's metadata by reading its digest entries in order.
  *
  * Stops at the first corrupt entry or the first at or past @offset_limit. Adding the next batch
- * with segment_shape_add regenerates the last entry. @visit, if not NULL, is called for each entry
+ * with segment_info_add_batch regenerates the last entry. @visit, if not NULL, is called for each entry
  * accepted.
  */
-MUST_CHECK enum pyr_err segment_points_restore(const struct segment_points *points,
-                                               int64_t offset_limit,
-                                               struct segment_point_visit *visit,
-                                               struct segment_restored *ret_restored,
-                                               struct pyr_error *reterr);
+MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
+                                             int64_t offset_limit,
+                                             struct digest_visitor *visit,
+                                             struct segment_restored *ret_restored,
+                                             struct pyr_error *reterr);
 
 #endif /* SEGMENT_DIGEST_INDEX_H */

@@ -7,43 +7,43 @@
 #include "base/assert.h"
 #include "io/full_io.h"
 
-enum pyr_err segment_stage_open(struct segment_stage *stage,
+enum pyr_err direct_reader_open(struct direct_reader *reader,
                                 struct segment_view *view,
                                 struct pyr_error *reterr)
 {
-    ASSERT(!stage->file);
+    ASSERT(!reader->file);
     ASSERT(!view->use_mmap);
-    ASSERT(stage->buffer.count % BLOCK_BYTES == 0);
+    ASSERT(reader->buffer.count % BLOCK_BYTES == 0);
 
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, view->folder, view->shape.identity.offset_base, SEGMENT_KIND_LOG,
+    if (!segment_path(path, view->dir, view->info.identity.offset_base, SEGMENT_KIND_LOG,
                       SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", view->folder);
+        return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", view->dir);
     }
-    int number = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &stage->file);
+    int number = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &reader->file);
     if (number == EINVAL) {
-        number = io_open(view->io, path, IO_OPEN_READ, &stage->file);
+        number = io_open(view->io, path, IO_OPEN_READ, &reader->file);
     }
     if (number != 0) {
         return err_set_errno(reterr, number, "open '%s'", path);
     }
-    if (stage->serial != view->serial) {
-        stage->serial = view->serial;
-        stage->count = 0;
+    if (reader->serial != view->serial) {
+        reader->serial = view->serial;
+        reader->count = 0;
     }
-    stage->position_end = view->shape.end.position;
-    view->stage = stage;
+    reader->position_end = view->info.end.position;
+    view->direct_reader = reader;
     return PYR_OK;
 }
 
-void segment_stage_close(struct segment_stage *stage, struct io *io)
+void direct_reader_close(struct direct_reader *reader, struct io *io)
 {
-    io_close(io, stage->file);
-    stage->file = NULL;
+    io_close(io, reader->file);
+    reader->file = NULL;
 }
 
 /* Fill the buffer, starting at the block that contains @position. */
-static int stage_fill(struct segment_stage *stage, struct io *io, int64_t position)
+static int fill_buffer(struct direct_reader *stage, struct io *io, int64_t position)
 {
     ASSERT(stage->file);
     ASSERT(position < stage->position_end);
@@ -65,51 +65,51 @@ static int stage_fill(struct segment_stage *stage, struct io *io, int64_t positi
     return 0;
 }
 
-int segment_stage_read(struct segment_stage *stage,
+int direct_reader_read(struct direct_reader *reader,
                        struct io *io,
                        struct bytes_mut span,
                        int64_t position,
                        size_t *ret_count)
 {
-    ASSERT(stage->file);
+    ASSERT(reader->file);
     ASSERT(position >= 0);
     ASSERT(span.data);
 
     size_t done = 0;
-    while (done < span.count && position + (int64_t)done < stage->position_end) {
+    while (done < span.count && position + (int64_t)done < reader->position_end) {
         int64_t at = position + (int64_t)done;
-        bool is_inside = at >= stage->position && at < stage->position + (int64_t)stage->count;
-        int number = is_inside ? 0 : stage_fill(stage, io, at);
+        bool is_inside = at >= reader->position && at < reader->position + (int64_t)reader->count;
+        int number = is_inside ? 0 : fill_buffer(reader, io, at);
         if (number != 0) {
             return number;
         }
-        if (at >= stage->position + (int64_t)stage->count) {
+        if (at >= reader->position + (int64_t)reader->count) {
             break; /* The file is shorter than expected. */
         }
-        size_t skipped = (size_t)(at - stage->position);
-        size_t count = stage->count - skipped;
+        size_t skipped = (size_t)(at - reader->position);
+        size_t count = reader->count - skipped;
         count = count < span.count - done ? count : span.count - done;
-        memcpy(span.data + done, stage->buffer.data + skipped, count);
+        memcpy(span.data + done, reader->buffer.data + skipped, count);
         done += count;
     }
     *ret_count = done;
     return 0;
 }
 
-enum pyr_err segment_stage_read_once(struct segment_view *view,
-                                     const struct segment_read *want,
-                                     struct bytes_mut stretch,
-                                     struct segment_run *ret_run,
-                                     struct pyr_error *reterr)
+enum pyr_err segment_view_read_uncached(struct segment_view *view,
+                                        const struct segment_read *want,
+                                        struct bytes_mut buffer,
+                                        struct segment_run *ret_run,
+                                        struct pyr_error *reterr)
 {
-    struct segment_stage stage = {.buffer = stretch, .takes_cached = true};
-    ASSERT(!view->stage);
-    ASSERT(stretch.count > 0);
+    struct direct_reader stage = {.buffer = buffer, .uses_page_cache = true};
+    ASSERT(!view->direct_reader);
+    ASSERT(buffer.count > 0);
 
-    bool is_read = !view->use_mmap && segment_stage_open(&stage, view, NULL) == PYR_OK &&
+    bool is_read = !view->use_mmap && direct_reader_open(&stage, view, NULL) == PYR_OK &&
                    segment_view_read(view, want, ret_run, NULL) == PYR_OK;
-    segment_stage_close(&stage, view->io);
-    view->stage = NULL;
+    direct_reader_close(&stage, view->io);
+    view->direct_reader = NULL;
     /* The direct reader opens by name, and the file may have been deleted or replaced since the
      * view opened it. Only errors from the view's own descriptors count. */
     return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);
@@ -125,22 +125,23 @@ static bool is_cached(const struct segment_view *view, int64_t position, size_t 
     if (io_map(view->io, view->handle->log, end, &map) != 0) {
         return false;
     }
-    bool is_resident = io_map_is_resident(view->io, (struct bytes){map + position, count});
+    bool is_hosted = io_map_is_hosted(view->io, (struct bytes){map + position, count});
     io_unmap(view->io, map, end);
-    return is_resident;
+    return is_hosted;
 }
 
-int segment_view_bytes(const struct segment_view *view,
-                       struct bytes_mut span,
-                       int64_t position,
-                       size_t *ret_count)
+int segment_view_read_raw(const struct segment_view *view,
+                          struct bytes_mut span,
+                          int64_t position,
+                          size_t *ret_count)
 {
-    ASSERT(position <= view->shape.end.position);
+    ASSERT(position <= view->info.end.position);
 
-    if (view->stage && !(view->stage->takes_cached && is_cached(view, position, span.count))) {
-        return segment_stage_read(view->stage, view->io, span, position, ret_count);
+    if (view->direct_reader &&
+        !(view->direct_reader->uses_page_cache && is_cached(view, position, span.count))) {
+        return direct_reader_read(view->direct_reader, view->io, span, position, ret_count);
     }
-    return view->is_resident
-               ? io_read_resident(view->io, view->handle->log, span, position, ret_count)
+    return view->is_cache_only
+               ? io_read_hosted(view->io, view->handle->log, span, position, ret_count)
                : io_read_whole(view->io, view->handle->log, span, position, ret_count);
 }

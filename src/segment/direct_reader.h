@@ -17,9 +17,9 @@
 
 /* Extra buffer space that lets one fill serve a read: a block before it and a batch header after
  * it. */
-#define SEGMENT_STAGE_SLACK_BYTES ((size_t)2 * BLOCK_BYTES)
+#define DIRECT_READER_SLACK_BYTES ((size_t)2 * BLOCK_BYTES)
 
-struct segment_stage {
+struct direct_reader {
     struct io_file *file;    /* NULL when closed. */
     struct bytes_mut buffer; /* Block-aligned, in whole blocks. */
     uint64_t serial;         /* Identifies the buffered segment; 0: none. */
@@ -27,39 +27,39 @@ struct segment_stage {
     size_t count;            /* Bytes buffered. */
     int64_t position_end;    /* Never read at or past this position. */
     uint64_t bytes_read;     /* Total read from files. */
-    bool takes_cached;       /* Use the page cache for data that is already there. */
+    bool uses_page_cache;    /* Use the page cache for data that is already there. */
 };
 
-/** Open the .log of @view and route the view's reads through @stage. Blocks. Close with
- * segment_stage_close. Errors as for segment_view_open. */
-MUST_CHECK enum pyr_err segment_stage_open(struct segment_stage *stage,
+/** Open the .log of @view and route the view's reads through @reader. Blocks. Close with
+ * direct_reader_close. Errors as for segment_view_open. */
+MUST_CHECK enum pyr_err direct_reader_open(struct direct_reader *reader,
                                            struct segment_view *view,
                                            struct pyr_error *reterr);
 
 /** Close the file if it is open, keeping the buffered data. Blocks. */
-void segment_stage_close(struct segment_stage *stage, struct io *io);
+void direct_reader_close(struct direct_reader *reader, struct io *io);
 
 /** Read @span at @position. *@ret_count is short only at the end of the data. Blocks. Returns 0 or
  * an errno value. */
-MUST_CHECK int segment_stage_read(struct segment_stage *stage,
+MUST_CHECK int direct_reader_read(struct direct_reader *reader,
                                   struct io *io,
                                   struct bytes_mut span,
                                   int64_t position,
                                   size_t *ret_count);
 
 /** Read like segment_view_read, but without adding to the page cache. Uncached data goes through
- * the block-aligned buffer @stretch. Blocks. */
-MUST_CHECK enum pyr_err segment_stage_read_once(struct segment_view *view,
-                                                const struct segment_read *want,
-                                                struct bytes_mut stretch,
-                                                struct segment_run *ret_run,
-                                                struct pyr_error *reterr);
+ * the block-aligned buffer @buffer. Blocks. */
+MUST_CHECK enum pyr_err segment_view_read_uncached(struct segment_view *view,
+                                                   const struct segment_read *want,
+                                                   struct bytes_mut buffer,
+                                                   struct segment_run *ret_run,
+                                                   struct pyr_error *reterr);
 
 /** Read @span at @position of the view's .log, using direct, cache-only or buffered I/O as the view
  * specifies. Returns 0 or an errno value. */
-MUST_CHECK int segment_view_bytes(const struct segment_view *view,
-                                  struct bytes_mut span,
-                                  int64_t position,
-                                  size_t *ret_count);
+MUST_CHECK int segment_view_read_raw(const struct segment_view *view,
+                                     struct bytes_mut span,
+                                     int64_t position,
+                                     size_t *ret_count);
 
 #endif /* SEGMENT_DIRECT_READER_H */

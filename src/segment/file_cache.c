@@ -16,8 +16,8 @@ static enum pyr_err open_one(struct io *io,
     ASSERT(kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST);
 
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, options->folder, options->offset_base, kind, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", options->folder);
+    if (!segment_path(path, options->dir, options->offset_base, kind, SEGMENT_SUFFIX_NONE)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", options->dir);
     }
     uint32_t flags = IO_OPEN_READ | (options->is_writable ? (uint32_t)IO_OPEN_WRITE : 0);
     int number = io_open(io, path, flags, ret_file);
@@ -118,10 +118,10 @@ void segment_handle_release(struct segment_handle *handle)
 
 /* -- The cache -- */
 
-void segment_files_init(struct segment_files *files, struct io *io, uint32_t handles_max)
+void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_max)
 {
     ASSERT(handles_max > 0);
-    *files = (struct segment_files){
+    *files = (struct file_cache){
         .io = io,
         .handles_max = handles_max,
         .direct_batch_bytes = SEGMENT_DIRECT_BATCH_BYTES,
@@ -129,7 +129,7 @@ void segment_files_init(struct segment_files *files, struct io *io, uint32_t han
     };
 }
 
-void segment_files_deinit(struct segment_files *files)
+void file_cache_deinit(struct file_cache *files)
 {
     ASSERT(!files->lru_last);
     ASSERT(files->handle_count == 0);
@@ -140,7 +140,7 @@ void segment_files_deinit(struct segment_files *files)
     }
 }
 
-uint8_t *segment_files_take_buffer(struct segment_files *files)
+uint8_t *file_cache_acquire_buffer(struct file_cache *files)
 {
     ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
     ASSERT(files->io);
@@ -157,7 +157,7 @@ uint8_t *segment_files_take_buffer(struct segment_files *files)
                         IO_LARGE_PAGE_BYTES);
 }
 
-void segment_files_give_buffer(struct segment_files *files, uint8_t *buffer)
+void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer)
 {
     ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
     ASSERT(files->io);
@@ -169,7 +169,7 @@ void segment_files_give_buffer(struct segment_files *files, uint8_t *buffer)
     io_free(files->io, buffer);
 }
 
-static void list_remove(struct segment_files *files, struct segment *segment)
+static void list_remove(struct file_cache *files, struct segment *segment)
 {
     ASSERT(files->lru_first);
     ASSERT(files->lru_last);
@@ -181,7 +181,7 @@ static void list_remove(struct segment_files *files, struct segment *segment)
     files->handle_count--;
 }
 
-static void list_append(struct segment_files *files, struct segment *segment)
+static void list_append(struct file_cache *files, struct segment *segment)
 {
     ASSERT(!segment->lru_prev);
     ASSERT(files->handle_count < files->handles_max);
@@ -192,10 +192,10 @@ static void list_append(struct segment_files *files, struct segment *segment)
     files->handle_count++;
 }
 
-struct segment_handle *segment_files_get(struct segment_files *files,
-                                         struct segment *segment,
-                                         uint32_t map_bytes,
-                                         bool is_writable)
+struct segment_handle *file_cache_get(struct file_cache *files,
+                                      struct segment *segment,
+                                      uint32_t map_bytes,
+                                      bool is_writable)
 {
     ASSERT(segment->state != SEGMENT_STATE_DELETED);
 
@@ -203,7 +203,7 @@ struct segment_handle *segment_files_get(struct segment_files *files,
     if (!handle || handle->log_map_bytes < map_bytes || (is_writable && !handle->is_writable)) {
         return NULL;
     }
-    if (handle->log_map && handle->log_map_bytes < segment->shape.end.position) {
+    if (handle->log_map && handle->log_map_bytes < segment->info.end.position) {
         return NULL; /* The mapping predates later appends, and mmap has since been disabled. */
     }
     list_remove(files, segment);
@@ -212,18 +212,18 @@ struct segment_handle *segment_files_get(struct segment_files *files,
     return handle;
 }
 
-void segment_files_put(struct segment_files *files,
-                       struct segment *segment,
-                       struct segment_handle *handle)
+void file_cache_put(struct file_cache *files,
+                    struct segment *segment,
+                    struct segment_handle *handle)
 {
     ASSERT(files->handle_count <= files->handles_max);
     ASSERT(segment->state != SEGMENT_STATE_DELETED); /* SEG-5 */
     if (segment->handle == handle) {
         return;
     }
-    segment_files_drop(files, segment);
+    file_cache_evict(files, segment);
     if (files->handle_count == files->handles_max) {
-        segment_files_drop(files, files->lru_first);
+        file_cache_evict(files, files->lru_first);
     }
     segment_handle_acquire(handle);
     segment->handle = handle;
@@ -231,7 +231,7 @@ void segment_files_put(struct segment_files *files,
     ASSERT(files->handle_count <= files->handles_max); /* SEG-5 */
 }
 
-void segment_files_drop(struct segment_files *files, struct segment *segment)
+void file_cache_evict(struct file_cache *files, struct segment *segment)
 {
     ASSERT(!segment->handle || files->handle_count > 0);
 

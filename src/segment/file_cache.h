@@ -32,7 +32,7 @@ struct segment_handle {
 };
 
 /* The handle cache and the pool of direct I/O buffers. */
-struct segment_files {
+struct file_cache {
     struct io *io;
     uint32_t handles_max; /* Each handle uses two file descriptors. */
     uint32_t handle_count;
@@ -45,17 +45,17 @@ struct segment_files {
 };
 
 struct segment_handle_options {
-    const char *folder;
+    const char *dir;
     int64_t offset_base;
     bool is_writable;
     bool use_mmap;
 };
 
 /** Set up @files for at most @handles_max handles. */
-void segment_files_init(struct segment_files *files, struct io *io, uint32_t handles_max);
+void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_max);
 
 /** Free the buffers of @files. All logs that used it must be closed. */
-void segment_files_deinit(struct segment_files *files);
+void file_cache_deinit(struct file_cache *files);
 
 /** Open a segment's files; release them with segment_handle_release. Blocks; any thread.
  * PYR_ERR_NOT_FOUND means that the segment was deleted meanwhile and must be looked up again. */
@@ -65,11 +65,11 @@ MUST_CHECK enum pyr_err segment_handle_open(struct io *io,
                                             struct pyr_error *reterr);
 
 /** Return a direct I/O buffer, or NULL if out of memory. Release it with
- * segment_files_give_buffer. */
-uint8_t *segment_files_take_buffer(struct segment_files *files);
+ * file_cache_release_buffer. */
+uint8_t *file_cache_acquire_buffer(struct file_cache *files);
 
 /** Return @buffer (may be NULL) to the pool. */
-void segment_files_give_buffer(struct segment_files *files, uint8_t *buffer);
+void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer);
 
 /** Add a reference to @handle. Thread-safe. */
 void segment_handle_acquire(struct segment_handle *handle);
@@ -80,17 +80,17 @@ void segment_handle_release(struct segment_handle *handle);
 
 /** Return a new reference to the cached handle of @segment, or NULL if none is cached, it maps
  * fewer than @map_bytes, or @is_writable is set and it is read-only. */
-struct segment_handle *segment_files_get(struct segment_files *files,
-                                         struct segment *segment,
-                                         uint32_t map_bytes,
-                                         bool is_writable);
+struct segment_handle *file_cache_get(struct file_cache *files,
+                                      struct segment *segment,
+                                      uint32_t map_bytes,
+                                      bool is_writable);
 
 /** Cache @handle for @segment, evicting the oldest if full. The cache takes its own reference. */
-void segment_files_put(struct segment_files *files,
-                       struct segment *segment,
-                       struct segment_handle *handle);
+void file_cache_put(struct file_cache *files,
+                    struct segment *segment,
+                    struct segment_handle *handle);
 
 /** Evict the handle of @segment, if cached. */
-void segment_files_drop(struct segment_files *files, struct segment *segment);
+void file_cache_evict(struct file_cache *files, struct segment *segment);
 
 #endif /* SEGMENT_FILE_CACHE_H */

@@ -10,7 +10,7 @@
 #include "segment/digest_index.h"
 #include "segment/read.h"
 
-static bool find_in(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset)
+static bool find_in_batches(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset)
 {
     size_t used = 0;
     while (used < data.count) {
@@ -28,17 +28,17 @@ static bool find_in(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset
     return false;
 }
 
-static enum pyr_err find_time(struct segment_view *view,
-                              struct segment_cursor *cursor,
-                              struct bytes_mut *buffer,
-                              int64_t timestamp_ms,
-                              int64_t *ret_offset,
-                              struct pyr_error *reterr)
+static enum pyr_err scan_for_timestamp(struct segment_view *view,
+                                       struct segment_cursor *cursor,
+                                       struct bytes_mut *buffer,
+                                       int64_t timestamp_ms,
+                                       int64_t *ret_offset,
+                                       struct pyr_error *reterr)
 {
     ASSERT(cursor->serial == view->serial);
 
-    int64_t offset = cursor->point.offset;
-    while (offset < view->shape.end.offset) {
+    int64_t offset = cursor->entry.offset;
+    while (offset < view->info.end.offset) {
         struct segment_run run = {0};
         struct segment_read want = {
             .offset = offset,
@@ -57,7 +57,7 @@ static enum pyr_err find_time(struct segment_view *view,
         if (err != PYR_OK) {
             return err;
         }
-        bool is_found = find_in(run.data, timestamp_ms, ret_offset);
+        bool is_found = find_in_batches(run.data, timestamp_ms, ret_offset);
         segment_handle_release(run.handle);
         if (is_found) {
             return PYR_OK;
@@ -77,23 +77,23 @@ enum pyr_err segment_view_find_time(struct segment_view *view,
 
     struct segment_cursor cursor = {.serial = view->serial};
     struct bytes_mut buffer = {0};
-    struct segment_stretch stretch;
+    struct digest_range range;
     enum pyr_err err = segment_view_open(view, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(view->handle);
-    struct segment_points points = {.io = view->io,
-                                    .digest = view->handle->digest,
-                                    .shape = &view->shape};
-    err = segment_points_floor(&points, SEGMENT_KEY_TIMESTAMP, timestamp_ms, &stretch, reterr);
+    struct digest_index points = {.io = view->io,
+                                  .digest = view->handle->digest,
+                                  .shape = &view->info};
+    err = digest_index_floor(&points, SEGMENT_KEY_TIMESTAMP, timestamp_ms, &range, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    cursor.point = stretch.before;
-    cursor.slot = stretch.slot;
-    ASSERT(cursor.point.offset >= view->shape.identity.offset_base);
-    err = find_time(view, &cursor, &buffer, timestamp_ms, ret_offset, reterr);
+    cursor.entry = range.before;
+    cursor.slot = range.slot;
+    ASSERT(cursor.entry.offset >= view->info.identity.offset_base);
+    err = scan_for_timestamp(view, &cursor, &buffer, timestamp_ms, ret_offset, reterr);
     io_free(view->io, buffer.data);
     return err;
 }

@@ -14,8 +14,8 @@
 
 enum {
     MAGIC_BYTES = 8,
-    HEADER_CHECK_AT = 60,
-    POINT_CHECK_AT = 56,
+    HEADER_CRC_AT = 60,
+    ENTRY_CRC_AT = 56,
     STEP_BYTES = 36,
     SEED_BYTES = 28,
     BASE64_TEXT_BYTES = 22, /* 16 bytes without padding. */
@@ -23,11 +23,11 @@ enum {
     HEX_DIGITS = 2 * LOG_ID_BYTES,
 };
 
-ASSERT_STATIC(HEADER_CHECK_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES,
+ASSERT_STATIC(HEADER_CRC_AT + 4 == SEGMENT_DIGEST_HEADER_BYTES,
               "the checksum is the header's last field");
-ASSERT_STATIC((int)SEGMENT_TAIL_AT + 2 * (int)SEGMENT_TAIL_BYTES == (int)SEGMENT_POINTS_AT,
+ASSERT_STATIC((int)SEGMENT_TAIL_AT + 2 * (int)SEGMENT_TAIL_BYTES == (int)DIGEST_ENTRIES_AT,
               "the copies fill the gap");
-ASSERT_STATIC(POINT_CHECK_AT + 4 == SEGMENT_POINT_BYTES, "the checksum is the entry's last field");
+ASSERT_STATIC(ENTRY_CRC_AT + 4 == DIGEST_ENTRY_BYTES, "the checksum is the entry's last field");
 
 static const char *const kind_text[SEGMENT_KIND_COUNT] = {
     [SEGMENT_KIND_LOG] = ".log",
@@ -49,7 +49,7 @@ static const char base64_digits[] =
 /* -- Names -- */
 
 bool segment_path(char *path,
-                  const char *folder,
+                  const char *dir,
                   int64_t offset_base,
                   enum segment_kind kind,
                   enum segment_suffix suffix)
@@ -59,7 +59,7 @@ bool segment_path(char *path,
     ASSERT(suffix < SEGMENT_SUFFIX_COUNT);
 
     char name[PATH_BYTES_MAX];
-    int count = snprintf(name, sizeof name, "%s/%020" PRId64 "%s%s", folder, offset_base,
+    int count = snprintf(name, sizeof name, "%s/%020" PRId64 "%s%s", dir, offset_base,
                          kind_text[kind], suffix_text[suffix]);
     if (count < 0 || count >= PATH_BYTES_MAX) {
         return false;
@@ -68,10 +68,10 @@ bool segment_path(char *path,
     return true;
 }
 
-bool segment_path_join(char *path, const char *folder, const char *name)
+bool segment_path_join(char *path, const char *dir, const char *name)
 {
     char joined[PATH_BYTES_MAX];
-    int count = snprintf(joined, sizeof joined, "%s/%s", folder, name);
+    int count = snprintf(joined, sizeof joined, "%s/%s", dir, name);
     ASSERT(count > 0);
     if (count >= PATH_BYTES_MAX) {
         return false;
@@ -110,9 +110,9 @@ static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_va
 }
 
 /* Parse a file name's extension and optional suffix. */
-static bool parse_tail(struct bytes tail,
-                       enum segment_kind *ret_kind,
-                       enum segment_suffix *ret_suffix)
+static bool parse_extension(struct bytes tail,
+                            enum segment_kind *ret_kind,
+                            enum segment_suffix *ret_suffix)
 {
     for (int index = 0; index < SEGMENT_KIND_COUNT * SEGMENT_SUFFIX_COUNT; index++) {
         enum segment_kind kind = (enum segment_kind)(index / SEGMENT_SUFFIX_COUNT);
@@ -143,7 +143,7 @@ bool segment_name_parse(const char *name,
     if (text.data != (const uint8_t *)name + SEGMENT_NAME_DIGITS) {
         return false;
     }
-    if (!parse_tail(text, ret_kind, ret_suffix)) {
+    if (!parse_extension(text, ret_kind, ret_suffix)) {
         return false;
     }
     *ret_offset_base = offset_base;
@@ -152,7 +152,7 @@ bool segment_name_parse(const char *name,
 
 /* -- Digest file -- */
 
-uint64_t segment_digest_next(uint64_t digest, const struct segment_step *step)
+uint64_t segment_digest_next(uint64_t digest, const struct digest_input *step)
 {
     ASSERT(step->offset_base >= 0);
     ASSERT(step->bytes > 0);
@@ -176,12 +176,12 @@ void segment_digest_header_put(uint8_t *data, const struct segment_digest_header
     memcpy(data, DIGEST_MAGIC, MAGIC_BYTES);
     put_le16(data + 8, DIGEST_VERSION);
     put_le16(data + 10, header->is_cleaned ? DIGEST_FLAG_CLEANED : 0);
-    put_le32(data + 12, SEGMENT_POINT_BYTES);
+    put_le32(data + 12, DIGEST_ENTRY_BYTES);
     memcpy(data + 16, header->identity.log.value, LOG_ID_BYTES);
     put_le64(data + 32, (uint64_t)header->identity.offset_base);
     put_le32(data + 40, header->history_count);
-    put_le32(data + HEADER_CHECK_AT,
-             checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CHECK_AT}));
+    put_le32(data + HEADER_CRC_AT,
+             checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CRC_AT}));
 }
 
 enum pyr_err segment_digest_header_get(const uint8_t *data,
@@ -190,11 +190,11 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
 {
     ASSERT(identity->offset_base >= 0);
 
-    uint32_t check = checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CHECK_AT});
-    if (check != get_le32(data + HEADER_CHECK_AT) || memcmp(data, DIGEST_MAGIC, MAGIC_BYTES) != 0) {
+    uint32_t check = checksum_crc32c(0, (struct bytes){.data = data, .count = HEADER_CRC_AT});
+    if (check != get_le32(data + HEADER_CRC_AT) || memcmp(data, DIGEST_MAGIC, MAGIC_BYTES) != 0) {
         return PYR_ERR_CORRUPT;
     }
-    if (get_le16(data + 8) != DIGEST_VERSION || get_le32(data + 12) != SEGMENT_POINT_BYTES) {
+    if (get_le16(data + 8) != DIGEST_VERSION || get_le32(data + 12) != DIGEST_ENTRY_BYTES) {
         return PYR_ERR_VERSION;
     }
     if (memcmp(data + 16, identity->log.value, LOG_ID_BYTES) != 0 ||
@@ -210,9 +210,9 @@ enum pyr_err segment_digest_header_get(const uint8_t *data,
 }
 
 /* Seeded with the log id, base offset and slot, to detect misplaced entries. */
-static uint32_t point_check(const uint8_t *data,
-                            const struct segment_identity *identity,
-                            uint32_t slot)
+static uint32_t entry_checksum(const uint8_t *data,
+                               const struct segment_identity *identity,
+                               uint32_t slot)
 {
     ASSERT(identity->offset_base >= 0);
 
@@ -222,13 +222,13 @@ static uint32_t point_check(const uint8_t *data,
     put_le64(seed + 16, (uint64_t)identity->offset_base);
     put_le32(seed + 24, slot);
     uint32_t crc = checksum_crc32c(0, (struct bytes){.data = seed, .count = sizeof seed});
-    return checksum_crc32c(crc, (struct bytes){.data = data, .count = POINT_CHECK_AT});
+    return checksum_crc32c(crc, (struct bytes){.data = data, .count = ENTRY_CRC_AT});
 }
 
-void segment_point_put(uint8_t *data,
-                       const struct segment_identity *identity,
-                       uint32_t slot,
-                       const struct segment_point *point)
+void digest_entry_put(uint8_t *data,
+                      const struct segment_identity *identity,
+                      uint32_t slot,
+                      const struct digest_entry *point)
 {
     ASSERT(point->position <= SEGMENT_BYTES_MAX);
     ASSERT(point->timestamp_offset <= INT32_MAX);
@@ -236,7 +236,7 @@ void segment_point_put(uint8_t *data,
     ASSERT(point->offset >= identity->offset_base);
     ASSERT(point->kind != 0);
 
-    memset(data, 0, SEGMENT_POINT_BYTES);
+    memset(data, 0, DIGEST_ENTRY_BYTES);
     put_le64(data, (uint64_t)point->offset);
     put_le64(data + 8, point->digest);
     put_le64(data + 16, (uint64_t)point->timestamp_max);
@@ -247,11 +247,11 @@ void segment_point_put(uint8_t *data,
     put_le32(data + 44, point->batch_delta);
     put_le16(data + 48, point->kind);
     put_le32(data + 52, (uint32_t)point->batch_epoch);
-    put_le32(data + POINT_CHECK_AT, point_check(data, identity, slot));
+    put_le32(data + ENTRY_CRC_AT, entry_checksum(data, identity, slot));
 }
 
 /* Return whether the entry's fields are in range for a segment at @offset_base. */
-static bool is_point_possible(const struct segment_point *point, int64_t offset_base)
+static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_base)
 {
     if (point->kind == 0 || point->offset < offset_base || point->epoch < -1 ||
         point->position > SEGMENT_BYTES_MAX || point->timestamp_offset > INT32_MAX) {
@@ -259,19 +259,19 @@ static bool is_point_possible(const struct segment_point *point, int64_t offset_
     }
     int64_t relative = point->offset - offset_base;
     ASSERT(relative >= 0);
-    bool has_batch = (point->kind & SEGMENT_POINT_INDEX) != 0;
+    bool has_batch = (point->kind & DIGEST_ENTRY_INDEX) != 0;
     return !has_batch || relative <= (int64_t)INT32_MAX - point->batch_delta;
 }
 
-bool segment_point_get(const uint8_t *data,
-                       const struct segment_identity *identity,
-                       uint32_t slot,
-                       struct segment_point *ret_point)
+bool digest_entry_get(const uint8_t *data,
+                      const struct segment_identity *identity,
+                      uint32_t slot,
+                      struct digest_entry *ret_point)
 {
-    if (get_le32(data + POINT_CHECK_AT) != point_check(data, identity, slot)) {
+    if (get_le32(data + ENTRY_CRC_AT) != entry_checksum(data, identity, slot)) {
         return false; /* SEG-1 */
     }
-    *ret_point = (struct segment_point){
+    *ret_point = (struct digest_entry){
         .offset = (int64_t)get_le64(data),
         .digest = get_le64(data + 8),
         .timestamp_max = (int64_t)get_le64(data + 16),
@@ -283,49 +283,49 @@ bool segment_point_get(const uint8_t *data,
         .kind = get_le16(data + 48),
         .batch_epoch = (int32_t)get_le32(data + 52),
     };
-    return is_point_possible(ret_point, identity->offset_base);
+    return entry_is_in_range(ret_point, identity->offset_base);
 }
 
-int64_t segment_point_position(uint32_t slot)
+int64_t digest_entry_position(uint32_t slot)
 {
     ASSERT(slot < UINT32_MAX);
 
     if (slot == 0) {
         return SEGMENT_DIGEST_HEADER_BYTES;
     }
-    return SEGMENT_POINTS_AT + (int64_t)(slot - 1) * SEGMENT_POINT_BYTES;
+    return DIGEST_ENTRIES_AT + (int64_t)(slot - 1) * DIGEST_ENTRY_BYTES;
 }
 
-uint32_t segment_point_slots(int64_t bytes)
+uint32_t digest_entry_slots(int64_t bytes)
 {
     ASSERT(bytes >= 0);
 
-    if (bytes < SEGMENT_DIGEST_HEADER_BYTES + SEGMENT_POINT_BYTES) {
+    if (bytes < SEGMENT_DIGEST_HEADER_BYTES + DIGEST_ENTRY_BYTES) {
         return 0;
     }
-    if (bytes < SEGMENT_POINTS_AT) {
+    if (bytes < DIGEST_ENTRIES_AT) {
         return 1;
     }
-    int64_t slots = 1 + (bytes - SEGMENT_POINTS_AT) / SEGMENT_POINT_BYTES;
+    int64_t slots = 1 + (bytes - DIGEST_ENTRIES_AT) / DIGEST_ENTRY_BYTES;
     ASSERT(slots >= 1);
     return slots > UINT32_MAX ? UINT32_MAX : (uint32_t)slots;
 }
 
 /* -- Kafka's index files -- */
 
-void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct segment_point *point)
+void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct digest_entry *point)
 {
     ASSERT(offset_base >= 0);
 
     int64_t relative = point->offset + point->batch_delta - offset_base;
     ASSERT(relative >= 0 && relative <= INT32_MAX);
-    ASSERT(point->kind & SEGMENT_POINT_INDEX);
+    ASSERT(point->kind & DIGEST_ENTRY_INDEX);
 
     put_be32(data, (uint32_t)relative);
     put_be32(data + 4, point->position);
 }
 
-void segment_time_entry_put(uint8_t *data, const struct segment_point *point)
+void segment_time_entry_put(uint8_t *data, const struct digest_entry *point)
 {
     ASSERT(point->timestamp_offset <= INT32_MAX);
     ASSERT(point->timestamp_max != INT64_MIN);
@@ -377,9 +377,9 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
     }
     int count = snprintf(text, SEGMENT_METADATA_BYTES_MAX, "version: 0\ntopic_id: %s\nlog_id: %s\n",
                          topic_text, log_text);
-    if (metadata->stay > 0) {
+    if (metadata->assignment_epoch > 0) {
         count += snprintf(text + count, SEGMENT_METADATA_BYTES_MAX - (size_t)count,
-                          "stay: %" PRIu32 "\n", metadata->stay);
+                          "stay: %" PRIu32 "\n", metadata->assignment_epoch);
     }
     ASSERT(count > 0 && count < SEGMENT_METADATA_BYTES_MAX);
     return (size_t)count;
@@ -419,11 +419,11 @@ static bool log_id_get(struct bytes text, struct log_id *ret_log)
     }
     for (size_t index = 0; index < HEX_DIGITS; index++) {
         uint8_t digit = text.data[index];
-        bool is_letter = digit >= 'a' && digit <= 'f';
-        if (!is_letter && !is_digit((char)digit)) {
+        bool is_msg = digit >= 'a' && digit <= 'f';
+        if (!is_msg && !is_digit((char)digit)) {
             return false;
         }
-        int value = is_letter ? digit - 'a' + DECIMAL : digit - '0';
+        int value = is_msg ? digit - 'a' + DECIMAL : digit - '0';
         log.value[index / 2] = (uint8_t)(log.value[index / 2] << 4 | value);
     }
     *ret_log = log;
@@ -462,7 +462,7 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
                      stay > UINT32_MAX)) {
         return PYR_ERR_CORRUPT;
     }
-    metadata.stay = (uint32_t)stay;
+    metadata.assignment_epoch = (uint32_t)stay;
     *ret_metadata = metadata;
     return PYR_OK;
 }

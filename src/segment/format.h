@@ -28,7 +28,7 @@
  *   32  8  base offset            36  4  epoch of the previous batch, or -1
  *   40  4  history entry count    40  4  relative offset of the maximum timestamp
  *   44 16  zero                   44  4  last offset of the next batch, minus offset
- *   60  4  CRC32C of 0..59        48  2  kind: enum segment_point_kind bits
+ *   60  4  CRC32C of 0..59        48  2  kind: enum digest_entry_kind bits
  *                                 50  2  zero
  *                                 52  4  epoch of the next batch (START, END: previous)
  *                                 56  4  CRC32C of 0..55, seeded as in SEG-1
@@ -58,10 +58,10 @@ enum {
     SEGMENT_INDEX_ENTRY_BYTES = 8,
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
-    SEGMENT_POINT_BYTES = 60,
+    DIGEST_ENTRY_BYTES = 60,
     SEGMENT_TAIL_AT = 4096,    /* Position of the two tail block copies. */
     SEGMENT_TAIL_BYTES = 8192, /* Size of each copy. */
-    SEGMENT_POINTS_AT = 20480, /* Position of the second and later entries. */
+    DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */
     SEGMENT_METADATA_BYTES_MAX = 256,
     SEGMENT_NAME_DIGITS = 20,
     SEGMENT_EPOCH_ROW_BYTES_MAX = 34, /* Two numbers, a space and a newline, with slack. */
@@ -75,7 +75,7 @@ enum {
 #define SEGMENT_PREPARED_FILE_NAME "next.prepared"
 #define SEGMENT_QUARANTINE_NAME    "quarantine"
 #define SEGMENT_DELETED_FILE_NAME  "deleted.state" /* See partition/cleanup/trash.h. */
-#define SEGMENT_FOLD_FILE_NAME     "fold"          /* See partition/state/state.h. */
+#define SEGMENT_STATE_FILE_NAME    "fold"          /* See partition/state/state.h. */
 #define SEGMENT_TABLE_FILE_NAME    "table"         /* See kv/snapshot_format.h. */
 #define SEGMENT_NEW_SUFFIX         ".new"          /* Temporary file, before its atomic rename. */
 
@@ -98,17 +98,17 @@ enum segment_suffix {
 };
 
 /* Flags that say why a digest entry was written. */
-enum segment_point_kind {
-    SEGMENT_POINT_INDEX = 1 << 0,  /* The .index has an entry for the batch that starts here. */
-    SEGMENT_POINT_EPOCH = 1 << 1,  /* The batch that starts here is the first of its epoch. */
-    SEGMENT_POINT_STRIDE = 1 << 2, /* First batch end at or past a multiple of the stride. */
-    SEGMENT_POINT_START = 1 << 3,  /* First entry of the segment. */
-    SEGMENT_POINT_END = 1 << 4,    /* Last entry of a sealed segment. */
+enum digest_entry_kind {
+    DIGEST_ENTRY_INDEX = 1 << 0,  /* The .index has an entry for the batch that starts here. */
+    DIGEST_ENTRY_EPOCH = 1 << 1,  /* The batch that starts here is the first of its epoch. */
+    DIGEST_ENTRY_STRIDE = 1 << 2, /* First batch end at or past a multiple of the stride. */
+    DIGEST_ENTRY_START = 1 << 3,  /* First entry of the segment. */
+    DIGEST_ENTRY_END = 1 << 4,    /* Last entry of a sealed segment. */
 };
 
 /* A digest index entry: the log's state at a batch boundary, from which the next batch can be
  * verified. */
-struct segment_point {
+struct digest_entry {
     int64_t offset;            /* Offset of the next record. */
     uint64_t digest;           /* Covers all earlier batches. */
     int64_t timestamp_max;     /* Milliseconds; INT64_MIN if no batch yet. */
@@ -119,7 +119,7 @@ struct segment_point {
     /* Last offset of the next batch, minus `offset`. For END, the number of .index entries. */
     uint32_t batch_delta;
     int32_t batch_epoch; /* Epoch of the next batch. For START and END, equal to `epoch`. */
-    uint16_t kind;       /* Bits of enum segment_point_kind. */
+    uint16_t kind;       /* Bits of enum digest_entry_kind. */
 };
 
 /* Identifies a segment; included in its checksums. */
@@ -136,7 +136,7 @@ struct segment_digest_header {
 };
 
 /* A batch's input to the running digest: its CRC and the fields that the CRC does not cover. */
-struct segment_step {
+struct digest_input {
     struct log_id log;
     int64_t offset_base;
     int32_t epoch;
@@ -147,8 +147,8 @@ struct segment_step {
 /* Contents of partition.metadata. */
 struct segment_metadata {
     struct log_id log;
-    struct log_id topic; /* Kafka's topic id. */
-    uint32_t stay;       /* Assignment epoch; see base/node_id.h. */
+    struct log_id topic;       /* Kafka's topic id. */
+    uint32_t assignment_epoch; /* Assignment epoch; see base/node_id.h. */
 };
 
 /* One row of leader-epoch-checkpoint. */
@@ -160,13 +160,13 @@ struct segment_epoch {
 /** Format the path of a segment file into @path (PATH_BYTES_MAX bytes). Returns false if it does
  * not fit. */
 MUST_CHECK bool segment_path(char *path,
-                             const char *folder,
+                             const char *dir,
                              int64_t offset_base,
                              enum segment_kind kind,
                              enum segment_suffix suffix);
 
-/** Join @folder and @name into @path (PATH_BYTES_MAX bytes). Returns false if it does not fit. */
-MUST_CHECK bool segment_path_join(char *path, const char *folder, const char *name);
+/** Join @dir and @name into @path (PATH_BYTES_MAX bytes). Returns false if it does not fit. */
+MUST_CHECK bool segment_path_join(char *path, const char *dir, const char *name);
 
 /** Parse a segment file name. Returns false if @name is not one. */
 MUST_CHECK bool segment_name_parse(const char *name,
@@ -175,7 +175,7 @@ MUST_CHECK bool segment_name_parse(const char *name,
                                    enum segment_suffix *ret_suffix);
 
 /** Return @digest extended with the batch @step. */
-uint64_t segment_digest_next(uint64_t digest, const struct segment_step *step);
+uint64_t segment_digest_next(uint64_t digest, const struct digest_input *step);
 
 /** Encode @header into SEGMENT_DIGEST_HEADER_BYTES bytes at @data. */
 void segment_digest_header_put(uint8_t *data, const struct segment_digest_header *header);
@@ -186,29 +186,29 @@ MUST_CHECK enum pyr_err segment_digest_header_get(const uint8_t *data,
                                                   const struct segment_identity *identity,
                                                   struct segment_digest_header *ret_header);
 
-/** Encode @point for slot @slot of segment @identity into SEGMENT_POINT_BYTES bytes at @data. */
-void segment_point_put(uint8_t *data,
-                       const struct segment_identity *identity,
-                       uint32_t slot,
-                       const struct segment_point *point);
+/** Encode @point for slot @slot of segment @identity into DIGEST_ENTRY_BYTES bytes at @data. */
+void digest_entry_put(uint8_t *data,
+                      const struct segment_identity *identity,
+                      uint32_t slot,
+                      const struct digest_entry *point);
 
 /** Decode the entry in slot @slot of segment @identity. Returns false if it is invalid (SEG-1). */
-MUST_CHECK bool segment_point_get(const uint8_t *data,
-                                  const struct segment_identity *identity,
-                                  uint32_t slot,
-                                  struct segment_point *ret_point);
+MUST_CHECK bool digest_entry_get(const uint8_t *data,
+                                 const struct segment_identity *identity,
+                                 uint32_t slot,
+                                 struct digest_entry *ret_point);
 
 /** Return the byte position of @slot in a .digest file. */
-int64_t segment_point_position(uint32_t slot);
+int64_t digest_entry_position(uint32_t slot);
 
 /** Return the number of complete slots in a .digest file of @bytes bytes. */
-uint32_t segment_point_slots(int64_t bytes);
+uint32_t digest_entry_slots(int64_t bytes);
 
 /** Encode the .index entry for the batch that starts at @point. */
-void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct segment_point *point);
+void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct digest_entry *point);
 
 /** Encode the .timeindex entry for @point. */
-void segment_time_entry_put(uint8_t *data, const struct segment_point *point);
+void segment_time_entry_put(uint8_t *data, const struct digest_entry *point);
 
 /** Format partition.metadata into @text (SEGMENT_METADATA_BYTES_MAX bytes) and return its
  * length. */

@@ -9,8 +9,8 @@
 
 struct segment_log {
     struct io *io;
-    struct segment_files *files;
-    char *folder;
+    struct file_cache *files;
+    char *dir;
     struct log_id log;
     int64_t bytes_max; /* Maximum segment size. */
     bool is_capped;    /* The configured size exceeded SEGMENT_BYTES_MAX. */
@@ -21,11 +21,11 @@ struct segment_log {
     struct segment **rows; /* Segments in offset order (SEG-7). */
     size_t count;
     size_t capacity;
-    uint64_t serial_last;       /* Last serial number given to a segment. */
-    struct segment_point first; /* The log's end state when it has no segments. */
+    uint64_t serial_last;      /* Last serial number given to a segment. */
+    struct digest_entry first; /* The log's end state when it has no segments. */
     int64_t offset_start;
     struct segment_end synced;
-    uint32_t tail_turn; /* Sequence number of the last tail block copy. */
+    uint32_t tail_sequence; /* Sequence number of the last tail block copy. */
 
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -36,14 +36,14 @@ struct segment_log {
     int64_t retired[SEGMENT_REMOVE_MAX];
     uint32_t retired_count;
 
-    /* Segments from before a reset, deleted once the log start offset reaches left_end. */
-    int64_t *left;
-    size_t left_count;
-    size_t left_capacity;
-    int64_t left_end;
+    /* Segments from before a reset, deleted once the log start offset reaches pre_reset_end. */
+    int64_t *pre_reset;
+    size_t pre_reset_count;
+    size_t pre_reset_capacity;
+    int64_t pre_reset_end;
 
     bool epochs_dirty; /* The epoch file is out of date. */
-    bool folder_dirty; /* The directory needs an fsync. */
+    bool dir_dirty;    /* The directory needs an fsync. */
     bool has_prepared; /* The preallocated file next.prepared exists. */
     bool has_failed;   /* SEG-6. */
 
@@ -59,7 +59,7 @@ struct segment_log {
 struct segment *segment_log_last(const struct segment_log *log);
 
 /** Return the offset, digest and epoch at the end of the log. */
-struct segment_point segment_log_point(const struct segment_log *log);
+struct digest_entry segment_log_end_entry(const struct segment_log *log);
 
 /** Return the index of the first segment that ends past @offset; the count if none does. */
 size_t segment_log_index_of(const struct segment_log *log, int64_t offset);
@@ -87,7 +87,7 @@ void segment_log_replace(struct segment_log *log,
 struct segment_removal;
 
 /** Plan the removal of segments from before a reset, if the log start offset has passed them. */
-bool segment_left_plan(struct segment_log *log, struct segment_removal *job);
+bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_removal *job);
 
 /** Take a view of @segment. */
 void segment_log_take_view(struct segment_log *log,
@@ -98,13 +98,13 @@ void segment_log_take_view(struct segment_log *log,
 void segment_log_reap(struct segment_log *log, struct segment *segment);
 
 /** Drop the epochs that start at or past @offset. */
-void segment_log_cut_epochs(struct segment_log *log, int64_t offset);
+void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 
 /** Trim the front of the epoch table to the new log start @offset. */
-void segment_log_clip_epochs(struct segment_log *log, int64_t offset);
+void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
 /** Return the end of @shape, using the digest from before any compaction. */
-struct segment_end segment_end_of(const struct segment_shape *shape);
+struct segment_end segment_end_of(const struct segment_info *shape);
 
 /** Free @log and its segments, which must have no views. */
 void segment_log_free(struct segment_log *log);
@@ -113,10 +113,10 @@ void segment_log_free(struct segment_log *log);
 MUST_CHECK enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *reterr);
 
 /** Mark the log as failed (SEG-6), unless @err is a full disk or out of memory. */
-void segment_log_note(struct segment_log *log, enum pyr_err err);
+void segment_log_record_error(struct segment_log *log, enum pyr_err err);
 
 /** Copy the error of a job to the caller's @reterr (may be NULL). */
-static inline void segment_give_error(struct pyr_error *reterr, const struct pyr_error *error)
+static inline void segment_copy_error(struct pyr_error *reterr, const struct pyr_error *error)
 {
     if (reterr) {
         *reterr = *error;

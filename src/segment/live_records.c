@@ -6,7 +6,9 @@
 #include "record/compress.h"
 
 /* Grow @scratch to at least @count bytes, discarding its contents. */
-static enum pyr_err need(struct segment_gather *gather, struct bytes_mut *scratch, size_t count)
+static enum pyr_err ensure_scratch(struct segment_gather *gather,
+                                   struct bytes_mut *scratch,
+                                   size_t count)
 {
     struct io *io = gather->rewrite.io;
 
@@ -30,21 +32,21 @@ enum pyr_err segment_gather_init(struct segment_gather *gather,
 {
     ASSERT(start >= 0);
 
-    *gather = (struct segment_gather){.learnt = start, .end = start};
+    *gather = (struct segment_gather){.scanned_end = start, .end = start};
     gather->rewrite.io = io;
-    enum pyr_err err = segment_keymap_init(&gather->rewrite.map, io, map_bytes, seed);
-    return err == PYR_OK ? need(gather, &gather->built, GATHER_BATCH_BYTES) : err;
+    enum pyr_err err = offset_map_init(&gather->rewrite.map, io, map_bytes, seed);
+    return err == PYR_OK ? ensure_scratch(gather, &gather->built, GATHER_BATCH_BYTES) : err;
 }
 
 void segment_gather_deinit(struct segment_gather *gather)
 {
     struct io *io = gather->rewrite.io;
     ASSERT(io || !gather->built.data);
-    ASSERT(io || !gather->packed.data);
+    ASSERT(io || !gather->compressed.data);
 
     if (io) {
         io_free(io, gather->built.data);
-        io_free(io, gather->packed.data);
+        io_free(io, gather->compressed.data);
         io_free(io, gather->headers.data);
         io_free(io, gather->workspace.data);
     }
@@ -65,44 +67,44 @@ static struct bytes next_batch(struct bytes *batches, struct batch_header *ret_h
 
 /* -- Scanning keys -- */
 
-/* Update the offset map for one record. A new key is added only if @is_taken. */
-static void learn_record(struct segment_gather *gather,
-                         const struct record_view *view,
-                         bool is_taken)
+/* Update the offset map for one record. A new key is added only if @may_add_key. */
+static void scan_record(struct segment_gather *gather,
+                        const struct record_view *view,
+                        bool may_add_key)
 {
-    struct segment_keymap *map = &gather->rewrite.map;
+    struct offset_map *map = &gather->rewrite.map;
     ASSERT(map->rows);
 
     if (record_is_null(view->key)) {
-        gather->unkeyed += is_taken;
+        gather->unkeyed += may_add_key;
         return;
     }
-    int64_t before = segment_keymap_get(map, SEGMENT_KEYMAP_RECORD, view->key);
+    int64_t before = offset_map_get(map, OFFSET_MAP_RECORD, view->key);
     bool is_replaced = before >= gather->from && before < gather->offset && view->offset > before;
     gather->is_stale = gather->is_stale || is_replaced; /* SEG-14 */
-    if (is_taken || before >= 0) {
-        segment_keymap_put(map, SEGMENT_KEYMAP_RECORD, view->key, view->offset);
+    if (may_add_key || before >= 0) {
+        offset_map_put(map, OFFSET_MAP_RECORD, view->key, view->offset);
     }
 }
 
-static void learn_batch(struct segment_gather *gather,
-                        const struct batch_header *header,
-                        struct bytes records)
+static void scan_batch(struct segment_gather *gather,
+                       const struct batch_header *header,
+                       struct bytes records)
 {
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
     ASSERT(!batch_is_control(header));
 
-    walk_init(&walk, header, records);
-    while (walk_next(&walk, &view)) {
-        learn_record(gather, &view, !gather->is_closed);
+    record_iter_init(&walk, header, records);
+    while (record_iter_next(&walk, &view)) {
+        scan_record(gather, &view, !gather->is_closed);
     }
-    ASSERT(walk_end(&walk, NULL) == PYR_OK);
+    ASSERT(record_iter_end(&walk, NULL) == PYR_OK);
 }
 
-enum pyr_err segment_gather_learn(struct segment_gather *gather, struct bytes batches)
+enum pyr_err segment_gather_scan(struct segment_gather *gather, struct bytes batches)
 {
-    ASSERT(gather->end <= gather->learnt);
+    ASSERT(gather->end <= gather->scanned_end);
     ASSERT(gather->rewrite.map.rows);
 
     enum pyr_err err = PYR_OK;
@@ -111,29 +113,30 @@ enum pyr_err segment_gather_learn(struct segment_gather *gather, struct bytes ba
         struct bytes records = {0};
         bool is_whole = false;
         struct bytes batch = next_batch(&batches, &header);
-        if (batch_offset_end(&header) <= gather->learnt) {
+        if (batch_offset_end(&header) <= gather->scanned_end) {
             continue;
         }
-        err = segment_rewrite_open(&gather->rewrite, batch, &header, &records, &is_whole);
+        err = segment_rewrite_decode(&gather->rewrite, batch, &header, &records, &is_whole);
         if (err != PYR_OK) {
             break;
         }
-        gather->has_passed = gather->has_passed || (is_whole && !batch_is_control(&header));
-        uint64_t room = segment_keymap_room(&gather->rewrite.map);
-        gather->is_closed = gather->is_closed || room < (uint64_t)header.record_count;
+        gather->has_unfiltered_batch =
+            gather->has_unfiltered_batch || (is_whole && !batch_is_control(&header));
+        uint64_t space = offset_map_space(&gather->rewrite.map);
+        gather->is_closed = gather->is_closed || space < (uint64_t)header.record_count;
         if (!is_whole) {
-            learn_batch(gather, &header, records);
+            scan_batch(gather, &header, records);
         }
-        gather->learnt = batch_offset_end(&header);
+        gather->scanned_end = batch_offset_end(&header);
         if (!gather->is_closed) {
-            gather->end = gather->learnt;
+            gather->end = gather->scanned_end;
             gather->records += is_whole ? 0 : (uint64_t)header.record_count;
         }
     }
     return err;
 }
 
-uint64_t segment_gather_counting(const struct segment_gather *gather)
+uint64_t segment_gather_live_count(const struct segment_gather *gather)
 {
     return gather->rewrite.map.used + gather->unkeyed;
 }
@@ -142,13 +145,13 @@ bool segment_gather_is_worth_it(const struct segment_gather *gather)
 {
     ASSERT(gather->unkeyed <= gather->records);
 
-    return !gather->has_passed && gather->records > 0 &&
-           2 * segment_gather_counting(gather) <= gather->records;
+    return !gather->has_unfiltered_batch && gather->records > 0 &&
+           2 * segment_gather_live_count(gather) <= gather->records;
 }
 
 /* -- Collecting live records -- */
 
-void segment_gather_begin(struct segment_gather *gather, int64_t offset)
+void segment_gather_start_batch(struct segment_gather *gather, int64_t offset)
 {
     ASSERT(offset >= 0);
 
@@ -157,11 +160,11 @@ void segment_gather_begin(struct segment_gather *gather, int64_t offset)
     gather->offset = offset;
     gather->is_full = false;
     gather->is_stale = false;
-    gather->is_packed = false;
+    gather->is_compressed = false;
     builder_init(&gather->builder, gather->built);
 }
 
-static bool counts(const struct segment_gather *gather, const struct record_view *view)
+static bool is_live(const struct segment_gather *gather, const struct record_view *view)
 {
     ASSERT(gather->rewrite.map.rows);
     ASSERT(view->offset < gather->end);
@@ -169,9 +172,9 @@ static bool counts(const struct segment_gather *gather, const struct record_view
     if (record_is_null(view->key)) {
         return true;
     }
-    return !record_is_null(view->value) && !(MUTANT(carry_too_little) && view->offset % 7 == 0) &&
-           segment_keymap_get(&gather->rewrite.map, SEGMENT_KEYMAP_RECORD, view->key) ==
-               view->offset;
+    return !record_is_null(view->value) &&
+           !(MUTANT(copy_forward_too_little) && view->offset % 7 == 0) &&
+           offset_map_get(&gather->rewrite.map, OFFSET_MAP_RECORD, view->key) == view->offset;
 }
 
 /* Add the record to the output. Returns PYR_ERR_TOO_LARGE if the batch is full. */
@@ -181,7 +184,8 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
     ASSERT(view->header_count >= 0);
     ASSERT(gather->builder.data);
 
-    enum pyr_err err = need(gather, &gather->headers, (count + 1) * sizeof(struct record_header));
+    enum pyr_err err =
+        ensure_scratch(gather, &gather->headers, (count + 1) * sizeof(struct record_header));
     if (err != PYR_OK) {
         return err;
     }
@@ -192,7 +196,7 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
         ASSERT(is_there);
     }
     struct bytes value = view->value;
-    value.count -= MUTANT(carry_cuts_values) ? value.count % sizeof(uint64_t) : 0;
+    value.count -= MUTANT(copy_forward_truncates_values) ? value.count % sizeof(uint64_t) : 0;
     const struct record record = {.timestamp = view->timestamp,
                                   .key = view->key,
                                   .value = value,
@@ -203,7 +207,8 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
         return err;
     }
     /* This single record exceeds the normal batch size. */
-    err = need(gather, &gather->built, BATCH_HEADER_BYTES + builder_record_bytes_max(&record));
+    err = ensure_scratch(gather, &gather->built,
+                         BATCH_HEADER_BYTES + builder_record_bytes_max(&record));
     if (err == PYR_OK) {
         builder_init(&gather->builder, gather->built);
         err = builder_add(&gather->builder, &record, NULL);
@@ -212,31 +217,32 @@ static enum pyr_err add(struct segment_gather *gather, const struct record_view 
 }
 
 /* Collect a batch's live records. Returns PYR_ERR_TOO_LARGE if the output is full. */
-static enum pyr_err take_batch(struct segment_gather *gather,
-                               const struct batch_header *header,
-                               struct bytes records)
+static enum pyr_err collect_batch(struct segment_gather *gather,
+                                  const struct batch_header *header,
+                                  struct bytes records)
 {
     enum pyr_err err = PYR_OK;
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
     ASSERT(!batch_is_control(header));
     ASSERT(!gather->is_full);
 
-    walk_init(&walk, header, records);
-    while (err == PYR_OK && walk_next(&walk, &view)) {
-        if (view.offset >= gather->offset && counts(gather, &view)) {
+    record_iter_init(&walk, header, records);
+    while (err == PYR_OK && record_iter_next(&walk, &view)) {
+        if (view.offset >= gather->offset && is_live(gather, &view)) {
             err = add(gather, &view);
             gather->offset = err == PYR_OK ? view.offset + 1 : view.offset;
-            gather->is_packed = gather->is_packed || batch_codec(header) != BATCH_CODEC_NONE;
+            gather->is_compressed =
+                gather->is_compressed || batch_codec(header) != BATCH_CODEC_NONE;
         }
     }
     return err;
 }
 
-enum pyr_err segment_gather_take(struct segment_gather *gather, struct bytes batches)
+enum pyr_err segment_gather_collect(struct segment_gather *gather, struct bytes batches)
 {
     ASSERT(!gather->is_full);
-    ASSERT(!gather->has_passed);
+    ASSERT(!gather->has_unfiltered_batch);
 
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && batches.count > 0 && gather->offset < gather->end) {
@@ -247,9 +253,9 @@ enum pyr_err segment_gather_take(struct segment_gather *gather, struct bytes bat
         if (batch_offset_end(&header) <= gather->offset) {
             continue;
         }
-        err = segment_rewrite_open(&gather->rewrite, batch, &header, &records, &is_whole);
+        err = segment_rewrite_decode(&gather->rewrite, batch, &header, &records, &is_whole);
         if (err == PYR_OK && !is_whole) {
-            err = take_batch(gather, &header, records);
+            err = collect_batch(gather, &header, records);
         }
         gather->offset = err == PYR_OK ? batch_offset_end(&header) : gather->offset;
     }
@@ -260,7 +266,7 @@ enum pyr_err segment_gather_take(struct segment_gather *gather, struct bytes bat
 enum pyr_err segment_gather_seal(struct segment_gather *gather, struct bytes *ret_batch)
 {
     struct builder *builder = &gather->builder;
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     ASSERT(builder->data == gather->built.data);
 
     *ret_batch = (struct bytes){0};
@@ -270,23 +276,24 @@ enum pyr_err segment_gather_seal(struct segment_gather *gather, struct bytes *re
     struct bytes records = builder_records(builder);
     size_t packed = 0;
     enum pyr_err err = PYR_OK;
-    if (gather->is_packed) {
-        size_t room = BATCH_HEADER_BYTES + compress_packed_bytes_max(records.count);
-        err = need(gather, &gather->packed, room);
-        err =
-            err == PYR_OK ? need(gather, &gather->workspace, compress_pack_workspace_bytes()) : err;
+    if (gather->is_compressed) {
+        size_t space = BATCH_HEADER_BYTES + compress_encoded_bytes_max(records.count);
+        err = ensure_scratch(gather, &gather->compressed, space);
+        err = err == PYR_OK
+                  ? ensure_scratch(gather, &gather->workspace, compress_encode_workspace_bytes())
+                  : err;
     }
-    if (err == PYR_OK && gather->is_packed) {
-        struct bytes_mut out = {gather->packed.data + BATCH_HEADER_BYTES,
-                                gather->packed.count - BATCH_HEADER_BYTES};
-        err = compress_pack(records, gather->workspace, out, &packed, NULL);
+    if (err == PYR_OK && gather->is_compressed) {
+        struct bytes_mut out = {gather->compressed.data + BATCH_HEADER_BYTES,
+                                gather->compressed.count - BATCH_HEADER_BYTES};
+        err = compress_encode(records, gather->workspace, out, &packed, NULL);
     }
     if (err != PYR_OK) {
         return err;
     }
     if (packed > 0 && packed < records.count) {
-        struct bytes_mut batch = {gather->packed.data, BATCH_HEADER_BYTES + packed};
-        builder_seal_packed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+        struct bytes_mut batch = {gather->compressed.data, BATCH_HEADER_BYTES + packed};
+        builder_seal_compressed(builder, &stamp, BATCH_CODEC_LZ4, batch);
         *ret_batch = (struct bytes){batch.data, batch.count};
         return PYR_OK;
     }

@@ -9,7 +9,7 @@
  * collected record was overwritten. Not thread-safe.
  *
  * Invariants:
- *   SEG-14  Unless a batch is marked stale, none of its keys has a newer record below `learnt`.
+ *   SEG-14  Unless a batch is marked stale, none of its keys has a newer record below `scanned_end`.
  */
 #ifndef SEGMENT_LIVE_RECORDS_H
 #define SEGMENT_LIVE_RECORDS_H
@@ -21,10 +21,10 @@ enum { GATHER_BATCH_BYTES = 256 * 1024 }; /* Maximum batch size, unless one reco
 
 struct segment_gather {
     struct segment_rewrite rewrite; /* Provides the offset map and decompression. */
-    int64_t learnt;                 /* End of the scanned range. */
+    int64_t scanned_end;            /* End of the scanned range. */
     int64_t end;                    /* The map has the keys of all records below this. */
     bool is_closed;                 /* The map accepts no new keys, so `end` is fixed. */
-    bool has_passed;                /* A batch could not be examined, so the map is incomplete. */
+    bool has_unfiltered_batch;      /* A batch could not be examined, so the map is incomplete. */
     uint64_t records;               /* Records below `end`. */
     uint64_t unkeyed;               /* Those of them without a key. */
 
@@ -33,10 +33,10 @@ struct segment_gather {
     int64_t offset;
     bool is_full;
     bool is_stale;
-    bool is_packed; /* Some input was compressed. */
+    bool is_compressed; /* Some input was compressed. */
     struct builder builder;
     struct bytes_mut built;
-    struct bytes_mut packed;
+    struct bytes_mut compressed;
     struct bytes_mut headers; /* Scratch for one record's headers. */
     struct bytes_mut workspace;
 };
@@ -52,22 +52,22 @@ MUST_CHECK enum pyr_err segment_gather_init(struct segment_gather *gather,
 /** Free the buffers of @gather, which may be zeroed. */
 void segment_gather_deinit(struct segment_gather *gather);
 
-/** Scan the keys of the verified @batches, which continue from `learnt`. Fails only with
+/** Scan the keys of the verified @batches, which continue from `scanned_end`. Fails only with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_gather_learn(struct segment_gather *gather, struct bytes batches);
+MUST_CHECK enum pyr_err segment_gather_scan(struct segment_gather *gather, struct bytes batches);
 
 /** Return an upper bound on the live records below `end`. */
-uint64_t segment_gather_counting(const struct segment_gather *gather);
+uint64_t segment_gather_live_count(const struct segment_gather *gather);
 
 /** Return whether at most half of the records below `end` are live. */
 bool segment_gather_is_worth_it(const struct segment_gather *gather);
 
 /** Start a new output batch at @offset. This freezes `end`. */
-void segment_gather_begin(struct segment_gather *gather, int64_t offset);
+void segment_gather_start_batch(struct segment_gather *gather, int64_t offset);
 
 /** Collect live records below `end` from the verified @batches, which continue from `offset`. Sets
  * `is_full` when the output is full. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_gather_take(struct segment_gather *gather, struct bytes batches);
+MUST_CHECK enum pyr_err segment_gather_collect(struct segment_gather *gather, struct bytes batches);
 
 /** Finish the output batch, which may be empty and is valid until the next one starts. Fails only
  * with PYR_ERR_NO_MEMORY. */

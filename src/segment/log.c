@@ -15,15 +15,15 @@ struct segment *segment_log_last(const struct segment_log *log)
     return log->count ? log->rows[log->count - 1] : NULL;
 }
 
-struct segment_point segment_log_point(const struct segment_log *log)
+struct digest_entry segment_log_end_entry(const struct segment_log *log)
 {
     const struct segment *last = segment_log_last(log);
     if (!last) {
         return log->first;
     }
-    struct segment_point point = last->shape.end;
-    point.digest = last->shape.history_digest;
-    ASSERT(point.offset >= last->shape.identity.offset_base);
+    struct digest_entry point = last->info.end;
+    point.digest = last->info.history_digest;
+    ASSERT(point.offset >= last->info.identity.offset_base);
     return point;
 }
 
@@ -35,7 +35,7 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
     size_t high = log->count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (log->rows[middle]->shape.end.offset > offset) {
+        if (log->rows[middle]->info.end.offset > offset) {
             high = middle;
         } else {
             low = middle + 1;
@@ -111,9 +111,9 @@ void segment_log_push(struct segment_log *log, struct segment *segment)
     ASSERT(!segment->handle);
     ASSERT(log->count < log->capacity);
     if (log->count > 0) {
-        struct segment_point end = segment_log_point(log);
-        ASSERT(segment->shape.identity.offset_base == end.offset); /* SEG-7 */
-        ASSERT(segment->shape.start.digest == end.digest);         /* SEG-7 */
+        struct digest_entry end = segment_log_end_entry(log);
+        ASSERT(segment->info.identity.offset_base == end.offset); /* SEG-7 */
+        ASSERT(segment->info.start.digest == end.digest);         /* SEG-7 */
     }
     segment->serial = ++log->serial_last;
     log->rows[log->count++] = segment;
@@ -138,7 +138,7 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
     for (size_t index = first; index < end; index++) {
         struct segment *segment = log->rows[index];
         ASSERT(!segment->is_claimed);
-        segment_files_drop(log->files, segment);
+        file_cache_evict(log->files, segment);
         segment_state_set(segment, SEGMENT_STATE_DELETED);
         segment_log_reap(log, segment);
     }
@@ -150,10 +150,10 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
 {
     ASSERT(segment->state == SEGMENT_STATE_CLEANED);
     ASSERT(segment->serial == 0);
-    ASSERT(segment->shape.history_digest == log->rows[end - 1]->shape.history_digest);
+    ASSERT(segment->info.history_digest == log->rows[end - 1]->info.history_digest);
     ASSERT(first < end && end <= log->count);
-    ASSERT(segment->shape.identity.offset_base == log->rows[first]->shape.identity.offset_base);
-    ASSERT(segment->shape.end.offset == log->rows[end - 1]->shape.end.offset); /* SEG-7 */
+    ASSERT(segment->info.identity.offset_base == log->rows[first]->info.identity.offset_base);
+    ASSERT(segment->info.end.offset == log->rows[end - 1]->info.end.offset); /* SEG-7 */
     segment_log_drop(log, first, end);
     ASSERT(log->count < log->capacity);
     memmove(&log->rows[first + 1], &log->rows[first],
@@ -163,7 +163,7 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     log->count++;
 }
 
-void segment_log_cut_epochs(struct segment_log *log, int64_t offset)
+void segment_log_truncate_epochs(struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);
     ASSERT(log->epoch_count <= log->epoch_capacity);
@@ -174,7 +174,7 @@ void segment_log_cut_epochs(struct segment_log *log, int64_t offset)
     }
 }
 
-void segment_log_clip_epochs(struct segment_log *log, int64_t offset)
+void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);
     ASSERT(log->epoch_count <= log->epoch_capacity);
@@ -193,7 +193,7 @@ void segment_log_clip_epochs(struct segment_log *log, int64_t offset)
     ASSERT(log->epoch_count > 0);
 }
 
-struct segment_end segment_end_of(const struct segment_shape *shape)
+struct segment_end segment_end_of(const struct segment_info *shape)
 {
     ASSERT(shape->identity.offset_base >= 0);
     ASSERT(shape->end.offset >= shape->identity.offset_base);
@@ -211,18 +211,18 @@ enum pyr_err segment_log_check(const struct segment_log *log, struct pyr_error *
 {
     if (log->has_failed) {
         return err_set(reterr, PYR_ERR_FAILED, "'%s' is read-only after an earlier I/O failure",
-                       log->folder);
+                       log->dir);
     }
     return PYR_OK;
 }
 
-void segment_log_note(struct segment_log *log, enum pyr_err err)
+void segment_log_record_error(struct segment_log *log, enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_BUSY);
 
-    bool is_passing = err == PYR_OK || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY ||
-                      err == PYR_ERR_INVALID;
-    if (!is_passing) {
+    bool is_transient = err == PYR_OK || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY ||
+                        err == PYR_ERR_INVALID;
+    if (!is_transient) {
         log->has_failed = true; /* SEG-6 */
     }
 }
@@ -233,32 +233,32 @@ void segment_log_free(struct segment_log *log)
 
     for (size_t index = 0; index < log->count; index++) {
         struct segment *segment = log->rows[index];
-        segment_files_drop(log->files, segment);
+        file_cache_evict(log->files, segment);
         segment_destroy(log->io, segment);
     }
     io_free(log->io, log->rows);
     io_free(log->io, log->epochs);
-    io_free(log->io, log->left);
-    io_free(log->io, log->folder);
+    io_free(log->io, log->pre_reset);
+    io_free(log->io, log->dir);
     io_free(log->io, log);
 }
 
 /* Trim the active segment's preallocated space. Best effort, because recovery also does it. */
-static void cut_open_file(struct segment_log *log)
+static void trim_active_segment(struct segment_log *log)
 {
     ASSERT(!log->has_failed);
 
     const struct segment *last = segment_log_last(log);
     if (!last || last->state != SEGMENT_STATE_OPEN ||
-        last->shape.bytes_allocated <= last->shape.end.position) {
+        last->info.bytes_allocated <= last->info.end.position) {
         return;
     }
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (segment_path(path, log->folder, last->shape.identity.offset_base, SEGMENT_KIND_LOG,
+    if (segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
                      SEGMENT_SUFFIX_NONE) &&
         io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file) == 0) {
-        (void)!io_truncate(log->io, file, last->shape.end.position);
+        (void)!io_truncate(log->io, file, last->info.end.position);
         io_close(log->io, file);
     }
 }
@@ -270,9 +270,9 @@ void segment_log_close(struct segment_log *log)
     }
     ASSERT(!log->is_appending && !log->is_syncing && !log->is_preparing);
     ASSERT(!log->is_truncating && !log->is_removing && !log->is_compacting);
-    ASSERT(log->synced.offset <= segment_log_point(log).offset); /* SEG-8 */
+    ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed) {
-        cut_open_file(log);
+        trim_active_segment(log);
     }
     segment_log_free(log);
 }
@@ -289,7 +289,7 @@ bool segment_log_is_idle(const struct segment_log *log)
            !log->is_truncating && !log->is_removing;
 }
 
-void segment_log_leave(struct segment_log *log)
+void segment_log_detach(struct segment_log *log)
 {
     ASSERT(segment_log_is_idle(log));
 
@@ -300,7 +300,7 @@ void segment_log_leave(struct segment_log *log)
 
 int64_t segment_log_start(const struct segment_log *log)
 {
-    ASSERT(log->offset_start <= segment_log_point(log).offset);
+    ASSERT(log->offset_start <= segment_log_end_entry(log).offset);
 
     return log->offset_start;
 }
@@ -308,7 +308,7 @@ int64_t segment_log_start(const struct segment_log *log)
 void segment_log_set_start(struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= log->offset_start);
-    ASSERT(offset <= segment_log_point(log).offset);
+    ASSERT(offset <= segment_log_end_entry(log).offset);
     log->offset_start = offset;
 }
 
@@ -317,7 +317,7 @@ int64_t segment_log_clock(const struct segment_log *log)
     ASSERT(log->count <= log->capacity);
     ASSERT(log->count == 0 || log->rows[log->count - 1]);
 
-    return log->count > 0 ? log->rows[log->count - 1]->shape.end.clock_ms : 0;
+    return log->count > 0 ? log->rows[log->count - 1]->info.end.clock_ms : 0;
 }
 
 struct segment_end segment_log_end(const struct segment_log *log)
@@ -326,7 +326,7 @@ struct segment_end segment_log_end(const struct segment_log *log)
 
     const struct segment *last = segment_log_last(log);
     if (last) {
-        return segment_end_of(&last->shape);
+        return segment_end_of(&last->info);
     }
     return (struct segment_end){
         .segment = log->first.offset,
@@ -338,7 +338,7 @@ struct segment_end segment_log_end(const struct segment_log *log)
 
 struct segment_end segment_log_synced(const struct segment_log *log)
 {
-    ASSERT(log->synced.offset <= segment_log_point(log).offset); /* SEG-8 */
+    ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     return log->synced;
 }
 
@@ -358,7 +358,7 @@ uint64_t segment_log_bytes(const struct segment_log *log)
 
     uint64_t bytes = 0;
     for (size_t index = 0; index < log->count; index++) {
-        bytes += log->rows[index]->shape.end.position;
+        bytes += log->rows[index]->info.end.position;
     }
     return bytes;
 }
@@ -369,7 +369,7 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
 
     size_t index = segment_log_index_of(log, offset);
     if (index < log->count) {
-        return log->rows[index]->shape.identity.offset_base;
+        return log->rows[index]->info.identity.offset_base;
     }
     return segment_log_end(log).segment;
 }
@@ -401,16 +401,16 @@ void segment_log_take_view(struct segment_log *log,
     ASSERT(segment->views_unopened <= segment->views);
 
     struct segment_view *view = ret_view;
-    uint32_t map_bytes = log->use_mmap ? segment->shape.end.position : 0;
+    uint32_t map_bytes = log->use_mmap ? segment->info.end.position : 0;
 
     ASSERT(segment->state != SEGMENT_STATE_DELETED);
     *view = (struct segment_view){
         .segment = segment,
-        .handle = segment_files_get(log->files, segment, map_bytes, false),
+        .handle = file_cache_get(log->files, segment, map_bytes, false),
         .serial = segment->serial,
-        .shape = segment->shape,
+        .info = segment->info,
         .io = log->io,
-        .folder = log->folder,
+        .dir = log->dir,
         .guard = log->guard,
         .use_mmap = log->use_mmap,
     };
@@ -436,24 +436,24 @@ enum pyr_err segment_log_view(struct segment_log *log,
     if (offset < log->offset_start || index == log->count) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is not in '%s', which holds %" PRId64 " to %" PRId64,
-                       offset, log->folder, log->offset_start, segment_log_point(log).offset);
+                       offset, log->dir, log->offset_start, segment_log_end_entry(log).offset);
     }
     segment_log_take_view(log, log->rows[index], ret_view);
     return PYR_OK;
 }
 
-enum pyr_err segment_log_view_kept(struct segment_log *log,
-                                   int64_t offset,
-                                   struct segment_view *ret_view,
-                                   struct pyr_error *reterr)
+enum pyr_err segment_log_view_retained(struct segment_log *log,
+                                       int64_t offset,
+                                       struct segment_view *ret_view,
+                                       struct pyr_error *reterr)
 {
     ASSERT(offset >= 0);
 
     size_t index = segment_log_index_of(log, offset);
-    if (index == log->count || offset < log->rows[index]->shape.identity.offset_base) {
+    if (index == log->count || offset < log->rows[index]->info.identity.offset_base) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is not in '%s', which ends at %" PRId64, offset,
-                       log->folder, segment_log_point(log).offset);
+                       log->dir, segment_log_end_entry(log).offset);
     }
     segment_log_take_view(log, log->rows[index], ret_view);
     return PYR_OK;
@@ -468,20 +468,20 @@ enum pyr_err segment_log_view_time(struct segment_log *log,
 
     for (size_t index = segment_log_index_of(log, log->offset_start); index < log->count; index++) {
         struct segment *segment = log->rows[index];
-        if (segment->shape.end.timestamp_max >= timestamp_ms) {
+        if (segment->info.end.timestamp_max >= timestamp_ms) {
             segment_log_take_view(log, segment, ret_view);
             return PYR_OK;
         }
     }
     return err_set(reterr, PYR_ERR_NOT_FOUND,
-                   "no record of '%s' has a timestamp at or after %" PRId64, log->folder,
+                   "no record of '%s' has a timestamp at or after %" PRId64, log->dir,
                    timestamp_ms);
 }
 
-bool segment_log_view_names(struct segment_log *log,
-                            int64_t offset,
-                            int64_t offset_end,
-                            struct segment_view *ret_view)
+bool segment_log_view_unopened(struct segment_log *log,
+                               int64_t offset,
+                               int64_t offset_end,
+                               struct segment_view *ret_view)
 {
     ASSERT(offset >= 0);
 
@@ -493,16 +493,16 @@ bool segment_log_view_names(struct segment_log *log,
         return false;
     }
     struct segment *segment = log->rows[index];
-    int64_t base = segment->shape.identity.offset_base;
+    int64_t base = segment->info.identity.offset_base;
     if (offset >= offset_end || base >= offset_end) {
         return false;
     }
     *ret_view = (struct segment_view){
         .segment = segment,
         .serial = segment->serial,
-        .shape = segment->shape,
+        .info = segment->info,
         .io = log->io,
-        .folder = log->folder,
+        .dir = log->dir,
     };
     segment->views++;
     segment->views_unopened++; /* SEG-3 */
@@ -517,7 +517,7 @@ bool segment_view_is_stale(const struct segment_view *view)
 }
 
 /* Return whether to cache the handle of a view that is being released. */
-static bool is_handle_wanted(const struct segment *segment, const struct segment_view *view)
+static bool should_cache_handle(const struct segment *segment, const struct segment_view *view)
 {
     if (!view->handle) {
         return false;
@@ -544,8 +544,8 @@ void segment_log_view_release(struct segment_log *log, struct segment_view *view
     }
     if (segment->state == SEGMENT_STATE_DELETED) {
         segment_log_reap(log, segment);
-    } else if (is_handle_wanted(segment, view)) {
-        segment_files_put(log->files, segment, view->handle);
+    } else if (should_cache_handle(segment, view)) {
+        file_cache_put(log->files, segment, view->handle);
     }
     segment_handle_release(view->handle);
     *view = (struct segment_view){0};

@@ -33,7 +33,7 @@
 #include "segment/segment.h"
 
 struct segment_log;
-struct segment_stage;
+struct direct_reader;
 
 /* Optional protection for reads of mapped memory. `run` calls @work(@arg) under a SIGBUS handler
  * and returns 0, or EIO if a page could not be read. An embedded store installs no signal handlers
@@ -44,8 +44,8 @@ struct segment_guard {
 
 struct segment_log_options {
     struct io *io;                     /* Must outlive the log. */
-    struct segment_files *files;       /* Must outlive the log; shared by one owner's logs. */
-    const char *folder;                /* Copied. */
+    struct file_cache *files;          /* Must outlive the log; shared by one owner's logs. */
+    const char *dir;                   /* Copied. */
     struct log_id log;                 /* The expected log id. */
     int64_t segment_bytes_max;         /* 0 or above SEGMENT_BYTES_MAX: SEGMENT_BYTES_MAX. */
     int64_t segment_age_max_ms;        /* Measured on the clock passed to append; 0: unlimited. */
@@ -55,18 +55,19 @@ struct segment_log_options {
 
 /* The recovery point: the range that the checkpoint or WAL says is durable, and recovery
  * options. */
-struct segment_claim {
+struct recovery_point {
     int64_t offset_start; /* Log start offset. Segments entirely below it are deleted. */
     int64_t offset_end;   /* All data from the start up to this offset must exist and verify. */
-    /* The log was reset at offset_end, so existing files are obsolete. See segment_log_restart. */
-    bool is_restarted;
-    bool has_end_point; /* `digest` and `epoch` are set and must match. */
+    /* The log was reset at offset_end, so existing files are obsolete. See segment_log_reset. */
+    bool is_reset;
+    bool has_end_digest; /* `digest` and `epoch` are set and must match. */
     uint64_t digest;
     int32_t epoch;
     /* Extend a short or missing sealed .log to its expected size, so that it can be repaired from a
      * replica. */
-    bool may_mend;
-    bool puts_aside; /* Quarantine segments past the recovery point instead of deleting them. */
+    bool may_repair;
+    bool
+        quarantines_tail; /* Quarantine segments past the recovery point instead of deleting them. */
     /* Keep valid batches past the recovery point. Otherwise they are truncated, and WAL replay
      * restores them. */
     bool may_scan;
@@ -75,17 +76,17 @@ struct segment_claim {
 /* Recovery statistics. */
 struct segment_report {
     uint64_t segments;
-    uint64_t batches;       /* Read and found valid. */
-    uint64_t records;       /* Records in those batches. */
-    uint64_t bytes_scanned; /* Bytes of .log files read. */
-    uint64_t bytes_cut;     /* Truncated after the last valid batch. */
+    uint64_t batches;         /* Read and found valid. */
+    uint64_t records;         /* Records in those batches. */
+    uint64_t bytes_scanned;   /* Bytes of .log files read. */
+    uint64_t bytes_truncated; /* Truncated after the last valid batch. */
     uint64_t indexes_rebuilt;
     uint64_t files_removed;    /* Below the start, past the end, or left by interrupted jobs. */
     uint64_t quarantined;      /* Unrecognized files moved to quarantine/. */
     char quarantined_name[64]; /* Name of the first such file. */
-    uint64_t aside;            /* Total files in quarantine/. */
-    char cut_reason[160];      /* Reason for the truncation; empty if none. */
-    uint32_t stay;             /* Assignment epoch from partition.metadata. */
+    uint64_t quarantine_total; /* Total files in quarantine/. */
+    char truncate_reason[160]; /* Reason for the truncation; empty if none. */
+    uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
 };
 
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
@@ -100,18 +101,18 @@ struct segment_end {
 /** Durably create a log directory and its metadata file. The parent must exist. Blocks. Returns
  * PYR_ERR_EXISTS if the directory does. */
 MUST_CHECK enum pyr_err segment_log_create(struct io *io,
-                                           const char *folder,
+                                           const char *dir,
                                            const struct segment_metadata *metadata,
                                            struct pyr_error *reterr);
 
-/** Read partition.metadata in @folder. Blocks. Returns PYR_ERR_NOT_FOUND if it is missing. */
+/** Read partition.metadata in @dir. Blocks. Returns PYR_ERR_NOT_FOUND if it is missing. */
 MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              struct segment_metadata *ret_metadata,
                                              struct pyr_error *reterr);
 
 /**
- * Open and recover a log: finish or undo interrupted operations, verify it against @claim, truncate
+ * Open and recover a log: finish or undo interrupted operations, verify it against @recovery_point, truncate
  * or keep later data, and rebuild bad indexes. Blocks. @ret_report may be NULL. Close the log with
  * segment_log_close.
  *
@@ -120,7 +121,7 @@ MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
  * these cases.
  */
 MUST_CHECK enum pyr_err segment_log_open(const struct segment_log_options *options,
-                                         const struct segment_claim *claim,
+                                         const struct recovery_point *recovery_point,
                                          struct segment_report *ret_report,
                                          struct segment_log **ret_log,
                                          struct pyr_error *reterr);
@@ -143,7 +144,7 @@ bool segment_log_is_idle(const struct segment_log *log);
 
 /** Stop all writes to the directory, including at close, because it is being renamed. Open files
  * remain readable. */
-void segment_log_leave(struct segment_log *log);
+void segment_log_detach(struct segment_log *log);
 
 /** Return the log start offset. */
 int64_t segment_log_start(const struct segment_log *log);
@@ -177,18 +178,17 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset);
  * @offset. */
 struct segment_end segment_log_base(const struct segment_log *log, int64_t offset);
 
-/** Check whether segment_log_restart may be called now. Returns PYR_ERR_BUSY during a job,
+/** Check whether segment_log_reset may be called now. Returns PYR_ERR_BUSY during a job,
  * PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */
-MUST_CHECK enum pyr_err segment_log_restart_check(struct segment_log *log,
-                                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr);
 
 /**
- * Empty the log and continue at @place, which must not be below the log end (Kafka's
+ * Empty the log and continue at @new_start, which must not be below the log end (Kafka's
  * truncateFullyAndStartAt).
  *
  * The old files are deleted only after the caller has advanced and persisted the log start offset.
  */
-void segment_log_restart(struct segment_log *log, const struct segment_end *place);
+void segment_log_reset(struct segment_log *log, const struct segment_end *new_start);
 
 /** Return the maximum segment size. *@ret_is_capped is set if the configured size was larger. */
 int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped);
@@ -201,9 +201,9 @@ const struct segment_epoch *segment_log_epochs(const struct segment_log *log, si
 /* An append job. Only `offset_end` and `bytes_taken` are public. */
 struct segment_append {
     struct io *io;
-    const char *folder;            /* Owned by the log. */
-    struct segment_shape shape;    /* Copy of the target segment's metadata. */
-    struct segment *fresh;         /* The new segment, if this append rolls. */
+    const char *dir;               /* Owned by the log. */
+    struct segment_info info;      /* Copy of the target segment's metadata. */
+    struct segment *new_segment;   /* The new segment, if this append rolls. */
     struct segment_handle *handle; /* Writable. */
     const struct bytes *parts;
     size_t part_count;
@@ -249,7 +249,7 @@ MUST_CHECK enum pyr_err segment_append_apply(struct segment_log *log,
 /* A preallocation job. All fields are private. */
 struct segment_prepare {
     struct io *io;
-    const char *folder; /* Owned by the log. */
+    const char *dir; /* Owned by the log. */
     int64_t bytes;
     int error;
 };
@@ -268,13 +268,13 @@ void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 /* A sync job. Only `end` is public. */
 struct segment_sync {
     struct io *io;
-    const char *folder;                                     /* Owned by the log. */
-    struct segment_shape shapes[SEGMENT_SYNC_SEGMENTS_MAX]; /* FULL segments, then the OPEN one. */
+    const char *dir;                                      /* Owned by the log. */
+    struct segment_info infos[SEGMENT_SYNC_SEGMENTS_MAX]; /* FULL segments, then the OPEN one. */
     struct segment_handle *handles[SEGMENT_SYNC_SEGMENTS_MAX];
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
-    bool syncs_folder;
-    uint32_t tail_turn;           /* Selects the slot for the tail block copy. */
+    bool syncs_dir;
+    uint32_t tail_sequence;       /* Selects the slot for the tail block copy. */
     struct segment_epoch *epochs; /* NULL if the epoch file is up to date. */
     size_t epoch_count;
     enum pyr_err err;
@@ -302,12 +302,12 @@ MUST_CHECK enum pyr_err segment_sync_apply(struct segment_log *log,
 /* A truncation job. All fields are private. */
 struct segment_truncate {
     struct io *io;
-    const char *folder; /* Owned by the log. */
+    const char *dir; /* Owned by the log. */
     int64_t offset;
-    struct segment_shape shape; /* Metadata of the partially truncated segment. */
-    uint32_t tail_turn;         /* Selects the slot for the tail block copy. */
-    bool cuts;                  /* False if only whole segments are deleted. */
-    int64_t *bases;             /* Base offsets of segments to delete, newest first. */
+    struct segment_info info; /* Metadata of the partially truncated segment. */
+    uint32_t tail_sequence;   /* Selects the slot for the tail block copy. */
+    bool has_partial_segment; /* False if only whole segments are deleted. */
+    int64_t *bases;           /* Base offsets of segments to delete, newest first. */
     size_t base_count;
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -341,14 +341,14 @@ struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
     uint64_t serial; /* The segment's serial number, to validate cursors. */
-    struct segment_shape shape;
+    struct segment_info info;
     struct io *io;
-    const char *folder; /* Owned by the log. */
+    const char *dir; /* Owned by the log. */
     const struct segment_guard *guard;
-    struct segment_stage *stage; /* If set, reads use direct I/O through it. */
+    struct direct_reader *direct_reader; /* If set, reads use direct I/O through it. */
     bool use_mmap;
     bool was_open;
-    bool is_resident; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */
+    bool is_cache_only; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */
 };
 
 /** Take a view of the segment that holds @offset, or the next one if @offset is in a gap. Release
@@ -360,10 +360,10 @@ MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
 
 /** Take a view like segment_log_view, but allow offsets below the log start within the first
  * segment. Used for replication. */
-MUST_CHECK enum pyr_err segment_log_view_kept(struct segment_log *log,
-                                              int64_t offset,
-                                              struct segment_view *ret_view,
-                                              struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_log_view_retained(struct segment_log *log,
+                                                  int64_t offset,
+                                                  struct segment_view *ret_view,
+                                                  struct pyr_error *reterr);
 
 /** Take a view of the first segment that has a timestamp at or after @timestamp_ms, as
  * segment_log_view. PYR_ERR_NOT_FOUND if none has. */
@@ -375,10 +375,10 @@ MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
 /** Take a view of the first segment that overlaps [@offset, @offset_end) and is not claimed by a
  * job. The view has no open files or mapping, which pins the file names until it is released
  * (SEG-3). Returns false if there is none. */
-bool segment_log_view_names(struct segment_log *log,
-                            int64_t offset,
-                            int64_t offset_end,
-                            struct segment_view *ret_view);
+bool segment_log_view_unopened(struct segment_log *log,
+                               int64_t offset,
+                               int64_t offset_end,
+                               struct segment_view *ret_view);
 
 /** Return whether @view is of a segment that was removed or swapped since it was taken. */
 bool segment_view_is_stale(const struct segment_view *view);

@@ -7,16 +7,13 @@
 /* Minimum table size, regardless of the memory limit. */
 enum { ROWS_MIN = 1024 };
 
-enum pyr_err segment_keymap_init(struct segment_keymap *map,
-                                 struct io *io,
-                                 uint64_t bytes,
-                                 uint64_t seed)
+enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t bytes, uint64_t seed)
 {
     uint64_t row_count = ROWS_MIN;
-    while (row_count * 2 * sizeof(struct segment_keymap_entry) <= bytes) {
+    while (row_count * 2 * sizeof(struct offset_map_entry) <= bytes) {
         row_count *= 2;
     }
-    *map = (struct segment_keymap){.io = io, .row_count = row_count, .seed = seed};
+    *map = (struct offset_map){.io = io, .row_count = row_count, .seed = seed};
     map->rows = io_alloc(io, row_count * sizeof *map->rows, 64);
     if (!map->rows) {
         return PYR_ERR_NO_MEMORY;
@@ -28,7 +25,7 @@ enum pyr_err segment_keymap_init(struct segment_keymap *map,
     return PYR_OK;
 }
 
-void segment_keymap_deinit(struct segment_keymap *map)
+void offset_map_deinit(struct offset_map *map)
 {
     ASSERT(!map->rows || map->row_count >= ROWS_MIN);
     ASSERT(map->used <= map->row_count);
@@ -39,7 +36,7 @@ void segment_keymap_deinit(struct segment_keymap *map)
     }
 }
 
-uint64_t segment_keymap_room(const struct segment_keymap *map)
+uint64_t offset_map_space(const struct offset_map *map)
 {
     ASSERT(map->row_count >= ROWS_MIN);
 
@@ -49,20 +46,20 @@ uint64_t segment_keymap_room(const struct segment_keymap *map)
 }
 
 /* Return the key's slot, or the empty slot where it belongs (linear probing). */
-static struct segment_keymap_entry *find(const struct segment_keymap *map,
-                                         enum segment_keymap_kind kind,
-                                         struct bytes key,
-                                         uint64_t *hash)
+static struct offset_map_entry *find(const struct offset_map *map,
+                                     enum offset_map_kind kind,
+                                     struct bytes key,
+                                     uint64_t *hash)
 {
     ASSERT(map->rows);
     ASSERT(map->used < map->row_count);
-    ASSERT(kind <= SEGMENT_KEYMAP_PRODUCER);
+    ASSERT(kind <= OFFSET_MAP_PRODUCER);
 
     hash[0] = checksum_hash64(map->seed + kind, key);
     hash[1] = checksum_hash64(~map->seed - kind, key);
     uint64_t mask = map->row_count - 1;
     for (uint64_t step = 0; step < map->row_count; step++) {
-        struct segment_keymap_entry *row = &map->rows[(hash[0] + step) & mask];
+        struct offset_map_entry *row = &map->rows[(hash[0] + step) & mask];
         if (row->offset < 0 || (row->hash[0] == hash[0] && row->hash[1] == hash[1])) {
             return row;
         }
@@ -71,33 +68,31 @@ static struct segment_keymap_entry *find(const struct segment_keymap *map,
     return NULL;
 }
 
-void segment_keymap_put(struct segment_keymap *map,
-                        enum segment_keymap_kind kind,
-                        struct bytes key,
-                        int64_t offset)
+void offset_map_put(struct offset_map *map,
+                    enum offset_map_kind kind,
+                    struct bytes key,
+                    int64_t offset)
 {
     ASSERT(map->rows);
 
     uint64_t hash[2];
-    struct segment_keymap_entry *row = find(map, kind, key, hash);
+    struct offset_map_entry *row = find(map, kind, key, hash);
     ASSERT(offset >= 0);
     if (row->offset < 0) {
-        ASSERT(segment_keymap_room(map) > 0);
-        *row = (struct segment_keymap_entry){.hash = {hash[0], hash[1]}, .offset = offset};
+        ASSERT(offset_map_space(map) > 0);
+        *row = (struct offset_map_entry){.hash = {hash[0], hash[1]}, .offset = offset};
         map->used++;
     } else if (offset > row->offset) {
         row->offset = offset;
     }
 }
 
-int64_t segment_keymap_get(const struct segment_keymap *map,
-                           enum segment_keymap_kind kind,
-                           struct bytes key)
+int64_t offset_map_get(const struct offset_map *map, enum offset_map_kind kind, struct bytes key)
 {
     ASSERT(map->rows);
 
     uint64_t hash[2];
-    const struct segment_keymap_entry *row = find(map, kind, key, hash);
+    const struct offset_map_entry *row = find(map, kind, key, hash);
     ASSERT(row);
     return row->offset;
 }

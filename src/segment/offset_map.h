@@ -11,47 +11,45 @@
 
 #include "io/io.h"
 
-struct segment_keymap_entry {
+struct offset_map_entry {
     uint64_t hash[2];
     int64_t offset; /* -1 if the slot is empty. */
 };
 
-struct segment_keymap {
+struct offset_map {
     struct io *io;
-    struct segment_keymap_entry *rows;
+    struct offset_map_entry *rows;
     uint64_t row_count; /* A power of two. */
     uint64_t used;
     uint64_t seed;
 };
 
 /* Record keys and producer ids share the table, in separate namespaces. */
-enum segment_keymap_kind {
-    SEGMENT_KEYMAP_RECORD,
-    SEGMENT_KEYMAP_PRODUCER,
+enum offset_map_kind {
+    OFFSET_MAP_RECORD,
+    OFFSET_MAP_PRODUCER,
 };
 
-/** Allocate @map using about @bytes; free it with segment_keymap_deinit. May return
+/** Allocate @map using about @bytes; free it with offset_map_deinit. May return
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err segment_keymap_init(struct segment_keymap *map,
-                                            struct io *io,
-                                            uint64_t bytes,
-                                            uint64_t seed);
+MUST_CHECK enum pyr_err offset_map_init(struct offset_map *map,
+                                        struct io *io,
+                                        uint64_t bytes,
+                                        uint64_t seed);
 
 /** Free the table. A zeroed @map is allowed. */
-void segment_keymap_deinit(struct segment_keymap *map);
+void offset_map_deinit(struct offset_map *map);
 
 /** Return how many more keys fit in @map. */
-uint64_t segment_keymap_room(const struct segment_keymap *map);
+uint64_t offset_map_space(const struct offset_map *map);
 
 /** Record @offset for @key, keeping the highest. The map must have space. */
-void segment_keymap_put(struct segment_keymap *map,
-                        enum segment_keymap_kind kind,
-                        struct bytes key,
-                        int64_t offset);
+void offset_map_put(struct offset_map *map,
+                    enum offset_map_kind kind,
+                    struct bytes key,
+                    int64_t offset);
 
 /** Return the highest offset of @key, or -1 if it is not in @map. */
-int64_t segment_keymap_get(const struct segment_keymap *map,
-                           enum segment_keymap_kind kind,
-                           struct bytes key);
+int64_t offset_map_get(const struct offset_map *map, enum offset_map_kind kind, struct bytes key);
 
 #endif /* SEGMENT_OFFSET_MAP_H */

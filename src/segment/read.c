@@ -24,7 +24,7 @@ ASSERT_STATIC(WINDOW_BYTES > (int)BATCH_HEADER_BYTES, "a window holds a header")
 
 /* A buffered range of the .log. */
 struct window {
-    struct bytes_mut room;
+    struct bytes_mut buffer;
     uint32_t position;
     size_t count; /* Valid bytes in the buffer. */
 };
@@ -35,26 +35,26 @@ struct reader {
     struct segment_run *run;
     struct pyr_error *reterr;
     enum pyr_err err;
-    struct segment_point point; /* Current position in the hash chain. */
-    struct segment_point goal;  /* The next stored entry, if the seek found it. */
-    bool has_goal;
+    struct digest_entry point;      /* Current position in the hash chain. */
+    struct digest_entry next_entry; /* The next stored entry, if the seek found it. */
+    bool has_next_entry;
     uint32_t slot;        /* Approximate slot of the last entry passed. */
     uint32_t slot_before; /* File position of that entry. */
-    bool is_finding;
-    struct window front;
-    struct window side;
+    bool is_seeking;
+    struct window data_window;
+    struct window header_window;
     uint8_t memory[WINDOW_BYTES]; /* Backs the header window. */
 };
 
 /* -- File access -- */
 
 /* Report corruption at the current position. */
-static enum pyr_err damaged(struct reader *reader, const char *why)
+static enum pyr_err report_corruption(struct reader *reader, const char *why)
 {
     const struct segment_view *view = reader->view;
     return err_set(reader->reterr, PYR_ERR_CORRUPT,
                    "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64 ": %s",
-                   view->folder, view->shape.identity.offset_base, reader->point.position,
+                   view->dir, view->info.identity.offset_base, reader->point.position,
                    reader->point.offset, why);
 }
 
@@ -63,52 +63,52 @@ static enum pyr_err read_log(struct reader *reader,
                              uint32_t position,
                              size_t *ret_count)
 {
-    ASSERT(position <= reader->view->shape.end.position);
+    ASSERT(position <= reader->view->info.end.position);
 
     struct segment_view *view = reader->view;
-    int number = segment_view_bytes(view, span, position, ret_count);
+    int number = segment_view_read_raw(view, span, position, ret_count);
     if (number != 0) {
         return err_set_errno(reader->reterr, number,
-                             "read '%s/%020" PRId64 ".log' at position %" PRIu32, view->folder,
-                             view->shape.identity.offset_base, position);
+                             "read '%s/%020" PRId64 ".log' at position %" PRIu32, view->dir,
+                             view->info.identity.offset_base, position);
     }
     return PYR_OK;
 }
 
-static struct segment_points points_of(const struct segment_view *view)
+static struct digest_index digest_index_of(const struct segment_view *view)
 {
-    return (struct segment_points){view->io, view->handle->digest, &view->shape, view->is_resident};
+    return (struct digest_index){view->io, view->handle->digest, &view->info, view->is_cache_only};
 }
 
 static bool window_holds(const struct window *window, uint32_t position, size_t count)
 {
-    ASSERT(window->count <= window->room.count);
+    ASSERT(window->count <= window->buffer.count);
 
     return position >= window->position &&
            (size_t)(position - window->position) + count <= window->count;
 }
 
 /* Return the readahead for a seek: up to the next digest entry, and at least the requested size. */
-static size_t ahead_bytes(const struct reader *reader)
+static size_t readahead_bytes(const struct reader *reader)
 {
-    ASSERT(reader->is_finding);
+    ASSERT(reader->is_seeking);
 
-    size_t stretch = reader->has_goal && reader->goal.position > reader->point.position
-                         ? reader->goal.position - reader->point.position
-                         : WINDOW_BYTES;
-    return stretch > reader->want->bytes_max ? stretch : reader->want->bytes_max;
+    size_t range = reader->has_next_entry && reader->next_entry.position > reader->point.position
+                       ? reader->next_entry.position - reader->point.position
+                       : WINDOW_BYTES;
+    return range > reader->want->bytes_max ? range : reader->want->bytes_max;
 }
 
 static enum pyr_err window_fill(struct reader *reader, struct window **ret_window)
 {
-    ASSERT(reader->point.position < reader->view->shape.end.position);
-    ASSERT(reader->side.room.count == WINDOW_BYTES);
+    ASSERT(reader->point.position < reader->view->info.end.position);
+    ASSERT(reader->header_window.buffer.count == WINDOW_BYTES);
 
-    bool is_front = reader->is_finding && reader->front.room.count >= WINDOW_BYTES;
-    struct window *window = is_front ? &reader->front : &reader->side;
-    size_t wanted = is_front ? ahead_bytes(reader) : WINDOW_BYTES;
-    size_t left = reader->view->shape.end.position - reader->point.position;
-    struct bytes_mut span = window->room;
+    bool is_front = reader->is_seeking && reader->data_window.buffer.count >= WINDOW_BYTES;
+    struct window *window = is_front ? &reader->data_window : &reader->header_window;
+    size_t wanted = is_front ? readahead_bytes(reader) : WINDOW_BYTES;
+    size_t left = reader->view->info.end.position - reader->point.position;
+    struct bytes_mut span = window->buffer;
     span.count = wanted < span.count ? wanted : span.count;
     span.count = left < span.count ? left : span.count;
     window->count = 0;
@@ -119,22 +119,22 @@ static enum pyr_err window_fill(struct reader *reader, struct window **ret_windo
 }
 
 /* Get the batch header at the current position. */
-static enum pyr_err header_here(struct reader *reader, const uint8_t **ret_header)
+static enum pyr_err current_header(struct reader *reader, const uint8_t **ret_header)
 {
     struct segment_view *view = reader->view;
     uint32_t position = reader->point.position;
-    ASSERT(position < view->shape.end.position);
-    if (view->shape.end.position - position < BATCH_HEADER_BYTES) {
-        return damaged(reader, "fewer bytes than a batch header");
+    ASSERT(position < view->info.end.position);
+    if (view->info.end.position - position < BATCH_HEADER_BYTES) {
+        return report_corruption(reader, "fewer bytes than a batch header");
     }
     if (view->handle->log_map) {
-        ASSERT(view->handle->log_map_bytes >= view->shape.end.position);
+        ASSERT(view->handle->log_map_bytes >= view->info.end.position);
         *ret_header = view->handle->log_map + position;
         return PYR_OK;
     }
-    struct window *window = &reader->front;
+    struct window *window = &reader->data_window;
     if (!window_holds(window, position, BATCH_HEADER_BYTES)) {
-        window = &reader->side;
+        window = &reader->header_window;
     }
     if (!window_holds(window, position, BATCH_HEADER_BYTES)) {
         enum pyr_err err = window_fill(reader, &window);
@@ -142,10 +142,10 @@ static enum pyr_err header_here(struct reader *reader, const uint8_t **ret_heade
             return err;
         }
         if (window->count < BATCH_HEADER_BYTES) {
-            return damaged(reader, "the file ends before its batches do");
+            return report_corruption(reader, "the file ends before its batches do");
         }
     }
-    *ret_header = window->room.data + (position - window->position);
+    *ret_header = window->buffer.data + (position - window->position);
     return PYR_OK;
 }
 
@@ -154,15 +154,15 @@ static enum pyr_err step_over(struct reader *reader,
                               const uint8_t *header,
                               struct segment_batch *ret_batch)
 {
-    ASSERT(reader->point.position < reader->view->shape.end.position);
+    ASSERT(reader->point.position < reader->view->info.end.position);
 
-    const struct segment_shape *shape = &reader->view->shape;
+    const struct segment_info *shape = &reader->view->info;
     const char *why = NULL;
     uint32_t position = reader->point.position;
     int64_t left = (int64_t)shape->end.position - position;
     enum pyr_err err = segment_chain_step(shape, header, left, &reader->point, ret_batch, &why);
     if (err != PYR_OK) {
-        return damaged(reader, why); /* SEG-4 */
+        return report_corruption(reader, why); /* SEG-4 */
     }
     if ((int64_t)position - reader->slot_before > SEGMENT_INDEX_INTERVAL_BYTES) {
         reader->slot++; /* The writer stored an index entry here; see segment/chain. */
@@ -174,68 +174,68 @@ static enum pyr_err step_over(struct reader *reader,
 /* -- Seek -- */
 
 /* Start from the cursor if no digest entry lies between it and the offset. */
-static bool place_at_cursor(struct reader *reader)
+static bool start_at_cursor(struct reader *reader)
 {
     const struct segment_view *view = reader->view;
     const struct segment_cursor *cursor = reader->want->cursor;
     int64_t offset = reader->want->offset;
 
-    if (!cursor || cursor->serial != view->serial || cursor->point.offset > offset ||
-        cursor->point.position > view->shape.end.position) {
+    if (!cursor || cursor->serial != view->serial || cursor->entry.offset > offset ||
+        cursor->entry.position > view->info.end.position) {
         return false;
     }
-    if (cursor->point.offset < offset && cursor->goal.offset <= offset) {
+    if (cursor->entry.offset < offset && cursor->next_entry.offset <= offset) {
         return false;
     }
-    reader->point = cursor->point;
-    reader->goal = cursor->goal;
-    reader->has_goal = cursor->goal.position > cursor->point.position;
+    reader->point = cursor->entry;
+    reader->next_entry = cursor->next_entry;
+    reader->has_next_entry = cursor->next_entry.position > cursor->entry.position;
     reader->slot = cursor->slot;
-    reader->slot_before = cursor->goal.position;
+    reader->slot_before = cursor->next_entry.position;
     return true;
 }
 
 /* Start from the cursor or the nearest digest entry. */
-static enum pyr_err place(struct reader *reader)
+static enum pyr_err choose_start(struct reader *reader)
 {
-    ASSERT(!reader->has_goal);
+    ASSERT(!reader->has_next_entry);
 
-    if (place_at_cursor(reader)) {
+    if (start_at_cursor(reader)) {
         return PYR_OK;
     }
     const struct segment_view *view = reader->view;
-    struct segment_stretch stretch;
-    struct segment_points points = points_of(view);
-    enum pyr_err err = segment_points_floor(&points, SEGMENT_KEY_OFFSET, reader->want->offset,
-                                            &stretch, reader->reterr);
+    struct digest_range range;
+    struct digest_index points = digest_index_of(view);
+    enum pyr_err err = digest_index_floor(&points, SEGMENT_KEY_OFFSET, reader->want->offset, &range,
+                                          reader->reterr);
     if (err != PYR_OK) {
         return err;
     }
-    reader->point = stretch.before;
-    reader->slot = stretch.slot;
-    reader->slot_before = stretch.before.position;
-    reader->goal = stretch.behind;
-    reader->has_goal = stretch.has_behind;
-    if (reader->point.position > view->shape.end.position) {
-        return damaged(reader, "a digest entry points past the end of the segment");
+    reader->point = range.before;
+    reader->slot = range.slot;
+    reader->slot_before = range.before.position;
+    reader->next_entry = range.after;
+    reader->has_next_entry = range.has_after;
+    if (reader->point.position > view->info.end.position) {
+        return report_corruption(reader, "a digest entry points past the end of the segment");
     }
     return PYR_OK;
 }
 
 /* Advance to the batch that holds the requested offset, or to the end. */
-static enum pyr_err find(struct reader *reader)
+static enum pyr_err seek_offset(struct reader *reader)
 {
     ASSERT(reader->run->batches == 0);
 
-    const struct segment_shape *shape = &reader->view->shape;
-    enum pyr_err err = place(reader);
+    const struct segment_info *shape = &reader->view->info;
+    enum pyr_err err = choose_start(reader);
     while (err == PYR_OK && reader->point.position < shape->end.position) {
         const uint8_t *header = NULL;
-        err = header_here(reader, &header);
+        err = current_header(reader, &header);
         if (err != PYR_OK) {
             return err;
         }
-        struct segment_point before = reader->point;
+        struct digest_entry before = reader->point;
         struct segment_batch batch;
         err = step_over(reader, header, &batch);
         if (err == PYR_OK && batch.offset_end > reader->want->offset) {
@@ -249,44 +249,44 @@ static enum pyr_err find(struct reader *reader)
 /* -- Collect batches -- */
 
 /* Shift the unread data to the start of the caller's buffer and fill it up to @count bytes. */
-static enum pyr_err front_extend(struct reader *reader, size_t count)
+static enum pyr_err extend_data_window(struct reader *reader, size_t count)
 {
-    struct window *front = &reader->front;
+    struct window *data_window = &reader->data_window;
     uint32_t position = reader->point.position;
-    ASSERT(count <= front->room.count);
-    ASSERT(!window_holds(front, position, count));
+    ASSERT(count <= data_window->buffer.count);
+    ASSERT(!window_holds(data_window, position, count));
 
     size_t have = 0;
-    if (window_holds(front, position, 1)) {
-        size_t skipped = position - front->position;
-        have = front->count - skipped;
-        memmove(front->room.data, front->room.data + skipped, have);
+    if (window_holds(data_window, position, 1)) {
+        size_t skipped = position - data_window->position;
+        have = data_window->count - skipped;
+        memmove(data_window->buffer.data, data_window->buffer.data + skipped, have);
     }
-    struct bytes_mut rest = {front->room.data + have, count - have};
+    struct bytes_mut rest = {data_window->buffer.data + have, count - have};
     size_t got = 0;
     enum pyr_err err = read_log(reader, rest, position + (uint32_t)have, &got);
-    front->position = position;
-    front->count = have + got;
+    data_window->position = position;
+    data_window->count = have + got;
     return err;
 }
 
 /* Load the data to return: up to the size limit, but at least one whole batch. */
 static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 {
-    ASSERT(reader->point.position < reader->view->shape.end.position);
+    ASSERT(reader->point.position < reader->view->info.end.position);
 
     struct segment_view *view = reader->view;
     const struct segment_read *want = reader->want;
     const uint8_t *header = NULL;
     struct segment_batch batch;
-    enum pyr_err err = header_here(reader, &header);
+    enum pyr_err err = current_header(reader, &header);
     if (err != PYR_OK) {
         return err;
     }
-    int64_t left = (int64_t)view->shape.end.position - reader->point.position;
+    int64_t left = (int64_t)view->info.end.position - reader->point.position;
     const char *why = segment_batch_peek(header, left, &batch);
     if (why) {
-        return damaged(reader, why);
+        return report_corruption(reader, why);
     }
     size_t count = want->bytes_max > batch.bytes ? want->bytes_max : batch.bytes;
     count = count > (size_t)left ? (size_t)left : count;
@@ -301,29 +301,29 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
                        want->buffer.count);
     }
     count = count > want->buffer.count ? want->buffer.count : count;
-    struct window *front = &reader->front;
-    if (!window_holds(front, reader->point.position, batch.bytes)) {
-        err = front_extend(reader, count);
+    struct window *data_window = &reader->data_window;
+    if (!window_holds(data_window, reader->point.position, batch.bytes)) {
+        err = extend_data_window(reader, count);
         if (err != PYR_OK) {
             return err;
         }
     }
-    size_t skipped = reader->point.position - front->position;
-    size_t have = front->count - skipped;
-    *ret_data =
-        (struct bytes){.data = front->room.data + skipped, .count = count < have ? count : have};
+    size_t skipped = reader->point.position - data_window->position;
+    size_t have = data_window->count - skipped;
+    *ret_data = (struct bytes){.data = data_window->buffer.data + skipped,
+                               .count = count < have ? count : have};
     return PYR_OK;
 }
 
 /* Verify one batch and advance past it. */
-static enum pyr_err take_batch(struct reader *reader, struct bytes data)
+static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 {
     struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;
     if (batch_header_read(data, &header, &why) != PYR_OK ||
         batch_verify(data, &header, &why) != PYR_OK) {
-        return damaged(reader, why.message); /* SEG-9 */
+        return report_corruption(reader, why.message); /* SEG-9 */
     }
     enum pyr_err err = step_over(reader, data.data, &batch);
     if (err == PYR_OK) {
@@ -336,18 +336,18 @@ static enum pyr_err take_batch(struct reader *reader, struct bytes data)
 
 /* Verify a batch that appears to be past the offset limit, since its header may be corrupt.
  * Advancing past it makes prove() cover it. */
-static enum pyr_err check_unwanted(struct reader *reader, struct bytes data)
+static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
 
-    enum pyr_err err = take_batch(reader, data);
+    enum pyr_err err = verify_batch(reader, data);
     reader->run->batches = 0;
     reader->run->records = 0;
     return err;
 }
 
 /* Verify and collect whole batches from @data, up to the limits. */
-static enum pyr_err take_run(struct reader *reader, struct bytes data)
+static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
     ASSERT(reader->run->records == 0);
@@ -365,19 +365,19 @@ static enum pyr_err take_run(struct reader *reader, struct bytes data)
             break;
         }
         if (!is_whole) {
-            return damaged(reader, "the file ends before its batches do");
+            return report_corruption(reader, "the file ends before its batches do");
         }
         if (!is_wanted) {
-            return check_unwanted(reader, rest);
+            return verify_excluded_batch(reader, rest);
         }
-        enum pyr_err err = take_batch(reader, rest);
+        enum pyr_err err = verify_batch(reader, rest);
         if (err != PYR_OK) {
             return err;
         }
         used += batch.bytes;
     }
     if (run->batches == 0 && data.count < BATCH_HEADER_BYTES) {
-        return damaged(reader, "the file ends before its batches do");
+        return report_corruption(reader, "the file ends before its batches do");
     }
     run->data = (struct bytes){.data = data.data, .count = used};
     ASSERT(used <= data.count);
@@ -387,29 +387,30 @@ static enum pyr_err take_run(struct reader *reader, struct bytes data)
 /* -- Verify the chain -- */
 
 /* Follow the chain to the next stored digest entry and check that it matches. */
-static enum pyr_err prove(struct reader *reader)
+static enum pyr_err verify_chain(struct reader *reader)
 {
-    ASSERT(reader->point.position <= reader->view->shape.end.position);
+    ASSERT(reader->point.position <= reader->view->info.end.position);
 
     const struct segment_view *view = reader->view;
-    struct segment_points points = points_of(view);
+    struct digest_index points = digest_index_of(view);
     enum pyr_err err = PYR_OK;
-    reader->is_finding = false;
-    if (!reader->has_goal || reader->goal.position < reader->point.position) {
-        err = segment_points_behind(&points, reader->point.position, &reader->slot, &reader->goal,
-                                    reader->reterr);
+    reader->is_seeking = false;
+    if (!reader->has_next_entry || reader->next_entry.position < reader->point.position) {
+        err = digest_index_ceiling(&points, reader->point.position, &reader->slot,
+                                   &reader->next_entry, reader->reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (reader->goal.position > view->shape.end.position) {
-        return damaged(reader, "the next digest entry points past the end of the segment");
+    if (reader->next_entry.position > view->info.end.position) {
+        return report_corruption(reader,
+                                 "the next digest entry points past the end of the segment");
     }
-    const struct segment_point *goal = &reader->goal;
-    while (err == PYR_OK && reader->point.position < goal->position) {
+    const struct digest_entry *next_entry = &reader->next_entry;
+    while (err == PYR_OK && reader->point.position < next_entry->position) {
         const uint8_t *header = NULL;
         struct segment_batch batch;
-        err = header_here(reader, &header);
+        err = current_header(reader, &header);
         if (err == PYR_OK) {
             err = step_over(reader, header, &batch);
         }
@@ -417,10 +418,11 @@ static enum pyr_err prove(struct reader *reader)
     if (err != PYR_OK) {
         return err;
     }
-    if (reader->point.position != goal->position || reader->point.digest != goal->digest ||
-        (!view->shape.is_cleaned &&
-         (reader->point.offset != goal->offset || reader->point.epoch != goal->epoch))) {
-        return damaged(
+    if (reader->point.position != next_entry->position ||
+        reader->point.digest != next_entry->digest ||
+        (!view->info.is_cleaned && (reader->point.offset != next_entry->offset ||
+                                    reader->point.epoch != next_entry->epoch))) {
+        return report_corruption(
             reader,
             "digest mismatch: offsets, epochs or lengths before here were changed"); /* SEG-9 */
     }
@@ -434,34 +436,34 @@ static enum pyr_err read_run(struct reader *reader)
     ASSERT(reader->run->batches == 0);
     ASSERT(reader->err == PYR_OK);
 
-    const struct segment_shape *shape = &reader->view->shape;
+    const struct segment_info *shape = &reader->view->info;
     struct segment_run *run = reader->run;
-    enum pyr_err err = find(reader);
+    enum pyr_err err = seek_offset(reader);
     if (err != PYR_OK) {
         return err;
     }
-    struct segment_point behind = reader->point;
+    struct digest_entry after = reader->point;
     if (reader->point.position < shape->end.position) {
         struct bytes data = {0};
         err = fetch(reader, &data);
         if (err == PYR_OK) {
-            err = take_run(reader, data);
+            err = collect_batches(reader, data);
         }
     }
     if (err != PYR_OK) {
         return err;
     }
-    bool is_unwanted = run->batches == 0 && reader->point.position > behind.position;
+    bool is_unwanted = run->batches == 0 && reader->point.position > after.position;
     if (!is_unwanted) {
-        behind = reader->point;
-        bool is_end = behind.position == shape->end.position;
-        run->offset_next = is_end ? shape->end.offset : behind.offset;
+        after = reader->point;
+        bool is_end = after.position == shape->end.position;
+        run->offset_next = is_end ? shape->end.offset : after.offset;
     }
-    err = prove(reader);
+    err = verify_chain(reader);
     if (err == PYR_OK && reader->want->cursor) {
         *reader->want->cursor = (struct segment_cursor){.serial = reader->view->serial,
-                                                        .point = behind,
-                                                        .goal = reader->goal,
+                                                        .entry = after,
+                                                        .next_entry = reader->next_entry,
                                                         .slot = reader->slot};
     }
     return err;
@@ -476,27 +478,27 @@ static void read_guarded(void *arg)
 enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr)
 {
     ASSERT(view->io);
-    ASSERT(view->folder);
+    ASSERT(view->dir);
 
     if (view->handle) {
         return PYR_OK;
     }
     struct segment_handle_options options = {
-        .folder = view->folder,
-        .offset_base = view->shape.identity.offset_base,
-        .use_mmap = view->use_mmap && view->shape.end.position > 0,
+        .dir = view->dir,
+        .offset_base = view->info.identity.offset_base,
+        .use_mmap = view->use_mmap && view->info.end.position > 0,
     };
     enum pyr_err err = segment_handle_open(view->io, &options, &view->handle, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(view->handle);
-    if (view->handle->log_map && view->handle->log_map_bytes < view->shape.end.position) {
+    if (view->handle->log_map && view->handle->log_map_bytes < view->info.end.position) {
         segment_handle_release(view->handle);
         view->handle = NULL;
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/%020" PRId64 ".log' is shorter than its batches", view->folder,
-                       view->shape.identity.offset_base);
+                       "'%s/%020" PRId64 ".log' is shorter than its batches", view->dir,
+                       view->info.identity.offset_base);
     }
     return PYR_OK;
 }
@@ -514,7 +516,7 @@ static enum pyr_err guarded(struct segment_view *view,
     int number = view->guard->run(view->guard, work, arg);
     if (number != 0) {
         return err_set_errno(reterr, number, "read a mapped page of '%s/%020" PRId64 ".log'",
-                             view->folder, view->shape.identity.offset_base);
+                             view->dir, view->info.identity.offset_base);
     }
     return PYR_OK;
 }
@@ -538,10 +540,10 @@ enum pyr_err segment_view_read(struct segment_view *view,
     reader.run = &run;
     reader.reterr = reterr;
     reader.err = PYR_OK;
-    reader.has_goal = false;
-    reader.is_finding = true;
-    reader.front = (struct window){.room = want->buffer};
-    reader.side = (struct window){.room = {reader.memory, sizeof reader.memory}};
+    reader.has_next_entry = false;
+    reader.is_seeking = true;
+    reader.data_window = (struct window){.buffer = want->buffer};
+    reader.header_window = (struct window){.buffer = {reader.memory, sizeof reader.memory}};
     err = guarded(view, read_guarded, &reader, reterr);
     if (err == PYR_OK) {
         err = reader.err;

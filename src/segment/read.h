@@ -20,11 +20,11 @@
 
 /* Position of a sequential reader. Zero-initialize before first use. */
 struct segment_cursor {
-    uint64_t serial;            /* Identifies the segment; 0 if unset. */
-    struct segment_point point; /* State after the last batch read. */
-    struct segment_point
-        goal;      /* The stored entry, at or after `point`, that verified the last read. */
-    uint32_t slot; /* Approximate slot of `goal`. */
+    uint64_t serial;           /* Identifies the segment; 0 if unset. */
+    struct digest_entry entry; /* State after the last batch read. */
+    struct digest_entry
+        next_entry; /* The stored entry, at or after `entry`, that verified the last read. */
+    uint32_t slot;  /* Approximate slot of `next_entry`. */
 };
 
 /* A read request. */

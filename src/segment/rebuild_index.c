@@ -13,7 +13,7 @@
 #include "segment/writer.h"
 
 enum {
-    ENTRIES_HELD = 256, /* Index entries compared at once. */
+    ENTRIES_BUFFERED = 256, /* Index entries compared at once. */
 };
 
 /* Read size for a scan, unless a batch is larger. */
@@ -31,8 +31,8 @@ enum pyr_err segment_file_open(struct io *io,
 
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!segment_path(path, name->folder, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", name->folder);
+    if (!segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", name->dir);
     }
     int number = io_open(io, path, flags, &file);
     if (number != 0 && (number != ENOENT || (flags & IO_OPEN_CREATE))) {
@@ -50,8 +50,8 @@ struct index_file {
     struct io *io;
     struct io_file *file; /* NULL if missing during a dry run. */
     size_t entry_bytes;
-    uint8_t held[ENTRIES_HELD * SEGMENT_TIME_ENTRY_BYTES];
-    uint32_t held_count;
+    uint8_t expected[ENTRIES_BUFFERED * SEGMENT_TIME_ENTRY_BYTES];
+    uint32_t expected_count;
     uint32_t count; /* Entries already compared. */
     bool is_dry;
     bool is_wrong;
@@ -61,15 +61,15 @@ struct index_file {
 /* Compare the buffered entries with the file, and rewrite them if they differ. */
 static void index_flush(struct index_file *index)
 {
-    ASSERT(index->held_count <= ENTRIES_HELD);
+    ASSERT(index->expected_count <= ENTRIES_BUFFERED);
 
-    uint8_t there[sizeof index->held];
-    size_t bytes = index->held_count * index->entry_bytes;
+    uint8_t on_disk[sizeof index->expected];
+    size_t bytes = index->expected_count * index->entry_bytes;
     size_t got = 0;
     int64_t position = (int64_t)index->count * (int64_t)index->entry_bytes;
 
-    index->count += index->held_count;
-    index->held_count = 0;
+    index->count += index->expected_count;
+    index->expected_count = 0;
     if (index->error != 0 || bytes == 0) {
         return;
     }
@@ -77,61 +77,62 @@ static void index_flush(struct index_file *index)
         index->is_wrong = true;
         return;
     }
-    index->error = io_read_whole(index->io, index->file,
-                                 (struct bytes_mut){.data = there, .count = bytes}, position, &got);
-    if (index->error != 0 || (got == bytes && memcmp(there, index->held, bytes) == 0)) {
+    index->error =
+        io_read_whole(index->io, index->file, (struct bytes_mut){.data = on_disk, .count = bytes},
+                      position, &got);
+    if (index->error != 0 || (got == bytes && memcmp(on_disk, index->expected, bytes) == 0)) {
         return;
     }
     index->is_wrong = true;
     if (!index->is_dry) {
-        index->error =
-            io_write_whole(index->io, index->file,
-                           (struct bytes){.data = index->held, .count = bytes}, position, false);
+        index->error = io_write_whole(index->io, index->file,
+                                      (struct bytes){.data = index->expected, .count = bytes},
+                                      position, false);
     }
 }
 
-static void index_hold(struct index_file *index, const uint8_t *entry)
+static void index_expect(struct index_file *index, const uint8_t *entry)
 {
-    ASSERT(index->held_count <= ENTRIES_HELD);
+    ASSERT(index->expected_count <= ENTRIES_BUFFERED);
 
-    if (index->held_count == ENTRIES_HELD) {
+    if (index->expected_count == ENTRIES_BUFFERED) {
         index_flush(index);
     }
-    ASSERT(index->held_count < ENTRIES_HELD);
-    memcpy(index->held + index->held_count * index->entry_bytes, entry, index->entry_bytes);
-    index->held_count++;
+    ASSERT(index->expected_count < ENTRIES_BUFFERED);
+    memcpy(index->expected + index->expected_count * index->entry_bytes, entry, index->entry_bytes);
+    index->expected_count++;
 }
 
 /* Generates the expected entries of both indexes from the digest entries. */
 struct index_check {
-    struct segment_point_visit visit;
-    const struct segment_shape *shape;
+    struct digest_visitor visit;
+    const struct segment_info *shape;
     int64_t time_last;
     struct index_file index;
     struct index_file times;
 };
 
-static void check_point(struct segment_point_visit *visit, const struct segment_point *point)
+static void check_entry(struct digest_visitor *visit, const struct digest_entry *point)
 {
     ASSERT(point->kind != 0);
 
     struct index_check *check = container_of(visit, struct index_check, visit);
     uint8_t entry[SEGMENT_TIME_ENTRY_BYTES];
-    bool has_index = (point->kind & SEGMENT_POINT_INDEX) != 0;
-    bool is_end = (point->kind & SEGMENT_POINT_END) != 0;
+    bool has_index = (point->kind & DIGEST_ENTRY_INDEX) != 0;
+    bool is_end = (point->kind & DIGEST_ENTRY_END) != 0;
     if (has_index) {
         segment_index_entry_put(entry, check->shape->identity.offset_base, point);
-        index_hold(&check->index, entry);
+        index_expect(&check->index, entry);
     }
     if ((has_index || is_end) && point->timestamp_max > check->time_last) {
         segment_time_entry_put(entry, point);
-        index_hold(&check->times, entry);
+        index_expect(&check->times, entry);
         check->time_last = point->timestamp_max;
     }
 }
 
 /* Compare the remaining entries and truncate any excess. */
-static enum pyr_err index_end(struct index_file *index, struct pyr_error *reterr)
+static enum pyr_err index_finish(struct index_file *index, struct pyr_error *reterr)
 {
     int64_t bytes = 0;
     index_flush(index);
@@ -148,13 +149,13 @@ static enum pyr_err index_end(struct index_file *index, struct pyr_error *reterr
     if (index->error != 0) {
         return err_set_errno(reterr, index->error, "rebuild an index file");
     }
-    ASSERT(index->held_count == 0);
+    ASSERT(index->expected_count == 0);
     return PYR_OK;
 }
 
 static enum pyr_err index_open(struct index_file *index,
                                struct io *io,
-                               const char *folder,
+                               const char *dir,
                                int64_t offset_base,
                                enum segment_kind kind,
                                struct pyr_error *reterr)
@@ -167,30 +168,29 @@ static enum pyr_err index_open(struct index_file *index,
     index->io = io;
     index->entry_bytes = kind == SEGMENT_KIND_INDEX ? (size_t)SEGMENT_INDEX_ENTRY_BYTES
                                                     : (size_t)SEGMENT_TIME_ENTRY_BYTES;
-    return segment_file_open(io, &(struct segment_file_name){folder, offset_base, kind}, flags,
+    return segment_file_open(io, &(struct segment_file_name){dir, offset_base, kind}, flags,
                              &index->file, reterr);
 }
 
 static enum pyr_err check_open(struct index_check *check,
                                struct io *io,
-                               const char *folder,
-                               const struct segment_shape *shape,
+                               const char *dir,
+                               const struct segment_info *shape,
                                bool is_dry,
                                struct pyr_error *reterr)
 {
     ASSERT(!check->index.file);
     ASSERT(!check->times.file);
 
-    check->visit.take = check_point;
+    check->visit.on_entry = check_entry;
     check->shape = shape;
     check->time_last = -1;
     check->index.is_dry = is_dry;
     check->times.is_dry = is_dry;
     int64_t offset_base = shape->identity.offset_base;
-    enum pyr_err err =
-        index_open(&check->index, io, folder, offset_base, SEGMENT_KIND_INDEX, reterr);
+    enum pyr_err err = index_open(&check->index, io, dir, offset_base, SEGMENT_KIND_INDEX, reterr);
     if (err == PYR_OK) {
-        err = index_open(&check->times, io, folder, offset_base, SEGMENT_KIND_TIMEINDEX, reterr);
+        err = index_open(&check->times, io, dir, offset_base, SEGMENT_KIND_TIMEINDEX, reterr);
     }
     return err;
 }
@@ -203,40 +203,40 @@ static void check_close(struct index_check *check, struct io *io)
 }
 
 /* Check both indexes against all entries of @digest. */
-static enum pyr_err check_points(struct index_check *check,
-                                 struct io *io,
-                                 struct io_file *digest,
-                                 struct pyr_error *reterr)
+static enum pyr_err check_entries(struct index_check *check,
+                                  struct io *io,
+                                  struct io_file *digest,
+                                  struct pyr_error *reterr)
 {
     ASSERT(check->index.count == 0);
     ASSERT(check->times.count == 0);
 
     struct segment_restored restored;
-    struct segment_shape start = *check->shape;
+    struct segment_info start = *check->shape;
     start.index_count = 0;
     start.time_count = 0;
     start.index_position = 0;
     start.time_last = -1;
-    struct segment_points points = {.io = io, .digest = digest, .shape = &start};
-    enum pyr_err err = segment_points_restore(&points, INT64_MAX, &check->visit, &restored, reterr);
+    struct digest_index points = {.io = io, .digest = digest, .shape = &start};
+    enum pyr_err err = digest_index_restore(&points, INT64_MAX, &check->visit, &restored, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (!restored.is_sound) {
+    if (!restored.is_valid) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest: an entry is corrupt",
                        start.identity.offset_base);
     }
     if (restored.has_end) {
-        check_point(&check->visit, &restored.end);
+        check_entry(&check->visit, &restored.end);
     }
-    err = index_end(&check->index, reterr);
-    return err == PYR_OK ? index_end(&check->times, reterr) : err;
+    err = index_finish(&check->index, reterr);
+    return err == PYR_OK ? index_finish(&check->times, reterr) : err;
 }
 
 enum pyr_err segment_rebuild_index(struct io *io,
-                                   const char *folder,
-                                   const struct segment_shape *shape,
-                                   bool is_dry,
+                                   const char *dir,
+                                   const struct segment_info *info,
+                                   bool is_dry_run,
                                    uint32_t *ret_rebuilt,
                                    struct pyr_error *reterr)
 {
@@ -245,22 +245,21 @@ enum pyr_err segment_rebuild_index(struct io *io,
     if (!check) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to check an index");
     }
-    enum pyr_err err = check_open(check, io, folder, shape, is_dry, reterr);
+    enum pyr_err err = check_open(check, io, dir, info, is_dry_run, reterr);
     if (err == PYR_OK) {
         err = segment_file_open(
-            io,
-            &(struct segment_file_name){folder, shape->identity.offset_base, SEGMENT_KIND_DIGEST},
+            io, &(struct segment_file_name){dir, info->identity.offset_base, SEGMENT_KIND_DIGEST},
             IO_OPEN_READ, &digest, reterr);
     }
     if (err == PYR_OK && !digest) {
         err = err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest is missing",
-                      shape->identity.offset_base);
+                      info->identity.offset_base);
     }
     if (err == PYR_OK) {
-        err = check_points(check, io, digest, reterr);
+        err = check_entries(check, io, digest, reterr);
     }
     if (err == PYR_OK) {
-        ASSERT(check->index.held_count == 0 && check->times.held_count == 0);
+        ASSERT(check->index.expected_count == 0 && check->times.expected_count == 0);
         *ret_rebuilt = (uint32_t)check->index.is_wrong + (uint32_t)check->times.is_wrong;
     }
     io_close(io, digest);
@@ -282,7 +281,7 @@ struct walk {
 };
 
 /* Grow the buffer to @count bytes, discarding its contents. */
-static enum pyr_err walk_grow(struct walk *walk, size_t count, struct pyr_error *reterr)
+static enum pyr_err scan_grow(struct walk *walk, size_t count, struct pyr_error *reterr)
 {
     struct io *io = walk->rebuild->io;
     if (count <= walk->buffer.count) {
@@ -298,7 +297,7 @@ static enum pyr_err walk_grow(struct walk *walk, size_t count, struct pyr_error 
 }
 
 /* Buffer at least @count bytes from the current position, or up to the end of the file. */
-static enum pyr_err walk_need(struct walk *walk,
+static enum pyr_err scan_fill(struct walk *walk,
                               size_t count,
                               struct bytes *ret_data,
                               struct pyr_error *reterr)
@@ -308,19 +307,19 @@ static enum pyr_err walk_need(struct walk *walk,
     ASSERT(walk->buffer_count <= walk->buffer.count);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    uint32_t position = rebuild->shape.end.position;
+    uint32_t position = rebuild->info.end.position;
     size_t skip = position - walk->buffer_position;
     bool is_there = position >= walk->buffer_position && skip + count <= walk->buffer_count;
     if (!is_there) {
-        enum pyr_err err = walk_grow(walk, count, reterr);
+        enum pyr_err err = scan_grow(walk, count, reterr);
         if (err != PYR_OK) {
             return err;
         }
         int number =
             io_read_whole(rebuild->io, walk->log, walk->buffer, position, &walk->buffer_count);
         if (number != 0) {
-            return err_set_errno(reterr, number, "scan '%s/%020" PRId64 ".log'", rebuild->folder,
-                                 rebuild->shape.identity.offset_base);
+            return err_set_errno(reterr, number, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
+                                 rebuild->info.identity.offset_base);
         }
         walk->buffer_position = position;
         skip = 0;
@@ -332,20 +331,20 @@ static enum pyr_err walk_need(struct walk *walk,
 }
 
 /* Read and verify the next batch. If it is invalid, sets rebuild->why. */
-static enum pyr_err walk_next(struct walk *walk,
+static enum pyr_err scan_next(struct walk *walk,
                               struct bytes *ret_data,
                               struct segment_batch *ret_batch,
                               struct pyr_error *reterr)
 {
-    ASSERT(walk->rebuild->shape.end.position < walk->log_bytes);
+    ASSERT(walk->rebuild->info.end.position < walk->log_bytes);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    int64_t left = walk->log_bytes - rebuild->shape.end.position;
+    int64_t left = walk->log_bytes - rebuild->info.end.position;
     struct pyr_error why_error = {0};
     struct batch_header header;
     struct bytes data = {0};
 
-    enum pyr_err err = walk_need(
+    enum pyr_err err = scan_fill(
         walk, left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES, &data, reterr);
     if (err != PYR_OK) {
         return err;
@@ -354,7 +353,7 @@ static enum pyr_err walk_next(struct walk *walk,
                           ? "fewer bytes than a batch header"
                           : segment_batch_peek(data.data, left, ret_batch);
     if (!why) {
-        err = walk_need(walk, ret_batch->bytes, &data, reterr);
+        err = scan_fill(walk, ret_batch->bytes, &data, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -363,10 +362,10 @@ static enum pyr_err walk_next(struct walk *walk,
                  batch_verify(data, &header, &why_error) != PYR_OK)) {
         why = why_error.message;
     }
-    struct segment_point point = rebuild->shape.end;
+    struct digest_entry point = rebuild->info.end;
     struct segment_batch batch;
     if (!why) {
-        err = segment_chain_step(&rebuild->shape, data.data, left, &point, &batch, &why);
+        err = segment_chain_step(&rebuild->info, data.data, left, &point, &batch, &why);
         ASSERT(err == PYR_OK || why);
     }
     (void)snprintf(rebuild->why, sizeof rebuild->why, "%s", why ? why : "");
@@ -377,12 +376,12 @@ static enum pyr_err walk_next(struct walk *walk,
 /* Return whether the next header is all zeros, which marks preallocated space. */
 static bool is_blank(struct walk *walk)
 {
-    ASSERT(walk->rebuild->shape.end.position <= walk->log_bytes);
+    ASSERT(walk->rebuild->info.end.position <= walk->log_bytes);
 
     struct bytes data = {0};
-    int64_t left = walk->log_bytes - walk->rebuild->shape.end.position;
+    int64_t left = walk->log_bytes - walk->rebuild->info.end.position;
     size_t count = left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES;
-    if (walk_need(walk, count, &data, NULL) != PYR_OK) {
+    if (scan_fill(walk, count, &data, NULL) != PYR_OK) {
         return false;
     }
     for (size_t index = 0; index < data.count && index < count; index++) {
@@ -394,103 +393,103 @@ static bool is_blank(struct walk *walk)
 }
 
 /* Check that the scan reached the required offset, and count trailing bytes. */
-static enum pyr_err walk_ended(struct walk *walk, struct pyr_error *reterr)
+static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
 {
-    ASSERT(walk->rebuild->shape.end.offset >= walk->rebuild->shape.start.offset);
+    ASSERT(walk->rebuild->info.end.offset >= walk->rebuild->info.start.offset);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    const struct segment_shape *shape = &rebuild->shape;
+    const struct segment_info *shape = &rebuild->info;
     if (shape->end.offset < rebuild->offset_end || shape->end.position > walk->log_bytes) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
                        ": %s, but batches up to offset %" PRId64 " were there",
-                       rebuild->folder, shape->identity.offset_base, shape->end.position,
+                       rebuild->dir, shape->identity.offset_base, shape->end.position,
                        shape->end.offset, rebuild->why, rebuild->offset_end);
     }
     bool is_tail_blank = is_blank(walk);
     if (is_tail_blank) {
         rebuild->why[0] = '\0';
     } else {
-        rebuild->bytes_behind = (uint64_t)(walk->log_bytes - shape->end.position);
+        rebuild->bytes_trailing = (uint64_t)(walk->log_bytes - shape->end.position);
     }
     return PYR_OK;
 }
 
 /* Return false only if the .digest has a valid entry in this slot that differs from @point. */
-static bool is_point_there(const struct walk *walk, const struct segment_point *point)
+static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
 {
-    ASSERT(walk->rebuild->is_dry);
+    ASSERT(walk->rebuild->is_dry_run);
     ASSERT(point->kind != 0);
 
-    const struct segment_shape *shape = &walk->rebuild->shape;
-    uint8_t data[SEGMENT_POINT_BYTES];
-    struct segment_point there;
+    const struct segment_info *shape = &walk->rebuild->info;
+    uint8_t data[DIGEST_ENTRY_BYTES];
+    struct digest_entry on_disk;
     size_t count = 0;
     if (!walk->digest ||
         io_read_whole(walk->rebuild->io, walk->digest,
                       (struct bytes_mut){.data = data, .count = sizeof data},
-                      segment_point_position(shape->point_count), &count) != 0 ||
+                      digest_entry_position(shape->entry_count), &count) != 0 ||
         count < sizeof data ||
-        !segment_point_get(data, &shape->identity, shape->point_count, &there)) {
+        !digest_entry_get(data, &shape->identity, shape->entry_count, &on_disk)) {
         return true;
     }
-    return there.digest == point->digest && there.position == point->position &&
-           there.offset == point->offset;
+    return on_disk.digest == point->digest && on_disk.position == point->position &&
+           on_disk.offset == point->offset;
 }
 
 /* Advance @clock_ms if the batch is a clock record. Ignoring these would make the segment look
  * older and expire too soon. */
-static int64_t clock_past(struct bytes data, int64_t clock_ms)
+static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;
     struct control control;
     ASSERT(data.count >= BATCH_HEADER_BYTES);
 
-    bool is_stamp = batch_header_read(data, &header, NULL) == PYR_OK &&
-                    header.bytes <= data.count && control_read(data, &header, &control) &&
-                    control.type == CONTROL_CLOCK && !MUTANT(rebuild_without_stamps);
-    return is_stamp && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
+    bool is_clock_record = batch_header_read(data, &header, NULL) == PYR_OK &&
+                           header.bytes <= data.count && control_read(data, &header, &control) &&
+                           control.type == CONTROL_CLOCK && !MUTANT(rebuild_without_stamps);
+    return is_clock_record && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
 }
 
 /* Add the batch to the indexes or, in a dry run, only to the metadata. */
-static enum pyr_err walk_take(struct walk *walk,
-                              struct bytes data,
-                              struct segment_batch *ret_batch,
-                              const char **ret_why,
-                              struct pyr_error *reterr)
+static enum pyr_err scan_add_batch(struct walk *walk,
+                                   struct bytes data,
+                                   struct segment_batch *ret_batch,
+                                   const char **ret_why,
+                                   struct pyr_error *reterr)
 {
-    struct segment_shape *shape = &walk->rebuild->shape;
-    struct segment_point point = {0};
-    int64_t clock_ms = clock_past(data, shape->end.clock_ms);
-    if (!walk->rebuild->is_dry) {
+    struct segment_info *shape = &walk->rebuild->info;
+    struct digest_entry point = {0};
+    int64_t clock_ms = clock_after_batch(data, shape->end.clock_ms);
+    if (!walk->rebuild->is_dry_run) {
         return segment_writer_add(&walk->writer, data, clock_ms, ret_batch, ret_why, reterr);
     }
-    enum pyr_err err = segment_shape_add(shape, data, clock_ms, &point, ret_batch, ret_why);
+    enum pyr_err err = segment_info_add_batch(shape, data, clock_ms, &point, ret_batch, ret_why);
     if (err == PYR_OK && point.kind != 0) {
-        if (!is_point_there(walk, &point)) {
+        if (!entry_matches(walk, &point)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
                            ": digest mismatch: offsets, epochs or lengths before here were changed",
-                           walk->rebuild->folder, shape->identity.offset_base, point.position,
+                           walk->rebuild->dir, shape->identity.offset_base, point.position,
                            point.offset);
         }
-        (void)segment_shape_count(shape, &point);
+        (void)segment_info_count_entry(shape, &point);
     }
     return err;
 }
 
-static enum pyr_err walk_batches(struct walk *walk, struct pyr_error *reterr)
+static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
 {
     ASSERT(walk->rebuild->batches == 0);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    struct segment_shape *shape = &rebuild->shape;
+    struct segment_info *shape = &rebuild->info;
     bool is_good = true;
     while (is_good && shape->end.position < walk->log_bytes &&
-           (rebuild->may_pass || shape->end.offset < rebuild->offset_end)) {
+           (rebuild->may_scan_past_end || shape->end.offset < rebuild->offset_end)) {
         struct segment_batch batch = {0};
         struct bytes data = {0};
-        enum pyr_err err = walk_next(walk, &data, &batch, reterr);
+        enum pyr_err err = scan_next(walk, &data, &batch, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -500,10 +499,10 @@ static enum pyr_err walk_batches(struct walk *walk, struct pyr_error *reterr)
         }
         if (batch.offset_base < rebuild->offset_end && batch.offset_end > rebuild->offset_end) {
             return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " of '%s' is inside a batch",
-                           rebuild->offset_end, rebuild->folder);
+                           rebuild->offset_end, rebuild->dir);
         }
         const char *why = NULL;
-        err = walk_take(walk, data, &batch, &why, reterr);
+        err = scan_add_batch(walk, data, &batch, &why, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -514,7 +513,7 @@ static enum pyr_err walk_batches(struct walk *walk, struct pyr_error *reterr)
     if (is_good && shape->end.position >= walk->log_bytes) {
         (void)snprintf(rebuild->why, sizeof rebuild->why, "the file ends");
     }
-    return walk_ended(walk, reterr);
+    return scan_finish(walk, reterr);
 }
 
 /* -- Rebuilding -- */
@@ -526,13 +525,13 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
                             bool *ret_is_new,
                             struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry);
-    ASSERT(!rebuild->shape.is_cleaned);
-    ASSERT(rebuild->offset_trusted > rebuild->shape.identity.offset_base);
+    ASSERT(!rebuild->is_dry_run);
+    ASSERT(!rebuild->info.is_cleaned);
+    ASSERT(rebuild->offset_trusted > rebuild->info.identity.offset_base);
 
-    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES + SEGMENT_POINT_BYTES];
+    uint8_t data[SEGMENT_DIGEST_HEADER_BYTES + DIGEST_ENTRY_BYTES];
     struct segment_digest_header header;
-    struct segment_point start;
+    struct digest_entry start;
     struct segment_restored restored;
     size_t count = 0;
 
@@ -543,23 +542,22 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     int number = io_read_whole(rebuild->io, digest,
                                (struct bytes_mut){.data = data, .count = sizeof data}, 0, &count);
     if (number != 0) {
-        return err_set_errno(reterr, number, "read a .digest of '%s'", rebuild->folder);
+        return err_set_errno(reterr, number, "read a .digest of '%s'", rebuild->dir);
     }
     if (count < sizeof data ||
-        segment_digest_header_get(data, &rebuild->shape.identity, &header) != PYR_OK ||
+        segment_digest_header_get(data, &rebuild->info.identity, &header) != PYR_OK ||
         header.is_cleaned ||
-        !segment_point_get(data + SEGMENT_DIGEST_HEADER_BYTES, &rebuild->shape.identity, 0,
-                           &start) ||
-        start.digest != rebuild->shape.start.digest) {
+        !digest_entry_get(data + SEGMENT_DIGEST_HEADER_BYTES, &rebuild->info.identity, 0, &start) ||
+        start.digest != rebuild->info.start.digest) {
         return PYR_OK;
     }
-    rebuild->shape.start.clock_ms = start.clock_ms;
-    rebuild->shape.end = rebuild->shape.start;
-    struct segment_points points = {.io = rebuild->io, .digest = digest, .shape = &rebuild->shape};
+    rebuild->info.start.clock_ms = start.clock_ms;
+    rebuild->info.end = rebuild->info.start;
+    struct digest_index points = {.io = rebuild->io, .digest = digest, .shape = &rebuild->info};
     enum pyr_err err =
-        segment_points_restore(&points, rebuild->offset_trusted, NULL, &restored, reterr);
+        digest_index_restore(&points, rebuild->offset_trusted, NULL, &restored, reterr);
     if (err == PYR_OK) {
-        rebuild->shape = restored.shape;
+        rebuild->info = restored.shape;
         *ret_is_new = false;
     }
     return err;
@@ -570,12 +568,12 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
                            struct segment_writer *writer,
                            struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry);
-    ASSERT(writer->shape == &rebuild->shape);
+    ASSERT(!rebuild->is_dry_run);
+    ASSERT(writer->info == &rebuild->info);
 
     enum pyr_err err = PYR_OK;
     if (rebuild->is_sealed) {
-        err = segment_writer_end(writer, reterr);
+        err = segment_writer_seal(writer, reterr);
         return err == PYR_OK ? segment_writer_sync(writer, reterr) : err;
     }
     err = segment_writer_flush(writer, reterr);
@@ -583,36 +581,36 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
         return err;
     }
     int number = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
-                             segment_point_position(rebuild->shape.point_count));
+                             digest_entry_position(rebuild->info.entry_count));
     if (number != 0) {
-        return err_set_errno(reterr, number, "truncate a .digest of '%s'", rebuild->folder);
+        return err_set_errno(reterr, number, "truncate a .digest of '%s'", rebuild->dir);
     }
     return PYR_OK;
 }
 
-static enum pyr_err walk_log(struct segment_rebuild *rebuild,
-                             struct walk *walk,
-                             bool is_new,
-                             struct pyr_error *reterr)
+static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,
+                                   struct walk *walk,
+                                   bool is_new,
+                                   struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry);
+    ASSERT(!rebuild->is_dry_run);
     ASSERT(walk->rebuild == rebuild);
 
-    enum pyr_err err = segment_writer_open(&walk->writer, rebuild->io, rebuild->folder,
-                                           SEGMENT_SUFFIX_NONE, &rebuild->shape, reterr);
+    enum pyr_err err = segment_writer_open(&walk->writer, rebuild->io, rebuild->dir,
+                                           SEGMENT_SUFFIX_NONE, &rebuild->info, reterr);
     if (err == PYR_OK && is_new) {
         rebuild->rebuilt++;
-        err = segment_writer_begin(&walk->writer, reterr);
+        err = segment_writer_create_files(&walk->writer, reterr);
     }
     if (err == PYR_OK && !walk->writer.files[SEGMENT_KIND_DIGEST]) {
         err = segment_file_open(
             rebuild->io,
-            &(struct segment_file_name){rebuild->folder, rebuild->shape.identity.offset_base,
+            &(struct segment_file_name){rebuild->dir, rebuild->info.identity.offset_base,
                                         SEGMENT_KIND_DIGEST},
             IO_OPEN_READ | IO_OPEN_WRITE, &walk->writer.files[SEGMENT_KIND_DIGEST], reterr);
     }
     if (err == PYR_OK) {
-        err = walk_batches(walk, reterr);
+        err = scan_batches(walk, reterr);
     }
     if (err == PYR_OK) {
         err = finish(rebuild, &walk->writer, reterr);
@@ -623,57 +621,57 @@ static enum pyr_err walk_log(struct segment_rebuild *rebuild,
 
 enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_sealed || !rebuild->may_pass);
+    ASSERT(!rebuild->is_sealed || !rebuild->may_scan_past_end);
 
     struct walk walk = {.rebuild = rebuild};
     struct io_file *digest = NULL;
-    int64_t offset_base = rebuild->shape.identity.offset_base;
+    int64_t offset_base = rebuild->info.identity.offset_base;
     bool is_new = true;
 
     ASSERT(rebuild->offset_end >= offset_base);
-    ASSERT(!rebuild->shape.is_cleaned);
+    ASSERT(!rebuild->info.is_cleaned);
     enum pyr_err err = segment_file_open(
-        rebuild->io, &(struct segment_file_name){rebuild->folder, offset_base, SEGMENT_KIND_LOG},
+        rebuild->io, &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_LOG},
         IO_OPEN_READ, &walk.log, reterr);
     if (err != PYR_OK) {
         return err;
     }
     if (!walk.log) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing",
-                       rebuild->folder, offset_base);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", rebuild->dir,
+                       offset_base);
     }
     int number = io_bytes(rebuild->io, walk.log, &walk.log_bytes);
-    size_t room = walk.log_bytes < SCAN_BYTES ? (size_t)walk.log_bytes + 1 : (size_t)SCAN_BYTES;
+    size_t space = walk.log_bytes < SCAN_BYTES ? (size_t)walk.log_bytes + 1 : (size_t)SCAN_BYTES;
     walk.buffer =
-        (struct bytes_mut){.data = io_alloc(rebuild->io, room, BLOCK_BYTES), .count = room};
+        (struct bytes_mut){.data = io_alloc(rebuild->io, space, BLOCK_BYTES), .count = space};
     if (number != 0) {
-        err = err_set_errno(reterr, number, "get the size of a segment of '%s'", rebuild->folder);
+        err = err_set_errno(reterr, number, "get the size of a segment of '%s'", rebuild->dir);
     } else if (!walk.buffer.data) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
     } else {
         err = segment_file_open(
             rebuild->io,
-            &(struct segment_file_name){rebuild->folder, offset_base, SEGMENT_KIND_DIGEST},
+            &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_DIGEST},
             IO_OPEN_READ, &digest, reterr);
     }
-    if (err == PYR_OK && !rebuild->is_dry) {
+    if (err == PYR_OK && !rebuild->is_dry_run) {
         err = restore(rebuild, digest, &is_new, reterr);
     }
-    if (err == PYR_OK && rebuild->is_dry) {
+    if (err == PYR_OK && rebuild->is_dry_run) {
         walk.digest = digest;
-        err = walk_batches(&walk, reterr);
+        err = scan_batches(&walk, reterr);
     }
     io_close(rebuild->io, digest);
-    if (rebuild->is_dry) {
+    if (rebuild->is_dry_run) {
         ASSERT(!rebuild->is_sealed);
     } else if (err == PYR_OK) {
-        err = walk_log(rebuild, &walk, is_new, reterr);
+        err = scan_and_index(rebuild, &walk, is_new, reterr);
     }
     io_free(rebuild->io, walk.buffer.data);
     io_close(rebuild->io, walk.log);
-    if (err == PYR_OK && !rebuild->is_dry && !MUTANT(stale_index_trusted)) {
+    if (err == PYR_OK && !rebuild->is_dry_run && !MUTANT(stale_index_trusted)) {
         uint32_t rebuilt = 0;
-        err = segment_rebuild_index(rebuild->io, rebuild->folder, &rebuild->shape, false, &rebuilt,
+        err = segment_rebuild_index(rebuild->io, rebuild->dir, &rebuild->info, false, &rebuilt,
                                     reterr);
         rebuild->rebuilt += is_new ? 0 : rebuilt;
     }
@@ -684,81 +682,80 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
 
 /* A file and its first read error. A read error is not treated as corruption, because rebuilding
  * would destroy a possibly valid file. */
-struct looked {
+struct probe {
     struct io *io;
     struct io_file *file;
     int error;
 };
 
 /* Return false on a short read or an error. */
-static bool read_exactly(struct looked *looked, uint8_t *data, size_t count, int64_t position)
+static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64_t position)
 {
-    ASSERT(looked->file);
+    ASSERT(probe->file);
 
     size_t got = 0;
-    if (position < 0 || looked->error != 0) {
+    if (position < 0 || probe->error != 0) {
         return false;
     }
-    looked->error = io_read_whole(looked->io, looked->file,
-                                  (struct bytes_mut){.data = data, .count = count}, position, &got);
-    return looked->error == 0 && got == count;
+    probe->error = io_read_whole(probe->io, probe->file,
+                                 (struct bytes_mut){.data = data, .count = count}, position, &got);
+    return probe->error == 0 && got == count;
 }
 
 /* Read the START, END and last history entries of a .digest. */
-static enum segment_look look_at_digest(struct looked *digest, struct segment_shape *shape)
+static enum segment_status probe_digest(struct probe *digest, struct segment_info *shape)
 {
     ASSERT(digest->file);
     ASSERT(digest->error == 0);
-    ASSERT(shape->point_count == 0);
+    ASSERT(shape->entry_count == 0);
 
-    uint8_t data[SEGMENT_POINT_BYTES + SEGMENT_DIGEST_HEADER_BYTES];
+    uint8_t data[DIGEST_ENTRY_BYTES + SEGMENT_DIGEST_HEADER_BYTES];
     struct segment_digest_header header;
-    struct segment_point point;
+    struct digest_entry point;
     int64_t bytes = 0;
 
     digest->error = io_bytes(digest->io, digest->file, &bytes);
     if (!read_exactly(digest, data, SEGMENT_DIGEST_HEADER_BYTES, 0) ||
         segment_digest_header_get(data, &shape->identity, &header) != PYR_OK) {
-        return SEGMENT_LOOK_BAD;
+        return SEGMENT_STATUS_BAD;
     }
-    uint32_t slots = segment_point_slots(bytes);
+    uint32_t slots = digest_entry_slots(bytes);
     uint32_t first = header.history_count;
     if (slots <= first ||
-        !read_exactly(digest, data, SEGMENT_POINT_BYTES, segment_point_position(first)) ||
-        !segment_point_get(data, &shape->identity, first, &shape->start) ||
-        !(shape->start.kind & SEGMENT_POINT_START)) {
-        return SEGMENT_LOOK_BAD;
+        !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(first)) ||
+        !digest_entry_get(data, &shape->identity, first, &shape->start) ||
+        !(shape->start.kind & DIGEST_ENTRY_START)) {
+        return SEGMENT_STATUS_BAD;
     }
     shape->is_cleaned = header.is_cleaned;
     shape->history_count = header.history_count;
     shape->end = shape->start;
-    shape->point_count = first + 1;
+    shape->entry_count = first + 1;
     uint32_t last = slots - 1;
-    bool is_whole = bytes == segment_point_position(slots);
-    if (!is_whole ||
-        !read_exactly(digest, data, SEGMENT_POINT_BYTES, segment_point_position(last)) ||
-        !segment_point_get(data, &shape->identity, last, &point) ||
-        !(point.kind & SEGMENT_POINT_END)) {
-        return header.is_cleaned ? SEGMENT_LOOK_BAD : SEGMENT_LOOK_OPEN;
+    bool is_whole = bytes == digest_entry_position(slots);
+    if (!is_whole || !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(last)) ||
+        !digest_entry_get(data, &shape->identity, last, &point) ||
+        !(point.kind & DIGEST_ENTRY_END)) {
+        return header.is_cleaned ? SEGMENT_STATUS_BAD : SEGMENT_STATUS_UNSEALED;
     }
     shape->end = point;
-    shape->point_count = slots;
+    shape->entry_count = slots;
     shape->index_count = point.batch_delta;
     shape->time_last = point.timestamp_max;
     shape->history_digest = point.digest;
     if (header.is_cleaned) {
         if (first == 0 ||
-            !read_exactly(digest, data, SEGMENT_POINT_BYTES, segment_point_position(first - 1)) ||
-            !segment_point_get(data, &shape->identity, first - 1, &point)) {
-            return SEGMENT_LOOK_BAD;
+            !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(first - 1)) ||
+            !digest_entry_get(data, &shape->identity, first - 1, &point)) {
+            return SEGMENT_STATUS_BAD;
         }
         shape->history_digest = point.digest;
     }
-    return SEGMENT_LOOK_GOOD;
+    return SEGMENT_STATUS_GOOD;
 }
 
 /* Return whether the sizes and last timestamp of Kafka's indexes match the END entry. */
-static bool is_index_good(struct io *io, const char *folder, struct segment_shape *shape)
+static bool is_index_good(struct io *io, const char *dir, struct segment_info *shape)
 {
     ASSERT(shape->time_count == 0);
 
@@ -768,12 +765,11 @@ static bool is_index_good(struct io *io, const char *folder, struct segment_shap
     int64_t time_bytes = -1;
     int64_t offset_base = shape->identity.offset_base;
     uint8_t want[SEGMENT_TIME_ENTRY_BYTES];
-    uint8_t there[SEGMENT_TIME_ENTRY_BYTES];
+    uint8_t on_disk[SEGMENT_TIME_ENTRY_BYTES];
     bool is_good =
-        segment_file_open(io, &(struct segment_file_name){folder, offset_base, SEGMENT_KIND_INDEX},
+        segment_file_open(io, &(struct segment_file_name){dir, offset_base, SEGMENT_KIND_INDEX},
                           IO_OPEN_READ, &index, NULL) == PYR_OK &&
-        segment_file_open(io,
-                          &(struct segment_file_name){folder, offset_base, SEGMENT_KIND_TIMEINDEX},
+        segment_file_open(io, &(struct segment_file_name){dir, offset_base, SEGMENT_KIND_TIMEINDEX},
                           IO_OPEN_READ, &times, NULL) == PYR_OK &&
         index && times && io_bytes(io, index, &index_bytes) == 0 &&
         io_bytes(io, times, &time_bytes) == 0;
@@ -781,9 +777,10 @@ static bool is_index_good(struct io *io, const char *folder, struct segment_shap
               time_bytes % SEGMENT_TIME_ENTRY_BYTES == 0;
     if (is_good && shape->end.timestamp_max > -1) {
         segment_time_entry_put(want, &shape->end);
-        struct looked looked = {.io = io, .file = times};
-        is_good = read_exactly(&looked, there, sizeof there, time_bytes - (int64_t)sizeof there) &&
-                  memcmp(want, there, sizeof want) == 0;
+        struct probe probe = {.io = io, .file = times};
+        is_good =
+            read_exactly(&probe, on_disk, sizeof on_disk, time_bytes - (int64_t)sizeof on_disk) &&
+            memcmp(want, on_disk, sizeof want) == 0;
     }
     shape->time_count = is_good ? (uint32_t)(time_bytes / SEGMENT_TIME_ENTRY_BYTES) : 0;
     io_close(io, index);
@@ -791,34 +788,34 @@ static bool is_index_good(struct io *io, const char *folder, struct segment_shap
     return is_good || MUTANT(stale_index_trusted);
 }
 
-enum pyr_err segment_look_at(struct io *io,
-                             const char *folder,
-                             const struct segment_identity *identity,
-                             enum segment_look *ret_look,
-                             struct segment_shape *ret_shape,
-                             struct pyr_error *reterr)
+enum pyr_err segment_probe(struct io *io,
+                           const char *dir,
+                           const struct segment_identity *identity,
+                           enum segment_status *ret_status,
+                           struct segment_info *ret_info,
+                           struct pyr_error *reterr)
 {
-    struct segment_shape shape = {.identity = *identity, .time_last = -1};
+    struct segment_info shape = {.identity = *identity, .time_last = -1};
     struct io_file *digest = NULL;
     struct io_file *log = NULL;
     int64_t log_bytes = -1;
     ASSERT(identity->offset_base >= 0);
     enum pyr_err err = segment_file_open(
-        io, &(struct segment_file_name){folder, identity->offset_base, SEGMENT_KIND_DIGEST},
+        io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
         IO_OPEN_READ, &digest, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct looked looked = {.io = io, .file = digest};
-    enum segment_look look = digest ? look_at_digest(&looked, &shape) : SEGMENT_LOOK_BAD;
+    struct probe probe = {.io = io, .file = digest};
+    enum segment_status status = digest ? probe_digest(&probe, &shape) : SEGMENT_STATUS_BAD;
     io_close(io, digest);
-    if (looked.error != 0) {
-        return err_set_errno(reterr, looked.error, "read '%s/%020" PRId64 ".digest'", folder,
+    if (probe.error != 0) {
+        return err_set_errno(reterr, probe.error, "read '%s/%020" PRId64 ".digest'", dir,
                              identity->offset_base);
     }
     err = segment_file_open(
-        io, &(struct segment_file_name){folder, identity->offset_base, SEGMENT_KIND_LOG},
-        IO_OPEN_READ, &log, reterr);
+        io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG}, IO_OPEN_READ,
+        &log, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -826,14 +823,14 @@ enum pyr_err segment_look_at(struct io *io,
         log_bytes = -1;
     }
     io_close(io, log);
-    if (look == SEGMENT_LOOK_GOOD && log_bytes != shape.end.position) {
-        look = shape.is_cleaned ? SEGMENT_LOOK_BAD : SEGMENT_LOOK_OPEN;
+    if (status == SEGMENT_STATUS_GOOD && log_bytes != shape.end.position) {
+        status = shape.is_cleaned ? SEGMENT_STATUS_BAD : SEGMENT_STATUS_UNSEALED;
     }
-    if (look == SEGMENT_LOOK_GOOD && !is_index_good(io, folder, &shape)) {
-        look = SEGMENT_LOOK_INDEX_BAD;
+    if (status == SEGMENT_STATUS_GOOD && !is_index_good(io, dir, &shape)) {
+        status = SEGMENT_STATUS_INDEX_BAD;
     }
     shape.bytes_allocated = shape.end.position;
-    *ret_look = look;
-    *ret_shape = shape;
+    *ret_status = status;
+    *ret_info = shape;
     return PYR_OK;
 }

@@ -15,19 +15,19 @@
 /* Parameters and results of rebuilding one segment. */
 struct segment_rebuild {
     struct io *io;
-    const char *folder;
-    struct segment_shape shape; /* In: identity and start. Out: complete metadata. */
-    int64_t offset_trusted;     /* Entries below this offset may be kept. */
-    int64_t offset_end;         /* Valid batches must reach this offset. */
-    bool may_pass;              /* Continue past offset_end while batches are valid. */
-    bool is_sealed;             /* Also write the END entry, trim and sync. */
-    bool is_dry;                /* Check only; write nothing. */
-    uint64_t batches;           /* Out: batches scanned. */
+    const char *dir;
+    struct segment_info info; /* In: identity and start. Out: complete metadata. */
+    int64_t offset_trusted;   /* Entries below this offset may be kept. */
+    int64_t offset_end;       /* Valid batches must reach this offset. */
+    bool may_scan_past_end;   /* Continue past offset_end while batches are valid. */
+    bool is_sealed;           /* Also write the END entry, trim and sync. */
+    bool is_dry_run;          /* Check only; write nothing. */
+    uint64_t batches;         /* Out: batches scanned. */
     uint64_t records;
     uint64_t bytes_scanned;
-    uint64_t bytes_behind; /* Out: bytes after the last valid batch, unless only preallocated. */
-    uint32_t rebuilt;      /* Out: index files that were missing or wrong. */
-    char why[96];          /* Out: why the scan stopped early, or empty. */
+    uint64_t bytes_trailing; /* Out: bytes after the last valid batch, unless only preallocated. */
+    uint32_t rebuilt;        /* Out: index files that were missing or wrong. */
+    char why[96];            /* Out: why the scan stopped early, or empty. */
 };
 
 /**
@@ -39,38 +39,38 @@ struct segment_rebuild {
 MUST_CHECK enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr);
 
 /* Result of a quick check of a segment's files. */
-enum segment_look {
-    SEGMENT_LOOK_GOOD,      /* All four files agree. */
-    SEGMENT_LOOK_INDEX_BAD, /* The .index or .timeindex is missing or wrong. */
-    SEGMENT_LOOK_OPEN,      /* No END entry matches the end of the .log. */
-    SEGMENT_LOOK_BAD,       /* The .digest is missing or damaged. */
+enum segment_status {
+    SEGMENT_STATUS_GOOD,      /* All four files agree. */
+    SEGMENT_STATUS_INDEX_BAD, /* The .index or .timeindex is missing or wrong. */
+    SEGMENT_STATUS_UNSEALED,  /* No END entry matches the end of the .log. */
+    SEGMENT_STATUS_BAD,       /* The .digest is missing or damaged. */
 };
 
 /**
  * Check the first and last entries and the sizes of a segment's files, without reading its batches.
  *
- * *@ret_shape receives the metadata that could be read: all of it if GOOD, the identity and start
+ * *@ret_info receives the metadata that could be read: all of it if GOOD, the identity and start
  * if OPEN, and the .digest's values for a compacted segment whose .log has the wrong size.
  */
-MUST_CHECK enum pyr_err segment_look_at(struct io *io,
-                                        const char *folder,
-                                        const struct segment_identity *identity,
-                                        enum segment_look *ret_look,
-                                        struct segment_shape *ret_shape,
-                                        struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_probe(struct io *io,
+                                      const char *dir,
+                                      const struct segment_identity *identity,
+                                      enum segment_status *ret_status,
+                                      struct segment_info *ret_info,
+                                      struct pyr_error *reterr);
 
 /** Rebuild a sealed segment's .index and .timeindex from its digest entries, or only check them if
- * @is_dry. *@ret_rebuilt is the number of files that were wrong. */
+ * @is_dry_run. *@ret_rebuilt is the number of files that were wrong. */
 MUST_CHECK enum pyr_err segment_rebuild_index(struct io *io,
-                                              const char *folder,
-                                              const struct segment_shape *shape,
-                                              bool is_dry,
+                                              const char *dir,
+                                              const struct segment_info *info,
+                                              bool is_dry_run,
                                               uint32_t *ret_rebuilt,
                                               struct pyr_error *reterr);
 
 /* Identifies one file of a segment. */
 struct segment_file_name {
-    const char *folder;
+    const char *dir;
     int64_t offset_base;
     enum segment_kind kind;
 };

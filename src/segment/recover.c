@@ -26,7 +26,7 @@
 /* -- The log directory -- */
 
 enum pyr_err segment_log_create(struct io *io,
-                                const char *folder,
+                                const char *dir,
                                 const struct segment_metadata *metadata,
                                 struct pyr_error *reterr)
 {
@@ -34,24 +34,24 @@ enum pyr_err segment_log_create(struct io *io,
     struct io_stat stat;
     char path[PATH_BYTES_MAX];
 
-    if (!segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
+    if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
     }
     if (io_stat(io, path, &stat) == 0) {
-        return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", folder);
+        return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", dir);
     }
-    int number = io_make_folder(io, folder);
+    int number = io_create_dir(io, dir);
     if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "create directory '%s'", folder);
+        return err_set_errno(reterr, number, "create directory '%s'", dir);
     }
     size_t count = segment_metadata_put(text, metadata);
-    return segment_file_replace(io, folder, SEGMENT_METADATA_FILE_NAME,
+    return segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME,
                                 (struct bytes){.data = (const uint8_t *)text, .count = count},
                                 reterr);
 }
 
 enum pyr_err segment_log_identify(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   struct segment_metadata *ret_metadata,
                                   struct pyr_error *reterr)
 {
@@ -59,13 +59,13 @@ enum pyr_err segment_log_identify(struct io *io,
     uint8_t text[SEGMENT_METADATA_BYTES_MAX];
     struct io_file *file = NULL;
     size_t count = 0;
-    if (!segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
+    if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
     }
     int number = io_open(io, path, IO_OPEN_READ, &file);
     if (number == ENOENT) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s",
-                       folder, SEGMENT_METADATA_FILE_NAME);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s", dir,
+                       SEGMENT_METADATA_FILE_NAME);
     }
     if (number == 0) {
         number = io_read_whole(io, file, (struct bytes_mut){.data = text, .count = sizeof text}, 0,
@@ -87,24 +87,24 @@ enum pyr_err segment_log_identify(struct io *io,
 
 struct recovery {
     struct segment_log *log;
-    const struct segment_claim *claim;
+    const struct recovery_point *recovery_point;
     struct segment_report *report;
     struct pyr_error *reterr;
     struct segment_bases bases;
-    size_t next;              /* Index in `bases` of the next segment. */
-    struct segment_point end; /* End of the recovered segments, with the pre-compaction digest. */
-    bool has_end;             /* At least one segment was recovered. */
-    bool is_over;             /* The log end was found. */
+    size_t next;             /* Index in `bases` of the next segment. */
+    struct digest_entry end; /* End of the recovered segments, with the pre-compaction digest. */
+    bool has_end;            /* At least one segment was recovered. */
+    bool found_end;          /* The log end was found. */
 };
 
 static enum pyr_err no_memory(struct recovery *recovery)
 {
     return err_set(recovery->reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'",
-                   recovery->log->folder);
+                   recovery->log->dir);
 }
 
 static enum pyr_err add_segment(struct recovery *recovery,
-                                const struct segment_shape *shape,
+                                const struct segment_info *shape,
                                 enum segment_state state)
 {
     ASSERT(shape->is_cleaned == (state == SEGMENT_STATE_CLEANED));
@@ -119,7 +119,7 @@ static enum pyr_err add_segment(struct recovery *recovery,
         return no_memory(recovery);
     }
     segment_log_push(log, segment);
-    recovery->end = segment_log_point(log);
+    recovery->end = segment_log_end_entry(log);
     recovery->has_end = true;
     recovery->report->segments++;
     ASSERT(recovery->end.offset == shape->end.offset);
@@ -127,62 +127,62 @@ static enum pyr_err add_segment(struct recovery *recovery,
 }
 
 /* Return whether the segment starts where the previous one ended (SEG-7). */
-static bool is_joined(const struct recovery *recovery, const struct segment_shape *shape)
+static bool is_contiguous(const struct recovery *recovery, const struct segment_info *shape)
 {
     if (!recovery->has_end) {
         return true;
     }
-    const struct segment_point *end = &recovery->end;
+    const struct digest_entry *end = &recovery->end;
     bool is_same_offset =
         shape->start.offset == end->offset && shape->identity.offset_base == end->offset;
     return is_same_offset && shape->start.digest == end->digest && shape->start.epoch == end->epoch;
 }
 
 /* Fail if the segment has a valid START entry that does not match the previous segment's end. */
-static enum pyr_err check_joined(struct recovery *recovery, const struct segment_shape *seen)
+static enum pyr_err check_contiguous(struct recovery *recovery, const struct segment_info *seen)
 {
-    bool is_known = (seen->start.kind & SEGMENT_POINT_START) != 0;
-    if (!is_known || is_joined(recovery, seen)) {
+    bool is_known = (seen->start.kind & DIGEST_ENTRY_START) != 0;
+    if (!is_known || is_contiguous(recovery, seen)) {
         return PYR_OK;
     }
     return err_set(
         recovery->reterr, PYR_ERR_CORRUPT,
         "'%s/%020" PRId64
         ".digest' does not continue from the end of the previous segment, at offset %" PRId64,
-        recovery->log->folder, seen->identity.offset_base, recovery->end.offset);
+        recovery->log->dir, seen->identity.offset_base, recovery->end.offset);
 }
 
 /* -- Sealed segments -- */
 
 /* Rebuild the indexes of a segment that should be sealed and end at @offset_end. */
-static enum pyr_err remake_sealed(struct recovery *recovery,
-                                  int64_t offset_base,
-                                  int64_t offset_end,
-                                  const struct segment_shape *seen,
-                                  struct segment_shape *ret_shape)
+static enum pyr_err rebuild_sealed(struct recovery *recovery,
+                                   int64_t offset_base,
+                                   int64_t offset_end,
+                                   const struct segment_info *seen,
+                                   struct segment_info *ret_shape)
 {
     ASSERT(offset_end > offset_base);
 
     struct segment_log *log = recovery->log;
-    struct segment_point start = recovery->has_end ? recovery->end : seen->start;
+    struct digest_entry start = recovery->has_end ? recovery->end : seen->start;
     bool is_known =
-        recovery->has_end || (seen->start.kind & SEGMENT_POINT_START) != 0 || offset_base == 0;
+        recovery->has_end || (seen->start.kind & DIGEST_ENTRY_START) != 0 || offset_base == 0;
     if (seen->is_cleaned || !is_known) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".digest' is missing or damaged and cannot be rebuilt",
-                       log->folder, offset_base);
+                       log->dir, offset_base);
     }
-    if (!recovery->has_end && !(seen->start.kind & SEGMENT_POINT_START)) {
-        start = (struct segment_point){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
+    if (!recovery->has_end && !(seen->start.kind & DIGEST_ENTRY_START)) {
+        start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
     }
     if (start.offset != offset_base) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
-                       log->folder, start.offset);
+                       log->dir, start.offset);
     }
     struct segment_rebuild rebuild = {
         .io = log->io,
-        .folder = log->folder,
-        .shape = segment_shape_after(&log->log, &start, start.clock_ms),
+        .dir = log->dir,
+        .info = segment_info_after(&log->log, &start, start.clock_ms),
         .offset_trusted = offset_end,
         .offset_end = offset_end,
         .is_sealed = true,
@@ -195,26 +195,26 @@ static enum pyr_err remake_sealed(struct recovery *recovery,
     recovery->report->records += rebuild.records;
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt > 0 ? rebuild.rebuilt : 1;
-    *ret_shape = rebuild.shape;
-    ASSERT(rebuild.shape.end.offset == offset_end);
+    *ret_shape = rebuild.info;
+    ASSERT(rebuild.info.end.offset == offset_end);
     return PYR_OK;
 }
 
 /* Extend a short .log with zeros to the size in its .digest. Readers and the scrubber then see
  * ordinary corruption, which can be repaired. */
-static enum pyr_err lengthen(struct recovery *recovery,
-                             const struct segment_identity *identity,
-                             const struct segment_shape *shape)
+static enum pyr_err extend_short_log(struct recovery *recovery,
+                                     const struct segment_identity *identity,
+                                     const struct segment_info *shape)
 {
     struct io *io = recovery->log->io;
     struct io_file *file = NULL;
     int64_t bytes = 0;
-    ASSERT(recovery->claim->may_mend);
+    ASSERT(recovery->recovery_point->may_repair);
     ASSERT(shape->end.offset > identity->offset_base);
 
     enum pyr_err err = segment_file_open(
         io,
-        &(struct segment_file_name){recovery->log->folder, identity->offset_base, SEGMENT_KIND_LOG},
+        &(struct segment_file_name){recovery->log->dir, identity->offset_base, SEGMENT_KIND_LOG},
         IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr);
     if (err != PYR_OK || !file) {
         return err;
@@ -226,43 +226,44 @@ static enum pyr_err lengthen(struct recovery *recovery,
     io_close(io, file);
     return number == 0 ? PYR_OK
                        : err_set_errno(recovery->reterr, number, "lengthen a segment of '%s'",
-                                       recovery->log->folder);
+                                       recovery->log->dir);
 }
 
 /* Recover a sealed segment that lies entirely below the recovery point. */
-static enum pyr_err take_sealed(struct recovery *recovery, int64_t offset_base, int64_t offset_next)
+static enum pyr_err recover_sealed(struct recovery *recovery,
+                                   int64_t offset_base,
+                                   int64_t offset_next)
 {
     ASSERT(offset_next > offset_base);
-    ASSERT(!recovery->is_over);
+    ASSERT(!recovery->found_end);
 
     struct segment_log *log = recovery->log;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
-    enum segment_look look = SEGMENT_LOOK_BAD;
-    struct segment_shape shape;
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info shape;
     enum pyr_err err =
-        segment_look_at(log->io, log->folder, &identity, &look, &shape, recovery->reterr);
-    bool has_end = look == SEGMENT_LOOK_OPEN && shape.end.offset == offset_next;
-    if (err == PYR_OK && has_end && recovery->claim->may_mend) {
-        err = lengthen(recovery, &identity, &shape);
-        err = err == PYR_OK ? segment_look_at(log->io, log->folder, &identity, &look, &shape,
-                                              recovery->reterr)
-                            : err;
+        segment_probe(log->io, log->dir, &identity, &status, &shape, recovery->reterr);
+    bool has_end = status == SEGMENT_STATUS_UNSEALED && shape.end.offset == offset_next;
+    if (err == PYR_OK && has_end && recovery->recovery_point->may_repair) {
+        err = extend_short_log(recovery, &identity, &shape);
+        err = err == PYR_OK
+                  ? segment_probe(log->io, log->dir, &identity, &status, &shape, recovery->reterr)
+                  : err;
     }
     if (err != PYR_OK) {
         return err;
     }
-    err = check_joined(recovery, &shape);
+    err = check_contiguous(recovery, &shape);
     if (err != PYR_OK) {
         return err;
     }
-    bool is_whole = (look == SEGMENT_LOOK_GOOD || look == SEGMENT_LOOK_INDEX_BAD) &&
+    bool is_whole = (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) &&
                     shape.end.offset == offset_next;
     if (!is_whole) {
-        err = remake_sealed(recovery, offset_base, offset_next, &shape, &shape);
-    } else if (look == SEGMENT_LOOK_INDEX_BAD) {
+        err = rebuild_sealed(recovery, offset_base, offset_next, &shape, &shape);
+    } else if (status == SEGMENT_STATUS_INDEX_BAD) {
         uint32_t rebuilt = 0;
-        err =
-            segment_rebuild_index(log->io, log->folder, &shape, false, &rebuilt, recovery->reterr);
+        err = segment_rebuild_index(log->io, log->dir, &shape, false, &rebuilt, recovery->reterr);
         recovery->report->indexes_rebuilt += rebuilt;
     }
     if (err != PYR_OK) {
@@ -275,52 +276,54 @@ static enum pyr_err take_sealed(struct recovery *recovery, int64_t offset_base, 
 
 /* -- The segment at the recovery point, and later ones -- */
 
-static enum pyr_err check_claim(struct recovery *recovery, const struct segment_rebuild *rebuild)
+static enum pyr_err check_recovery_point(struct recovery *recovery,
+                                         const struct segment_rebuild *rebuild)
 {
-    ASSERT(rebuild->shape.end.offset >= rebuild->shape.start.offset);
-    ASSERT(!rebuild->shape.is_cleaned);
+    ASSERT(rebuild->info.end.offset >= rebuild->info.start.offset);
+    ASSERT(!rebuild->info.is_cleaned);
 
-    const struct segment_claim *claim = recovery->claim;
-    const struct segment_shape *shape = &rebuild->shape;
-    bool is_exact = shape->end.offset == claim->offset_end && claim->has_end_point;
-    if (is_exact && (shape->history_digest != claim->digest || shape->end.epoch != claim->epoch)) {
+    const struct recovery_point *recovery_point = recovery->recovery_point;
+    const struct segment_info *shape = &rebuild->info;
+    bool is_exact =
+        shape->end.offset == recovery_point->offset_end && recovery_point->has_end_digest;
+    if (is_exact && (shape->history_digest != recovery_point->digest ||
+                     shape->end.epoch != recovery_point->epoch)) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log' up to position %" PRIu32 ", offset %" PRId64
                        ": not the batches that were checkpointed",
-                       recovery->log->folder, shape->identity.offset_base, shape->end.position,
+                       recovery->log->dir, shape->identity.offset_base, shape->end.position,
                        shape->end.offset);
     }
     return PYR_OK;
 }
 
 /* Truncate the .log after the recovered end, and report why if any data was dropped. */
-static enum pyr_err cut_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
+static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
-    ASSERT(recovery->is_over);
-    ASSERT(rebuild->shape.end.offset >= recovery->claim->offset_end); /* SEG-10 */
+    ASSERT(recovery->found_end);
+    ASSERT(rebuild->info.end.offset >= recovery->recovery_point->offset_end); /* SEG-10 */
 
     struct segment_log *log = recovery->log;
     struct segment_report *report = recovery->report;
     struct io_file *file = NULL;
-    enum pyr_err err =
-        segment_file_open(log->io,
-                          &(struct segment_file_name){
-                              log->folder, rebuild->shape.identity.offset_base, SEGMENT_KIND_LOG},
-                          IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr);
+    enum pyr_err err = segment_file_open(
+        log->io,
+        &(struct segment_file_name){log->dir, rebuild->info.identity.offset_base, SEGMENT_KIND_LOG},
+        IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr);
     if (err != PYR_OK || !file) {
         return err;
     }
-    int number = io_truncate(log->io, file, rebuild->shape.end.position);
+    int number = io_truncate(log->io, file, rebuild->info.end.position);
     io_close(log->io, file);
     if (number != 0) {
-        return err_set_errno(recovery->reterr, number, "truncate a segment of '%s'", log->folder);
+        return err_set_errno(recovery->reterr, number, "truncate a segment of '%s'", log->dir);
     }
-    rebuild->shape.bytes_allocated = rebuild->shape.end.position;
-    report->bytes_cut += rebuild->bytes_behind;
-    if (rebuild->bytes_behind > 0 && report->cut_reason[0] == '\0') {
-        (void)snprintf(report->cut_reason, sizeof report->cut_reason,
-                       "offset %" PRId64 ", position %" PRIu32 ": %s", rebuild->shape.end.offset,
-                       rebuild->shape.end.position,
+    rebuild->info.bytes_allocated = rebuild->info.end.position;
+    report->bytes_truncated += rebuild->bytes_trailing;
+    if (rebuild->bytes_trailing > 0 && report->truncate_reason[0] == '\0') {
+        (void)snprintf(report->truncate_reason, sizeof report->truncate_reason,
+                       "offset %" PRId64 ", position %" PRIu32 ": %s", rebuild->info.end.offset,
+                       rebuild->info.end.position,
                        rebuild->why[0] ? rebuild->why : "past the checkpointed end");
     }
     return PYR_OK;
@@ -329,25 +332,25 @@ static enum pyr_err cut_tail(struct recovery *recovery, struct segment_rebuild *
 /* Get a segment's start state from the previous segment or from its START entry. */
 static enum pyr_err start_of(struct recovery *recovery,
                              int64_t offset_base,
-                             const struct segment_shape *seen,
-                             struct segment_point *ret_start)
+                             const struct segment_info *seen,
+                             struct digest_entry *ret_start)
 {
     if (recovery->has_end) {
         *ret_start = recovery->end;
-    } else if (seen->start.kind & SEGMENT_POINT_START) {
+    } else if (seen->start.kind & DIGEST_ENTRY_START) {
         *ret_start = seen->start;
     } else if (offset_base == 0) {
-        *ret_start = (struct segment_point){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
+        *ret_start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
     } else {
         return err_set(
             recovery->reterr, PYR_ERR_CORRUPT,
             "'%s/%020" PRId64
             ".digest' is missing or damaged, and there is no previous segment to rebuild it from",
-            recovery->log->folder, offset_base);
+            recovery->log->dir, offset_base);
     }
     if (ret_start->offset != offset_base) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
-                       recovery->log->folder, ret_start->offset);
+                       recovery->log->dir, ret_start->offset);
     }
     ASSERT(ret_start->offset == offset_base);
     return PYR_OK;
@@ -357,25 +360,25 @@ static enum pyr_err start_of(struct recovery *recovery,
  * the tail block, which may have been torn. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
-    ASSERT(!rebuild->is_dry);
+    ASSERT(!rebuild->is_dry_run);
     ASSERT(!rebuild->is_sealed);
 
     struct segment_rebuild fresh = *rebuild;
     enum pyr_err err = segment_rebuild(rebuild, recovery->reterr);
     if (err == PYR_OK) {
-        err = check_claim(recovery, rebuild);
+        err = check_recovery_point(recovery, rebuild);
     }
     for (uint32_t turn = 0; turn < 2 && err == PYR_ERR_CORRUPT; turn++) {
         bool has_changed = false;
         struct pyr_error ignored; /* Keep the first error, which is more useful. */
-        if (segment_tail_restore(rebuild->io, rebuild->folder, &rebuild->shape.identity, turn,
+        if (segment_tail_restore(rebuild->io, rebuild->dir, &rebuild->info.identity, turn,
                                  &has_changed, &ignored) != PYR_OK ||
             !has_changed) {
             continue;
         }
         *rebuild = fresh;
         if (segment_rebuild(rebuild, &ignored) == PYR_OK &&
-            check_claim(recovery, rebuild) == PYR_OK) {
+            check_recovery_point(recovery, rebuild) == PYR_OK) {
             err = PYR_OK;
         }
     }
@@ -383,85 +386,91 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
 }
 
 /* Recover a segment that may be the last. */
-static enum pyr_err take_tail(struct recovery *recovery, int64_t offset_base)
+static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
-    const struct segment_claim *claim = recovery->claim;
+    const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
-    enum segment_look look = SEGMENT_LOOK_BAD;
-    struct segment_shape seen = {0};
-    struct segment_point start = {0};
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info seen = {0};
+    struct digest_entry start = {0};
     enum pyr_err err =
-        segment_look_at(log->io, log->folder, &identity, &look, &seen, recovery->reterr);
+        segment_probe(log->io, log->dir, &identity, &status, &seen, recovery->reterr);
     if (err == PYR_OK) {
         err = start_of(recovery, offset_base, &seen, &start);
     }
-    if (err == PYR_OK && offset_base < claim->offset_end) {
-        err = check_joined(recovery, &seen);
+    if (err == PYR_OK && offset_base < recovery_point->offset_end) {
+        err = check_contiguous(recovery, &seen);
     }
     if (err == PYR_OK && seen.is_cleaned) {
         err = err_set(recovery->reterr, PYR_ERR_CORRUPT,
                       "'%s/%020" PRId64
                       ".log' is compacted, but should contain the log end at offset %" PRId64,
-                      log->folder, offset_base, claim->offset_end);
+                      log->dir, offset_base, recovery_point->offset_end);
     }
     if (err != PYR_OK) {
         return err;
     }
     struct segment_rebuild rebuild = {
         .io = log->io,
-        .folder = log->folder,
-        .shape = segment_shape_after(&log->log, &start, start.clock_ms),
-        .offset_trusted = claim->offset_end > offset_base ? claim->offset_end : offset_base + 1,
-        .offset_end = claim->offset_end > offset_base ? claim->offset_end : offset_base,
-        .may_pass = claim->may_scan,
+        .dir = log->dir,
+        .info = segment_info_after(&log->log, &start, start.clock_ms),
+        .offset_trusted =
+            recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base + 1,
+        .offset_end =
+            recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base,
+        .may_scan_past_end = recovery_point->may_scan,
     };
     err = rebuild_tail(recovery, &rebuild);
     if (err == PYR_OK) {
-        err = segment_tail_turn(log->io, log->folder, &identity, &log->tail_turn, recovery->reterr);
+        err = segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,
+                                         recovery->reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(rebuild.shape.end.offset >= claim->offset_end); /* SEG-10 */
-    if (!claim->may_scan) {
-        ASSERT(rebuild.shape.end.offset <= claim->offset_end || offset_base > claim->offset_end);
+    ASSERT(rebuild.info.end.offset >= recovery_point->offset_end); /* SEG-10 */
+    if (!recovery_point->may_scan) {
+        ASSERT(rebuild.info.end.offset <= recovery_point->offset_end ||
+               offset_base > recovery_point->offset_end);
     }
     recovery->report->batches += rebuild.batches;
     recovery->report->records += rebuild.records;
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
-    bool goes_on = recovery->next < recovery->bases.count &&
-                   recovery->bases.rows[recovery->next] == rebuild.shape.end.offset &&
-                   claim->may_scan && rebuild.bytes_behind == 0;
-    if (!goes_on) {
-        recovery->is_over = true;
-        err = cut_tail(recovery, &rebuild);
+    bool has_successor = recovery->next < recovery->bases.count &&
+                         recovery->bases.rows[recovery->next] == rebuild.info.end.offset &&
+                         recovery_point->may_scan && rebuild.bytes_trailing == 0;
+    if (!has_successor) {
+        recovery->found_end = true;
+        err = truncate_tail(recovery, &rebuild);
     }
     if (err != PYR_OK) {
         return err;
     }
-    return add_segment(recovery, &rebuild.shape, goes_on ? SEGMENT_STATE_FULL : SEGMENT_STATE_OPEN);
+    return add_segment(recovery, &rebuild.info,
+                       has_successor ? SEGMENT_STATE_FULL : SEGMENT_STATE_OPEN);
 }
 
 /* Return whether the segment is sealed and ends exactly at the recovery point. */
 static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 {
-    ASSERT(offset_base < recovery->claim->offset_end);
+    ASSERT(offset_base < recovery->recovery_point->offset_end);
 
     struct segment_log *log = recovery->log;
-    const struct segment_claim *claim = recovery->claim;
+    const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
-    enum segment_look look = SEGMENT_LOOK_BAD;
-    struct segment_shape shape;
-    if (segment_look_at(log->io, log->folder, &identity, &look, &shape, NULL) != PYR_OK) {
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info shape;
+    if (segment_probe(log->io, log->dir, &identity, &status, &shape, NULL) != PYR_OK) {
         return false;
     }
-    bool is_whole = look == SEGMENT_LOOK_GOOD || look == SEGMENT_LOOK_INDEX_BAD;
-    bool is_claimed = !claim->has_end_point ||
-                      (shape.history_digest == claim->digest && shape.end.epoch == claim->epoch);
-    return is_whole && shape.end.offset == claim->offset_end && is_claimed &&
-           is_joined(recovery, &shape);
+    bool is_whole = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
+    bool is_claimed =
+        !recovery_point->has_end_digest || (shape.history_digest == recovery_point->digest &&
+                                            shape.end.epoch == recovery_point->epoch);
+    return is_whole && shape.end.offset == recovery_point->offset_end && is_claimed &&
+           is_contiguous(recovery, &shape);
 }
 
 /* -- All segments -- */
@@ -469,14 +478,14 @@ static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 /* Return whether the next segment is entirely below the log start offset. */
 static bool is_below_start(const struct recovery *recovery)
 {
-    const struct segment_claim *claim = recovery->claim;
+    const struct recovery_point *recovery_point = recovery->recovery_point;
     const struct segment_bases *bases = &recovery->bases;
-    ASSERT(!claim->is_restarted || claim->offset_start == claim->offset_end);
+    ASSERT(!recovery_point->is_reset || recovery_point->offset_start == recovery_point->offset_end);
 
     bool has_next = recovery->next + 1 < bases->count;
-    bool is_left = claim->is_restarted && recovery->next < bases->count &&
-                   bases->rows[recovery->next] < claim->offset_start;
-    return is_left || (has_next && bases->rows[recovery->next + 1] <= claim->offset_start);
+    bool is_left = recovery_point->is_reset && recovery->next < bases->count &&
+                   bases->rows[recovery->next] < recovery_point->offset_start;
+    return is_left || (has_next && bases->rows[recovery->next + 1] <= recovery_point->offset_start);
 }
 
 static enum pyr_err drop_below_start(struct recovery *recovery)
@@ -486,7 +495,7 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
 
     while (is_below_start(recovery)) {
         enum pyr_err err =
-            segment_files_remove(recovery->log->io, recovery->log->folder,
+            segment_files_remove(recovery->log->io, recovery->log->dir,
                                  recovery->bases.rows[recovery->next], recovery->reterr);
         if (err != PYR_OK) {
             return err;
@@ -502,15 +511,15 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
  * later job if possible. */
 static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 {
-    ASSERT(offset_base >= recovery->claim->offset_end); /* SEG-10 */
-    ASSERT(!recovery->claim->may_scan);
+    ASSERT(offset_base >= recovery->recovery_point->offset_end); /* SEG-10 */
+    ASSERT(!recovery->recovery_point->may_scan);
 
     struct segment_log *log = recovery->log;
     if (log->retired_count == SEGMENT_REMOVE_MAX) {
-        return segment_files_remove(log->io, log->folder, offset_base, recovery->reterr);
+        return segment_files_remove(log->io, log->dir, offset_base, recovery->reterr);
     }
     log->retired[log->retired_count++] = offset_base;
-    return segment_files_retire(log->io, log->folder, offset_base, recovery->reterr);
+    return segment_files_retire(log->io, log->dir, offset_base, recovery->reterr);
 }
 
 /* Delete segments past the log end, which WAL replay restores. When scanning or when asked to,
@@ -524,8 +533,8 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
     for (; recovery->next < recovery->bases.count && err == PYR_OK; recovery->next++) {
         int64_t base = recovery->bases.rows[recovery->next];
         char name[PATH_BYTES_MAX];
-        ASSERT(base >= recovery->claim->offset_end); /* SEG-10 */
-        if (!recovery->claim->may_scan && !recovery->claim->puts_aside) {
+        ASSERT(base >= recovery->recovery_point->offset_end); /* SEG-10 */
+        if (!recovery->recovery_point->may_scan && !recovery->recovery_point->quarantines_tail) {
             recovery->report->files_removed++;
             err = drop_segment(recovery, base);
             continue;
@@ -535,36 +544,36 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
             (void)snprintf(recovery->report->quarantined_name,
                            sizeof recovery->report->quarantined_name, "%.60s", name);
         }
-        err = segment_quarantine(log->io, log->folder, name, recovery->reterr);
+        err = segment_quarantine(log->io, log->dir, name, recovery->reterr);
         if (err == PYR_OK) {
-            err = segment_files_remove(log->io, log->folder, base, recovery->reterr);
+            err = segment_files_remove(log->io, log->dir, base, recovery->reterr);
         }
     }
     return err;
 }
 
-static enum pyr_err take_segments(struct recovery *recovery)
+static enum pyr_err recover_segments(struct recovery *recovery)
 {
     ASSERT(recovery->log->count == 0);
-    ASSERT(!recovery->is_over);
+    ASSERT(!recovery->found_end);
 
-    const struct segment_claim *claim = recovery->claim;
+    const struct recovery_point *recovery_point = recovery->recovery_point;
     enum pyr_err err = drop_below_start(recovery);
-    while (err == PYR_OK && recovery->next < recovery->bases.count && !recovery->is_over) {
+    while (err == PYR_OK && recovery->next < recovery->bases.count && !recovery->found_end) {
         int64_t base = recovery->bases.rows[recovery->next];
-        bool is_beyond = base >= claim->offset_end && !claim->may_scan;
+        bool is_beyond = base >= recovery_point->offset_end && !recovery_point->may_scan;
         if (is_beyond) {
             break;
         }
         recovery->next++;
         bool has_next = recovery->next < recovery->bases.count &&
-                        recovery->bases.rows[recovery->next] <= claim->offset_end;
+                        recovery->bases.rows[recovery->next] <= recovery_point->offset_end;
         if (has_next) {
-            err = take_sealed(recovery, base, recovery->bases.rows[recovery->next]);
-        } else if (base < claim->offset_end && is_sealed_end(recovery, base)) {
-            err = take_sealed(recovery, base, claim->offset_end);
+            err = recover_sealed(recovery, base, recovery->bases.rows[recovery->next]);
+        } else if (base < recovery_point->offset_end && is_sealed_end(recovery, base)) {
+            err = recover_sealed(recovery, base, recovery_point->offset_end);
         } else {
-            err = take_tail(recovery, base);
+            err = recover_tail(recovery, base);
         }
     }
     return err;
@@ -574,28 +583,29 @@ static enum pyr_err take_segments(struct recovery *recovery)
 static enum pyr_err check_ends(struct recovery *recovery)
 {
     ASSERT(recovery->has_end == (recovery->log->count > 0));
-    ASSERT(recovery->claim->offset_end >= recovery->claim->offset_start);
+    ASSERT(recovery->recovery_point->offset_end >= recovery->recovery_point->offset_start);
 
-    const struct segment_claim *claim = recovery->claim;
+    const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_log *log = recovery->log;
-    if (!recovery->has_end && claim->offset_end == claim->offset_start) {
-        log->first = (struct segment_point){
-            .offset = claim->offset_end,
-            .digest = claim->has_end_point ? claim->digest : SEGMENT_DIGEST_FIRST,
-            .epoch = claim->has_end_point ? claim->epoch : -1,
+    if (!recovery->has_end && recovery_point->offset_end == recovery_point->offset_start) {
+        log->first = (struct digest_entry){
+            .offset = recovery_point->offset_end,
+            .digest =
+                recovery_point->has_end_digest ? recovery_point->digest : SEGMENT_DIGEST_FIRST,
+            .epoch = recovery_point->has_end_digest ? recovery_point->epoch : -1,
         };
         return PYR_OK;
     }
-    if (!recovery->has_end || recovery->end.offset < claim->offset_end) {
+    if (!recovery->has_end || recovery->end.offset < recovery_point->offset_end) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s' ends at offset %" PRId64 ", but held batches up to %" PRId64,
-                       log->folder, recovery->has_end ? recovery->end.offset : claim->offset_start,
-                       claim->offset_end);
+                       "'%s' ends at offset %" PRId64 ", but held batches up to %" PRId64, log->dir,
+                       recovery->has_end ? recovery->end.offset : recovery_point->offset_start,
+                       recovery_point->offset_end);
     }
-    if (log->rows[0]->shape.identity.offset_base > claim->offset_start) {
+    if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, log->folder,
-                       log->rows[0]->shape.identity.offset_base, claim->offset_start);
+                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, log->dir,
+                       log->rows[0]->info.identity.offset_base, recovery_point->offset_start);
     }
     return PYR_OK;
 }
@@ -604,19 +614,19 @@ static enum pyr_err check_ends(struct recovery *recovery)
 
 /* Collects the epochs that start in a segment. */
 struct epoch_visit {
-    struct segment_point_visit visit;
+    struct digest_visitor visit;
     struct segment_log *log;
     enum pyr_err err;
 };
 
-static void visit_epoch(struct segment_point_visit *visit, const struct segment_point *point)
+static void visit_epoch(struct digest_visitor *visit, const struct digest_entry *point)
 {
     ASSERT(point->kind != 0);
 
     struct epoch_visit *epochs = container_of(visit, struct epoch_visit, visit);
     struct segment_log *log = epochs->log;
     int32_t newest = log->epoch_count ? log->epochs[log->epoch_count - 1].epoch : -1;
-    if (!(point->kind & SEGMENT_POINT_EPOCH) || point->batch_epoch <= newest) {
+    if (!(point->kind & DIGEST_ENTRY_EPOCH) || point->batch_epoch <= newest) {
         return;
     }
     if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= point->offset) {
@@ -633,7 +643,7 @@ static void visit_epoch(struct segment_point_visit *visit, const struct segment_
 
 /* Collect epochs from the history entries of a compacted segment. */
 static enum pyr_err visit_history(struct segment_log *log,
-                                  const struct segment_shape *shape,
+                                  const struct segment_info *shape,
                                   struct io_file *digest,
                                   struct epoch_visit *epochs)
 {
@@ -641,16 +651,16 @@ static enum pyr_err visit_history(struct segment_log *log,
     ASSERT(epochs->log == log);
 
     for (uint32_t slot = 0; slot < shape->history_count; slot++) {
-        uint8_t data[SEGMENT_POINT_BYTES];
-        struct segment_point point;
+        uint8_t data[DIGEST_ENTRY_BYTES];
+        struct digest_entry point;
         size_t count = 0;
         int number =
             io_read_whole(log->io, digest, (struct bytes_mut){.data = data, .count = sizeof data},
-                          segment_point_position(slot), &count);
+                          digest_entry_position(slot), &count);
         if (number != 0) {
             return err_from_errno(number);
         }
-        if (count == sizeof data && segment_point_get(data, &shape->identity, slot, &point)) {
+        if (count == sizeof data && digest_entry_get(data, &shape->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
         }
     }
@@ -659,38 +669,38 @@ static enum pyr_err visit_history(struct segment_log *log,
 
 /* Collect epochs from an uncompacted segment. Clears *@ret_is_whole if a corrupt entry stopped the
  * scan. */
-static enum pyr_err visit_points(struct segment_log *log,
-                                 const struct segment_shape *shape,
-                                 struct io_file *digest,
-                                 struct epoch_visit *epochs,
-                                 bool *ret_is_whole,
-                                 struct pyr_error *reterr)
+static enum pyr_err visit_entries(struct segment_log *log,
+                                  const struct segment_info *shape,
+                                  struct io_file *digest,
+                                  struct epoch_visit *epochs,
+                                  bool *ret_is_whole,
+                                  struct pyr_error *reterr)
 {
     ASSERT(!shape->is_cleaned);
 
-    struct segment_restored restored = {.is_sound = false};
-    struct segment_shape start = segment_shape_after(&log->log, &shape->start, 0);
+    struct segment_restored restored = {.is_valid = false};
+    struct segment_info start = segment_info_after(&log->log, &shape->start, 0);
     start.identity = shape->identity;
     start.history_count = shape->history_count;
-    const struct segment_points points = {.io = log->io, .digest = digest, .shape = &start};
+    const struct digest_index points = {.io = log->io, .digest = digest, .shape = &start};
     enum pyr_err err =
-        segment_points_restore(&points, shape->end.offset, &epochs->visit, &restored, reterr);
-    *ret_is_whole = restored.is_sound;
+        digest_index_restore(&points, shape->end.offset, &epochs->visit, &restored, reterr);
+    *ret_is_whole = restored.is_valid;
     return err;
 }
 
 /* Rebuild a sealed segment's indexes from its batches. */
-static enum pyr_err points_remake(struct segment_log *log,
-                                  const struct segment_shape *shape,
-                                  struct pyr_error *reterr)
+static enum pyr_err rebuild_indexes(struct segment_log *log,
+                                    const struct segment_info *shape,
+                                    struct pyr_error *reterr)
 {
     ASSERT(!shape->is_cleaned);
     ASSERT(shape->end.offset > shape->start.offset);
 
     struct segment_rebuild rebuild = {
         .io = log->io,
-        .folder = log->folder,
-        .shape = segment_shape_after(&log->log, &shape->start, shape->start.clock_ms),
+        .dir = log->dir,
+        .info = segment_info_after(&log->log, &shape->start, shape->start.clock_ms),
         .offset_trusted = shape->end.offset,
         .offset_end = shape->end.offset,
         .is_sealed = true,
@@ -699,7 +709,7 @@ static enum pyr_err points_remake(struct segment_log *log,
 }
 
 static enum pyr_err epochs_of_segment(struct segment_log *log,
-                                      const struct segment_shape *shape,
+                                      const struct segment_info *shape,
                                       struct epoch_visit *epochs,
                                       struct pyr_error *reterr)
 {
@@ -713,16 +723,16 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     }
     enum pyr_err err = segment_file_open(
         log->io,
-        &(struct segment_file_name){log->folder, shape->identity.offset_base, SEGMENT_KIND_DIGEST},
+        &(struct segment_file_name){log->dir, shape->identity.offset_base, SEGMENT_KIND_DIGEST},
         IO_OPEN_READ, &digest, reterr);
     if (err != PYR_OK || !digest) {
         return err;
     }
     err = shape->is_cleaned ? visit_history(log, shape, digest, epochs)
-                            : visit_points(log, shape, digest, epochs, &is_whole, reterr);
+                            : visit_entries(log, shape, digest, epochs, &is_whole, reterr);
     if (err == PYR_OK && !is_whole) {
-        err = points_remake(log, shape, reterr);
-        err = err == PYR_OK ? visit_points(log, shape, digest, epochs, &is_whole, reterr) : err;
+        err = rebuild_indexes(log, shape, reterr);
+        err = err == PYR_OK ? visit_entries(log, shape, digest, epochs, &is_whole, reterr) : err;
     }
     io_close(log->io, digest);
     return err == PYR_OK ? epochs->err : err;
@@ -739,7 +749,7 @@ static bool is_epoch_file_good(struct segment_log *log)
     uint8_t *text = io_alloc(log->io, 2 * bytes, 1);
     size_t count = 0;
     bool is_good = false;
-    if (text && segment_path_join(path, log->folder, SEGMENT_EPOCH_FILE_NAME) &&
+    if (text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME) &&
         io_open(log->io, path, IO_OPEN_READ, &file) == 0) {
         int number = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes},
                                    0, &count);
@@ -753,27 +763,27 @@ static bool is_epoch_file_good(struct segment_log *log)
 }
 
 /* Build the epoch table from the digest entries, and rewrite the epoch file if it differs. */
-static enum pyr_err take_epochs(struct recovery *recovery)
+static enum pyr_err recover_epochs(struct recovery *recovery)
 {
     ASSERT(recovery->log->epoch_count == 0);
     ASSERT(recovery->log->count <= recovery->log->capacity);
 
     struct segment_log *log = recovery->log;
-    struct epoch_visit epochs = {.visit.take = visit_epoch, .log = log};
-    if (log->count > 0 && log->rows[0]->shape.start.epoch >= 0) {
+    struct epoch_visit epochs = {.visit.on_entry = visit_epoch, .log = log};
+    if (log->count > 0 && log->rows[0]->info.start.epoch >= 0) {
         /* The first segment continues an earlier epoch. As in Kafka, record that epoch as starting
          * here. */
-        struct segment_point point = log->rows[0]->shape.start;
-        point.kind = SEGMENT_POINT_EPOCH;
+        struct digest_entry point = log->rows[0]->info.start;
+        point.kind = DIGEST_ENTRY_EPOCH;
         point.batch_epoch = point.epoch;
         visit_epoch(&epochs.visit, &point);
     }
     for (size_t index = 0; index < log->count && epochs.err == PYR_OK; index++) {
         enum pyr_err err =
-            epochs_of_segment(log, &log->rows[index]->shape, &epochs, recovery->reterr);
+            epochs_of_segment(log, &log->rows[index]->info, &epochs, recovery->reterr);
         if (err != PYR_OK) {
             return err_set(recovery->reterr, err, "the epoch table of '%s' cannot be read: %s",
-                           log->folder, err_text(err));
+                           log->dir, err_text(err));
         }
     }
     if (epochs.err != PYR_OK) {
@@ -781,7 +791,7 @@ static enum pyr_err take_epochs(struct recovery *recovery)
     }
     if (!is_epoch_file_good(log)) {
         recovery->report->indexes_rebuilt += log->count > 0;
-        return segment_epochs_write(log->io, log->folder, log->epochs, log->epoch_count,
+        return segment_epochs_write(log->io, log->dir, log->epochs, log->epoch_count,
                                     recovery->reterr);
     }
     return PYR_OK;
@@ -789,45 +799,46 @@ static enum pyr_err take_epochs(struct recovery *recovery)
 
 /* -- Opening -- */
 
-static enum pyr_err check_folder(const struct segment_log_options *options,
-                                 const struct segment_claim *claim,
-                                 uint32_t *ret_stay,
-                                 struct pyr_error *reterr)
+static enum pyr_err check_dir(const struct segment_log_options *options,
+                              const struct recovery_point *recovery_point,
+                              uint32_t *ret_assignment_epoch,
+                              struct pyr_error *reterr)
 {
     struct segment_metadata metadata = {0};
-    if (claim->offset_start < 0 || claim->offset_end < claim->offset_start) {
+    if (recovery_point->offset_start < 0 ||
+        recovery_point->offset_end < recovery_point->offset_start) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "'%s': the recovery point is below the log start offset", options->folder);
+                       "'%s': the recovery point is below the log start offset", options->dir);
     }
-    enum pyr_err err = segment_log_identify(options->io, options->folder, &metadata, reterr);
+    enum pyr_err err = segment_log_identify(options->io, options->dir, &metadata, reterr);
     if (err != PYR_OK) {
         return err;
     }
     if (!log_id_equal(&metadata.log, &options->log)) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another log", options->folder);
+        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another log", options->dir);
     }
-    *ret_stay = metadata.stay;
+    *ret_assignment_epoch = metadata.assignment_epoch;
     return PYR_OK;
 }
 
 static struct segment_log *make_log(const struct segment_log_options *options,
-                                    const struct segment_claim *claim)
+                                    const struct recovery_point *recovery_point)
 {
     ASSERT(options->files);
-    ASSERT(claim->offset_end >= claim->offset_start);
+    ASSERT(recovery_point->offset_end >= recovery_point->offset_start);
 
     struct io *io = options->io;
-    size_t count = strlen(options->folder) + 1;
+    size_t count = strlen(options->dir) + 1;
     struct segment_log *log = io_alloc(io, sizeof *log, _Alignof(struct segment_log));
     if (!log) {
         return NULL;
     }
-    log->folder = io_alloc(io, count, 1);
-    if (!log->folder) {
+    log->dir = io_alloc(io, count, 1);
+    if (!log->dir) {
         io_free(io, log);
         return NULL;
     }
-    memcpy(log->folder, options->folder, count);
+    memcpy(log->dir, options->dir, count);
     int64_t bytes_max = options->segment_bytes_max;
     log->io = io;
     log->files = options->files;
@@ -837,7 +848,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->age_max_ms = options->segment_age_max_ms;
     log->use_mmap = options->use_mmap;
     log->guard = options->guard;
-    log->offset_start = claim->offset_start;
+    log->offset_start = recovery_point->offset_start;
     ASSERT(log->bytes_max > 0);
     ASSERT(log->bytes_max <= SEGMENT_BYTES_MAX);
     return log;
@@ -850,10 +861,10 @@ static enum pyr_err recover(struct recovery *recovery)
     ASSERT(recovery->next == 0);
 
     struct segment_log *log = recovery->log;
-    enum pyr_err err = segment_folder_clear(log, recovery->claim, recovery->report,
-                                            &recovery->bases, recovery->reterr);
+    enum pyr_err err = segment_dir_cleanup(log, recovery->recovery_point, recovery->report,
+                                           &recovery->bases, recovery->reterr);
     if (err == PYR_OK) {
-        err = take_segments(recovery);
+        err = recover_segments(recovery);
     }
     if (err == PYR_OK) {
         err = check_ends(recovery);
@@ -862,28 +873,31 @@ static enum pyr_err recover(struct recovery *recovery)
         err = drop_beyond(recovery);
     }
     if (err == PYR_OK) {
-        err = take_epochs(recovery);
+        err = recover_epochs(recovery);
     }
     io_free(log->io, recovery->bases.rows);
     return err;
 }
 
 enum pyr_err segment_log_open(const struct segment_log_options *options,
-                              const struct segment_claim *claim,
+                              const struct recovery_point *recovery_point,
                               struct segment_report *ret_report,
                               struct segment_log **ret_log,
                               struct pyr_error *reterr)
 {
     struct segment_report report = {0};
-    enum pyr_err err = check_folder(options, claim, &report.stay, reterr);
+    enum pyr_err err = check_dir(options, recovery_point, &report.assignment_epoch, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct segment_log *log = make_log(options, claim);
+    struct segment_log *log = make_log(options, recovery_point);
     if (!log) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'", options->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'", options->dir);
     }
-    struct recovery recovery = {.log = log, .claim = claim, .report = &report, .reterr = reterr};
+    struct recovery recovery = {.log = log,
+                                .recovery_point = recovery_point,
+                                .report = &report,
+                                .reterr = reterr};
     err = recover(&recovery);
     if (err != PYR_OK) {
         segment_log_free(log);
@@ -891,20 +905,20 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
     }
     /* Data past the recovery point may not be durable until the first sync. */
     log->synced = segment_log_end(log);
-    if (log->synced.offset > claim->offset_end) {
+    if (log->synced.offset > recovery_point->offset_end) {
         log->synced = (struct segment_end){
-            .segment = segment_log_segment_of(log, claim->offset_end),
-            .offset = claim->offset_end,
-            .digest = claim->digest,
-            .epoch = claim->epoch,
+            .segment = segment_log_segment_of(log, recovery_point->offset_end),
+            .offset = recovery_point->offset_end,
+            .digest = recovery_point->digest,
+            .epoch = recovery_point->epoch,
         };
     }
-    log->folder_dirty = true;
+    log->dir_dirty = true;
     if (ret_report) {
         *ret_report = report;
     }
     *ret_log = log;
-    ASSERT(log->synced.offset <= segment_log_point(log).offset); /* SEG-8 */
-    ASSERT(log->offset_start <= segment_log_point(log).offset);
+    ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
+    ASSERT(log->offset_start <= segment_log_end_entry(log).offset);
     return PYR_OK;
 }

@@ -36,13 +36,13 @@ static enum pyr_err remove_path(struct io *io, const char *path, struct pyr_erro
     return PYR_OK;
 }
 
-static enum pyr_err too_long(const char *folder, struct pyr_error *reterr)
+static enum pyr_err too_long(const char *dir, struct pyr_error *reterr)
 {
-    return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
+    return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
 }
 
 static enum pyr_err remove_suffixed(struct io *io,
-                                    const char *folder,
+                                    const char *dir,
                                     int64_t offset_base,
                                     enum segment_suffix suffix,
                                     struct pyr_error *reterr)
@@ -52,8 +52,8 @@ static enum pyr_err remove_suffixed(struct io *io,
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
         char path[PATH_BYTES_MAX];
-        if (!segment_path(path, folder, offset_base, kinds_in_order[index], suffix)) {
-            return too_long(folder, reterr);
+        if (!segment_path(path, dir, offset_base, kinds_in_order[index], suffix)) {
+            return too_long(dir, reterr);
         }
         err = remove_path(io, path, reterr);
     }
@@ -61,16 +61,16 @@ static enum pyr_err remove_suffixed(struct io *io,
 }
 
 enum pyr_err segment_files_remove(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   int64_t offset_base,
                                   struct pyr_error *reterr)
 {
-    return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_NONE, reterr);
+    return remove_suffixed(io, dir, offset_base, SEGMENT_SUFFIX_NONE, reterr);
 }
 
 /* Change one file's suffix. A missing file is ignored. */
 static enum pyr_err rename_kind(struct io *io,
-                                const char *folder,
+                                const char *dir,
                                 const struct segment_identity *place,
                                 enum segment_kind kind,
                                 const enum segment_suffix suffixes[2],
@@ -80,9 +80,9 @@ static enum pyr_err rename_kind(struct io *io,
 
     char from[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    if (!segment_path(from, folder, place->offset_base, kind, suffixes[0]) ||
-        !segment_path(path, folder, place->offset_base, kind, suffixes[1])) {
-        return too_long(folder, reterr);
+    if (!segment_path(from, dir, place->offset_base, kind, suffixes[0]) ||
+        !segment_path(path, dir, place->offset_base, kind, suffixes[1])) {
+        return too_long(dir, reterr);
     }
     int number = io_rename(io, from, path);
     if (number != 0 && number != ENOENT) {
@@ -92,7 +92,7 @@ static enum pyr_err rename_kind(struct io *io,
 }
 
 enum pyr_err segment_files_retire(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   int64_t offset_base,
                                   struct pyr_error *reterr)
 {
@@ -102,16 +102,16 @@ enum pyr_err segment_files_retire(struct io *io,
     struct segment_identity place = {.offset_base = offset_base};
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
-        err = rename_kind(io, folder, &place, kinds_in_order[index], suffixes, reterr);
+        err = rename_kind(io, dir, &place, kinds_in_order[index], suffixes, reterr);
     }
     return err;
 }
 
-static enum pyr_err sync_folder(struct io *io, const char *folder, struct pyr_error *reterr)
+static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    int number = MUTANT(no_folder_sync) ? 0 : io_sync_folder(io, folder);
+    int number = MUTANT(no_dir_sync) ? 0 : io_sync_dir(io, dir);
     if (number != 0) {
-        (void)err_set_errno(reterr, number, "sync directory '%s'", folder);
+        (void)err_set_errno(reterr, number, "sync directory '%s'", dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -120,29 +120,29 @@ static enum pyr_err sync_folder(struct io *io, const char *folder, struct pyr_er
 /* -- Quarantine -- */
 
 enum pyr_err segment_quarantine(struct io *io,
-                                const char *folder,
+                                const char *dir,
                                 const char *name,
                                 struct pyr_error *reterr)
 {
     ASSERT(name[0] != '\0');
 
     char from[PATH_BYTES_MAX];
-    char aside[PATH_BYTES_MAX];
-    if (!segment_path_join(from, folder, name) ||
-        !segment_path_join(aside, folder, SEGMENT_QUARANTINE_NAME)) {
-        return too_long(folder, reterr);
+    char quarantine_dir[PATH_BYTES_MAX];
+    if (!segment_path_join(from, dir, name) ||
+        !segment_path_join(quarantine_dir, dir, SEGMENT_QUARANTINE_NAME)) {
+        return too_long(dir, reterr);
     }
-    int number = io_make_folder(io, aside);
+    int number = io_create_dir(io, quarantine_dir);
     if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "create '%s'", aside);
+        return err_set_errno(reterr, number, "create '%s'", quarantine_dir);
     }
     for (int try = 0; try < QUARANTINE_TRIES; try++) {
         char fresh[NAME_BYTES];
         char path[PATH_BYTES_MAX];
         struct io_stat stat;
         (void)snprintf(fresh, sizeof fresh, try ? "%s.%d" : "%s", name, try);
-        if (!segment_path_join(path, aside, fresh)) {
-            return too_long(folder, reterr);
+        if (!segment_path_join(path, quarantine_dir, fresh)) {
+            return too_long(dir, reterr);
         }
         if (io_stat(io, path, &stat) != ENOENT) {
             continue;
@@ -150,14 +150,15 @@ enum pyr_err segment_quarantine(struct io *io,
         number = io_rename(io, from, path);
         return number == 0 ? PYR_OK : err_set_errno(reterr, number, "quarantine '%s'", from);
     }
-    return err_set(reterr, PYR_ERR_EXISTS, "'%s' holds too many files named '%s'", aside, name);
+    return err_set(reterr, PYR_ERR_EXISTS, "'%s' holds too many files named '%s'", quarantine_dir,
+                   name);
 }
 
 /* -- The swap -- */
 
 /* Delete the input segments other than the first, which the rename replaces. */
 static enum pyr_err remove_inputs(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   int64_t offset_base,
                                   int64_t offset_end,
                                   struct pyr_error *reterr)
@@ -165,9 +166,9 @@ static enum pyr_err remove_inputs(struct io *io,
     ASSERT(offset_end >= offset_base);
 
     struct io_entries entries = {0};
-    int number = io_list(io, folder, &entries);
+    int number = io_list(io, dir, &entries);
     if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", folder);
+        return err_set_errno(reterr, number, "list '%s'", dir);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
@@ -179,15 +180,15 @@ static enum pyr_err remove_inputs(struct io *io,
             suffix != SEGMENT_SUFFIX_NONE || base <= offset_base || base >= offset_end) {
             continue;
         }
-        err = segment_path(path, folder, base, kind, suffix) ? remove_path(io, path, reterr)
-                                                             : too_long(folder, reterr);
+        err = segment_path(path, dir, base, kind, suffix) ? remove_path(io, path, reterr)
+                                                          : too_long(dir, reterr);
     }
     io_entries_free(io, &entries);
     return err;
 }
 
 enum pyr_err segment_swap_finish(struct io *io,
-                                 const char *folder,
+                                 const char *dir,
                                  int64_t offset_base,
                                  int64_t offset_end,
                                  struct pyr_error *reterr)
@@ -202,57 +203,57 @@ enum pyr_err segment_swap_finish(struct io *io,
 
     ASSERT(offset_end >= offset_base);
     for (size_t index = 1; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
-        err = rename_kind(io, folder, &place, kinds_in_order[index], sides, reterr);
+        err = rename_kind(io, dir, &place, kinds_in_order[index], sides, reterr);
     }
     if (err == PYR_OK) {
-        err = remove_inputs(io, folder, offset_base, offset_end, reterr);
+        err = remove_inputs(io, dir, offset_base, offset_end, reterr);
     }
     if (err == PYR_OK) {
-        err = sync_folder(io, folder, reterr);
+        err = sync_dir(io, dir, reterr);
     }
     if (err == PYR_OK) {
-        err = rename_kind(io, folder, &place, SEGMENT_KIND_LOG, last, reterr);
+        err = rename_kind(io, dir, &place, SEGMENT_KIND_LOG, last, reterr);
     }
-    return err == PYR_OK ? sync_folder(io, folder, reterr) : err;
+    return err == PYR_OK ? sync_dir(io, dir, reterr) : err;
 }
 
-enum pyr_err segment_swap_begin(struct io *io,
-                                const char *folder,
-                                int64_t offset_base,
-                                struct pyr_error *reterr)
+enum pyr_err segment_swap_commit(struct io *io,
+                                 const char *dir,
+                                 int64_t offset_base,
+                                 struct pyr_error *reterr)
 {
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
     struct segment_identity place = {.offset_base = offset_base};
-    enum pyr_err err = sync_folder(io, folder, reterr);
+    enum pyr_err err = sync_dir(io, dir, reterr);
     if (err == PYR_OK) {
-        err = rename_kind(io, folder, &place, SEGMENT_KIND_LOG, suffixes, reterr);
+        err = rename_kind(io, dir, &place, SEGMENT_KIND_LOG, suffixes, reterr);
     }
-    return err == PYR_OK ? sync_folder(io, folder, reterr) : err;
+    return err == PYR_OK ? sync_dir(io, dir, reterr) : err;
 }
 
 enum pyr_err segment_cleaned_remove(struct io *io,
-                                    const char *folder,
+                                    const char *dir,
                                     int64_t offset_base,
                                     struct pyr_error *reterr)
 {
-    return remove_suffixed(io, folder, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
+    return remove_suffixed(io, dir, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
 }
 
 /* Read the end offset of a .log.swap from its .digest, which may not have been renamed yet. */
 static enum pyr_err swap_end(struct io *io,
-                             const char *folder,
+                             const char *dir,
                              const struct segment_identity *identity,
                              int64_t *ret_offset_end,
                              struct pyr_error *reterr)
 {
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
-    enum segment_look look = SEGMENT_LOOK_BAD;
-    struct segment_shape shape;
-    enum pyr_err err = rename_kind(io, folder, identity, SEGMENT_KIND_DIGEST, sides, reterr);
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info shape;
+    enum pyr_err err = rename_kind(io, dir, identity, SEGMENT_KIND_DIGEST, sides, reterr);
     if (err == PYR_OK) {
-        err = segment_look_at(io, folder, identity, &look, &shape, reterr);
+        err = segment_probe(io, dir, identity, &status, &shape, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -262,7 +263,7 @@ static enum pyr_err swap_end(struct io *io,
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
                        ".digest' is damaged; cannot finish an interrupted compaction",
-                       folder, identity->offset_base);
+                       dir, identity->offset_base);
     }
     *ret_offset_end = shape.end.offset;
     ASSERT(*ret_offset_end > identity->offset_base);
@@ -272,7 +273,7 @@ static enum pyr_err swap_end(struct io *io,
 /* -- Cleanup after a crash -- */
 
 static enum pyr_err finish_swaps(struct io *io,
-                                 const char *folder,
+                                 const char *dir,
                                  const struct log_id *log,
                                  const struct io_entries *entries,
                                  struct pyr_error *reterr)
@@ -288,9 +289,9 @@ static enum pyr_err finish_swaps(struct io *io,
             suffix != SEGMENT_SUFFIX_SWAP || kind != SEGMENT_KIND_LOG) {
             continue;
         }
-        enum pyr_err err = swap_end(io, folder, &identity, &offset_end, reterr);
+        enum pyr_err err = swap_end(io, dir, &identity, &offset_end, reterr);
         if (err == PYR_OK) {
-            err = segment_swap_finish(io, folder, identity.offset_base, offset_end, reterr);
+            err = segment_swap_finish(io, dir, identity.offset_base, offset_end, reterr);
         }
         if (err != PYR_OK) {
             return err;
@@ -299,14 +300,14 @@ static enum pyr_err finish_swaps(struct io *io,
     return PYR_OK;
 }
 
-enum fate {
-    FATE_KEEP,
-    FATE_REMOVE,
-    FATE_QUARANTINE,
+enum action {
+    ACTION_KEEP,
+    ACTION_REMOVE,
+    ACTION_QUARANTINE,
 };
 
 /* Return whether two directory entries belong to the same segment. */
-static bool is_beside(const struct io_entries *entries, size_t left, size_t right)
+static bool is_same_segment(const struct io_entries *entries, size_t left, size_t right)
 {
     ASSERT(left < entries->count);
     ASSERT(right < entries->count);
@@ -316,15 +317,15 @@ static bool is_beside(const struct io_entries *entries, size_t left, size_t righ
 
 /* Return whether the segment of the entry at @place has a .log. Entries are sorted, so a segment's
  * files are adjacent. */
-static bool is_log_there(const struct io_entries *entries, size_t place, int64_t offset_base)
+static bool has_log_file(const struct io_entries *entries, size_t place, int64_t offset_base)
 {
     ASSERT(place < entries->count);
 
     size_t index = place;
-    while (index > 0 && is_beside(entries, index - 1, place)) {
+    while (index > 0 && is_same_segment(entries, index - 1, place)) {
         index--;
     }
-    for (; index < entries->count && is_beside(entries, index, place); index++) {
+    for (; index < entries->count && is_same_segment(entries, index, place); index++) {
         int64_t base = 0;
         enum segment_kind kind;
         enum segment_suffix suffix;
@@ -338,13 +339,13 @@ static bool is_log_there(const struct io_entries *entries, size_t place, int64_t
 
 /* Create an empty .log for each orphaned .digest below the recovery point. Leftovers of a deletion
  * would be below the log start offset, so this file was lost. */
-static enum pyr_err remake_logs(struct io *io,
-                                const char *folder,
-                                const struct segment_claim *claim,
-                                const struct io_entries *entries,
-                                struct pyr_error *reterr)
+static enum pyr_err recreate_missing_logs(struct io *io,
+                                          const char *dir,
+                                          const struct recovery_point *claim,
+                                          const struct io_entries *entries,
+                                          struct pyr_error *reterr)
 {
-    ASSERT(claim->may_mend);
+    ASSERT(claim->may_repair);
     ASSERT(entries->rows || entries->count == 0);
 
     for (size_t index = 0; index < entries->count; index++) {
@@ -356,12 +357,12 @@ static enum pyr_err remake_logs(struct io *io,
         bool is_gone = segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) &&
                        kind == SEGMENT_KIND_DIGEST && suffix == SEGMENT_SUFFIX_NONE &&
                        base >= claim->offset_start && base < claim->offset_end &&
-                       !is_log_there(entries, index, base);
+                       !has_log_file(entries, index, base);
         if (!is_gone) {
             continue;
         }
-        if (!segment_path(path, folder, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-            return too_long(folder, reterr);
+        if (!segment_path(path, dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
+            return too_long(dir, reterr);
         }
         int number = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
         if (number != 0) {
@@ -372,47 +373,47 @@ static enum pyr_err remake_logs(struct io *io,
     return PYR_OK;
 }
 
-static enum fate fate_of(const struct io_entries *entries, size_t place)
+static enum action choose_action(const struct io_entries *entries, size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
     ASSERT(place < entries->count);
 
     static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME, SEGMENT_METADATA_FILE_NAME,
-                                       SEGMENT_DELETED_FILE_NAME, SEGMENT_FOLD_FILE_NAME,
+                                       SEGMENT_DELETED_FILE_NAME, SEGMENT_STATE_FILE_NAME,
                                        SEGMENT_TABLE_FILE_NAME};
     static const char *const dropped[] = {
         SEGMENT_EPOCH_FILE_NAME SEGMENT_NEW_SUFFIX,   SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX,
-        SEGMENT_DELETED_FILE_NAME SEGMENT_NEW_SUFFIX, SEGMENT_FOLD_FILE_NAME SEGMENT_NEW_SUFFIX,
+        SEGMENT_DELETED_FILE_NAME SEGMENT_NEW_SUFFIX, SEGMENT_STATE_FILE_NAME SEGMENT_NEW_SUFFIX,
         SEGMENT_TABLE_FILE_NAME SEGMENT_NEW_SUFFIX,   SEGMENT_PREPARED_FILE_NAME};
     int64_t base = 0;
     enum segment_kind kind;
     enum segment_suffix suffix;
-    if (entry->kind == IO_KIND_FOLDER && strcmp(entry->name, SEGMENT_QUARANTINE_NAME) == 0) {
-        return FATE_KEEP;
+    if (entry->kind == IO_KIND_DIR && strcmp(entry->name, SEGMENT_QUARANTINE_NAME) == 0) {
+        return ACTION_KEEP;
     }
     if (entry->kind != IO_KIND_FILE) {
-        return FATE_QUARANTINE;
+        return ACTION_QUARANTINE;
     }
     for (size_t index = 0; index < sizeof kept / sizeof kept[0]; index++) {
         if (strcmp(entry->name, kept[index]) == 0) {
-            return FATE_KEEP;
+            return ACTION_KEEP;
         }
     }
     for (size_t index = 0; index < sizeof dropped / sizeof dropped[0]; index++) {
         if (strcmp(entry->name, dropped[index]) == 0) {
-            return FATE_REMOVE;
+            return ACTION_REMOVE;
         }
     }
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
-        return FATE_QUARANTINE;
+        return ACTION_QUARANTINE;
     }
     bool is_kept = suffix == SEGMENT_SUFFIX_NONE &&
-                   (kind == SEGMENT_KIND_LOG || is_log_there(entries, place, base));
-    return is_kept ? FATE_KEEP : FATE_REMOVE;
+                   (kind == SEGMENT_KIND_LOG || has_log_file(entries, place, base));
+    return is_kept ? ACTION_KEEP : ACTION_REMOVE;
 }
 
 /* Count the files in quarantine. The count is informational, so errors yield 0. */
-static uint64_t aside_count(struct io *io, const char *path)
+static uint64_t count_quarantined(struct io *io, const char *path)
 {
     struct io_entries entries = {0};
     if (io_list(io, path, &entries) != 0) {
@@ -423,33 +424,34 @@ static uint64_t aside_count(struct io *io, const char *path)
     return count;
 }
 
-static enum pyr_err settle(struct io *io,
-                           const char *folder,
-                           const struct io_entry *entry,
-                           enum fate fate,
-                           struct segment_report *report,
-                           struct pyr_error *reterr)
+static enum pyr_err apply_action(struct io *io,
+                                 const char *dir,
+                                 const struct io_entry *entry,
+                                 enum action action,
+                                 struct segment_report *report,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(fate <= FATE_QUARANTINE);
+    ASSERT(action <= ACTION_QUARANTINE);
 
     char path[PATH_BYTES_MAX];
-    switch (fate) {
-    case FATE_KEEP:
-        if (entry->kind == IO_KIND_FOLDER && segment_path_join(path, folder, entry->name)) {
-            report->aside = aside_count(io, path); /* Includes files from earlier runs. */
+    switch (action) {
+    case ACTION_KEEP:
+        if (entry->kind == IO_KIND_DIR && segment_path_join(path, dir, entry->name)) {
+            report->quarantine_total =
+                count_quarantined(io, path); /* Includes files from earlier runs. */
         }
         return PYR_OK;
-    case FATE_REMOVE:
+    case ACTION_REMOVE:
         report->files_removed++;
-        return segment_path_join(path, folder, entry->name) ? remove_path(io, path, reterr)
-                                                            : too_long(folder, reterr);
-    case FATE_QUARANTINE:
-        report->aside++;
+        return segment_path_join(path, dir, entry->name) ? remove_path(io, path, reterr)
+                                                         : too_long(dir, reterr);
+    case ACTION_QUARANTINE:
+        report->quarantine_total++;
         if (report->quarantined++ == 0) {
             (void)snprintf(report->quarantined_name, sizeof report->quarantined_name, "%s",
                            entry->name);
         }
-        return segment_quarantine(io, folder, entry->name, reterr);
+        return segment_quarantine(io, dir, entry->name, reterr);
     }
     ASSERT(false);
     return PYR_ERR_INVALID;
@@ -480,35 +482,35 @@ static enum pyr_err collect_bases(struct io *io,
     return PYR_OK;
 }
 
-enum pyr_err segment_folder_clear(const struct segment_log *log,
-                                  const struct segment_claim *claim,
-                                  struct segment_report *report,
-                                  struct segment_bases *ret_bases,
-                                  struct pyr_error *reterr)
+enum pyr_err segment_dir_cleanup(const struct segment_log *log,
+                                 const struct recovery_point *recovery_point,
+                                 struct segment_report *report,
+                                 struct segment_bases *ret_bases,
+                                 struct pyr_error *reterr)
 {
     struct io *io = log->io;
-    const char *folder = log->folder;
+    const char *dir = log->dir;
 
     struct io_entries entries = {0};
-    int number = io_list(io, folder, &entries);
+    int number = io_list(io, dir, &entries);
     if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", folder);
+        return err_set_errno(reterr, number, "list '%s'", dir);
     }
-    enum pyr_err err = finish_swaps(io, folder, &log->log, &entries, reterr);
-    if (err == PYR_OK && claim->may_mend) {
-        err = remake_logs(io, folder, claim, &entries, reterr);
+    enum pyr_err err = finish_swaps(io, dir, &log->log, &entries, reterr);
+    if (err == PYR_OK && recovery_point->may_repair) {
+        err = recreate_missing_logs(io, dir, recovery_point, &entries, reterr);
     }
     io_entries_free(io, &entries);
     if (err != PYR_OK) {
         return err;
     }
-    number = io_list(io, folder, &entries);
+    number = io_list(io, dir, &entries);
     if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", folder);
+        return err_set_errno(reterr, number, "list '%s'", dir);
     }
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];
-        err = settle(io, folder, entry, fate_of(&entries, index), report, reterr);
+        err = apply_action(io, dir, entry, choose_action(&entries, index), report, reterr);
     }
     if (err == PYR_OK) {
         err = collect_bases(io, &entries, ret_bases, reterr);

@@ -12,39 +12,39 @@
 
 /** Delete the four files of a segment, ignoring missing ones. */
 MUST_CHECK enum pyr_err segment_files_remove(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              int64_t offset_base,
                                              struct pyr_error *reterr);
 
 /** Rename the four files of a segment to *.deleted, the .log first. */
 MUST_CHECK enum pyr_err segment_files_retire(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              int64_t offset_base,
                                              struct pyr_error *reterr);
 
-/** Move @name from @folder into its quarantine/ directory, under an unused name. */
+/** Move @name from @dir into its quarantine/ directory, under an unused name. */
 MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
-                                           const char *folder,
+                                           const char *dir,
                                            const char *name,
                                            struct pyr_error *reterr);
 
 /** Replace the input segments in [@offset_base, @offset_end) with the compacted .log.swap. Can
  * resume from any interrupted step. */
 MUST_CHECK enum pyr_err segment_swap_finish(struct io *io,
-                                            const char *folder,
+                                            const char *dir,
                                             int64_t offset_base,
                                             int64_t offset_end,
                                             struct pyr_error *reterr);
 
 /** Commit to a swap by durably renaming the synced .log.cleaned to .log.swap. */
-MUST_CHECK enum pyr_err segment_swap_begin(struct io *io,
-                                           const char *folder,
-                                           int64_t offset_base,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_swap_commit(struct io *io,
+                                            const char *dir,
+                                            int64_t offset_base,
+                                            struct pyr_error *reterr);
 
 /** Delete the incomplete *.cleaned files of @offset_base. */
 MUST_CHECK enum pyr_err segment_cleaned_remove(struct io *io,
-                                               const char *folder,
+                                               const char *dir,
                                                int64_t offset_base,
                                                struct pyr_error *reterr);
 
@@ -55,23 +55,23 @@ struct segment_bases {
 };
 
 /** Clean up the directory of @log after a crash: finish swaps, delete temporary files and
- * quarantine unknown ones. If @claim allows repair, recreates a missing .log as an empty file.
+ * quarantine unknown ones. If @recovery_point allows repair, recreates a missing .log as an empty file.
  * Lists the remaining segments in *@ret_bases. */
-MUST_CHECK enum pyr_err segment_folder_clear(const struct segment_log *log,
-                                             const struct segment_claim *claim,
-                                             struct segment_report *report,
-                                             struct segment_bases *ret_bases,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
+                                            const struct recovery_point *recovery_point,
+                                            struct segment_report *report,
+                                            struct segment_bases *ret_bases,
+                                            struct pyr_error *reterr);
 
 /* -- Retention -- */
 
 /* A removal job. Only `bytes` is public. */
 struct segment_removal {
     struct io *io;
-    const char *folder;
+    const char *dir;
     int64_t bases[SEGMENT_REMOVE_MAX];
     uint32_t count;
-    bool is_second; /* Second phase: unlink the renamed files. */
+    bool is_unlink_phase; /* Second phase: unlink the renamed files. */
     enum pyr_err err;
     struct pyr_error error;
     uint64_t bytes; /* Result: bytes removed. */

@@ -18,60 +18,61 @@
 #include "segment/rebuild_index.h"
 
 /* Largest range from a digest entry to the end of a block, unless entries are corrupt. */
-#define STRETCH_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
+#define RANGE_BYTES_MAX ((size_t)BATCH_BYTES_MAX + (size_t)4 * BLOCK_BYTES)
 
-enum pyr_err segment_mend_find(struct segment_view *view,
-                               int64_t offset,
-                               bool is_written,
-                               struct segment_mend *ret_mend,
-                               struct pyr_error *reterr)
+enum pyr_err segment_repair_find(struct segment_view *view,
+                                 int64_t offset,
+                                 bool is_active,
+                                 struct segment_repair *ret_repair,
+                                 struct pyr_error *reterr)
 {
-    const struct segment_shape *shape = &view->shape;
+    const struct segment_info *shape = &view->info;
     ASSERT(offset >= shape->identity.offset_base);
 
     enum pyr_err err = segment_view_open(view, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    const struct segment_points points = {.io = view->io,
-                                          .digest = view->handle->digest,
-                                          .shape = shape};
-    struct segment_stretch stretch;
-    err = segment_points_floor(&points, SEGMENT_KEY_OFFSET, offset, &stretch, reterr);
+    const struct digest_index points = {.io = view->io,
+                                        .digest = view->handle->digest,
+                                        .shape = shape};
+    struct digest_range range;
+    err = digest_index_floor(&points, SEGMENT_KEY_OFFSET, offset, &range, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct segment_mend mend = {.before = stretch.before, .behind = stretch.behind};
-    if (!stretch.has_behind) {
-        uint32_t slot = stretch.slot;
-        err = segment_points_behind(&points, mend.before.position + 1, &slot, &mend.behind, reterr);
+    struct segment_repair repair = {.before = range.before, .after = range.after};
+    if (!range.has_after) {
+        uint32_t slot = range.slot;
+        err =
+            digest_index_ceiling(&points, repair.before.position + 1, &slot, &repair.after, reterr);
     }
     uint32_t limit =
-        is_written ? (uint32_t)align_down(shape->end.position, BLOCK_BYTES) : UINT32_MAX;
-    mend.position_end = mend.behind.position < limit ? mend.behind.position : limit;
-    bool has_any = MUTANT(mend_waits_for_appends) ? mend.behind.position <= limit
-                                                  : mend.before.position < mend.position_end;
-    if (err == PYR_OK && (shape->is_cleaned || !has_any || mend.behind.offset <= offset)) {
+        is_active ? (uint32_t)align_down(shape->end.position, BLOCK_BYTES) : UINT32_MAX;
+    repair.position_end = repair.after.position < limit ? repair.after.position : limit;
+    bool has_any = MUTANT(repair_waits_for_appends) ? repair.after.position <= limit
+                                                    : repair.before.position < repair.position_end;
+    if (err == PYR_OK && (shape->is_cleaned || !has_any || repair.after.offset <= offset)) {
         err =
             err_set(reterr, PYR_ERR_UNSUPPORTED,
                     "'%s/%020" PRId64 ".log': offset %" PRId64 " cannot be fetched from a replica",
-                    view->folder, shape->identity.offset_base, offset);
+                    view->dir, shape->identity.offset_base, offset);
     }
     if (err == PYR_OK) {
-        *ret_mend = mend;
+        *ret_repair = repair;
     }
     return err;
 }
 
 /* Return NULL if @batches match the original range, or else the reason. */
-static const char *mend_check(const struct segment_shape *shape,
-                              const struct segment_mend *mend,
-                              struct bytes batches)
+static const char *verify_replacement(const struct segment_info *shape,
+                                      const struct segment_repair *repair,
+                                      struct bytes batches)
 {
     const char *why = NULL;
-    struct segment_point point = mend->before;
+    struct digest_entry point = repair->before;
     struct bytes rest = batches;
-    ASSERT(mend->before.position < mend->behind.position);
+    ASSERT(repair->before.position < repair->after.position);
 
     while (!why && rest.count >= BATCH_HEADER_BYTES) {
         struct segment_batch batch;
@@ -86,90 +87,90 @@ static const char *mend_check(const struct segment_shape *shape,
         why = is_good ? NULL : "a batch is damaged";
         rest = (struct bytes){rest.data + batch.bytes, rest.count - batch.bytes};
     }
-    bool is_alike = rest.count == 0 && point.position == mend->behind.position &&
-                    point.offset == mend->behind.offset && point.digest == mend->behind.digest;
-    return why || is_alike ? why : "digest mismatch";
+    bool is_match = rest.count == 0 && point.position == repair->after.position &&
+                    point.offset == repair->after.offset && point.digest == repair->after.digest;
+    return why || is_match ? why : "digest mismatch";
 }
 
-enum pyr_err segment_mend_write(struct segment_view *view,
-                                const struct segment_mend *mend,
-                                struct bytes batches,
-                                struct pyr_error *reterr)
+enum pyr_err segment_repair_write(struct segment_view *view,
+                                  const struct segment_repair *repair,
+                                  struct bytes batches,
+                                  struct pyr_error *reterr)
 {
-    const struct segment_shape *shape = &view->shape;
+    const struct segment_info *shape = &view->info;
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     ASSERT(!shape->is_cleaned);
-    ASSERT(mend->behind.position <= shape->end.position);
+    ASSERT(repair->after.position <= shape->end.position);
 
-    const char *why = mend_check(shape, mend, batches);
-    if (why && !MUTANT(mend_unproven)) { /* SEG-15 */
+    const char *why = verify_replacement(shape, repair, batches);
+    if (why && !MUTANT(repair_unverified)) { /* SEG-15 */
         return err_set(reterr, PYR_ERR_INVALID,
                        "batches from offset %" PRId64 " on do not match the original: %s",
-                       mend->before.offset, why);
+                       repair->before.offset, why);
     }
-    if (!segment_path(path, view->folder, shape->identity.offset_base, SEGMENT_KIND_LOG,
+    if (!segment_path(path, view->dir, shape->identity.offset_base, SEGMENT_KIND_LOG,
                       SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "'%s': its path is too long", view->folder);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "'%s': its path is too long", view->dir);
     }
     int error = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == 0) {
-        size_t room = mend->position_end - mend->before.position;
-        batches.count = batches.count < room ? batches.count : room;
-        error = io_write_whole(view->io, file, batches, mend->before.position, true);
+        size_t space = repair->position_end - repair->before.position;
+        batches.count = batches.count < space ? batches.count : space;
+        error = io_write_whole(view->io, file, batches, repair->before.position, true);
         io_close(view->io, file);
     }
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "repair '%s'", path);
 }
 
 /* Find the last valid digest entry at or before @position. */
-static bool point_before(struct io *io,
-                         struct io_file *digest,
-                         const struct segment_identity *identity,
-                         int64_t position,
-                         struct segment_point *ret_point)
+static bool find_entry_before(struct io *io,
+                              struct io_file *digest,
+                              const struct segment_identity *identity,
+                              int64_t position,
+                              struct digest_entry *ret_point)
 {
     int64_t bytes = 0;
 
-    uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? segment_point_slots(bytes) : 0;
+    uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? digest_entry_slots(bytes) : 0;
     bool is_found = false;
     for (; slot > 0 && !is_found; slot--) {
-        uint8_t data[SEGMENT_POINT_BYTES];
+        uint8_t data[DIGEST_ENTRY_BYTES];
         size_t count = 0;
         int error = io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
-                                  segment_point_position(slot - 1), &count);
+                                  digest_entry_position(slot - 1), &count);
         is_found = error == 0 && count == sizeof data &&
-                   segment_point_get(data, identity, slot - 1, ret_point) &&
+                   digest_entry_get(data, identity, slot - 1, ret_point) &&
                    ret_point->position <= position;
     }
     return is_found;
 }
 
-bool segment_mend_is_whole(struct io *io,
-                           const char *folder,
-                           const struct segment_identity *identity,
-                           const struct segment_point *end)
+bool segment_tail_is_intact(struct io *io,
+                            const char *dir,
+                            const struct segment_identity *identity,
+                            const struct digest_entry *end)
 {
-    const struct segment_file_name names[] = {{folder, identity->offset_base, SEGMENT_KIND_LOG},
-                                              {folder, identity->offset_base, SEGMENT_KIND_DIGEST}};
-    const struct segment_shape shape = {.identity = *identity};
-    struct segment_mend mend = {.behind = *end};
+    const struct segment_file_name names[] = {{dir, identity->offset_base, SEGMENT_KIND_LOG},
+                                              {dir, identity->offset_base, SEGMENT_KIND_DIGEST}};
+    const struct segment_info shape = {.identity = *identity};
+    struct segment_repair repair = {.after = *end};
     struct io_file *log = NULL;
     struct io_file *digest = NULL;
     ASSERT(identity->offset_base >= 0);
 
-    bool has_point = segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&
-                     segment_file_open(io, &names[1], IO_OPEN_READ, &digest, NULL) == PYR_OK &&
-                     log && digest &&
-                     point_before(io, digest, identity,
-                                  (int64_t)align_down(end->position, BLOCK_BYTES), &mend.before);
-    size_t bytes = has_point ? end->position - mend.before.position : 0;
-    uint8_t *data = bytes > 0 && bytes <= STRETCH_BYTES_MAX ? io_alloc_raw(io, bytes, 1) : NULL;
+    bool has_point =
+        segment_file_open(io, &names[0], IO_OPEN_READ, &log, NULL) == PYR_OK &&
+        segment_file_open(io, &names[1], IO_OPEN_READ, &digest, NULL) == PYR_OK && log && digest &&
+        find_entry_before(io, digest, identity, (int64_t)align_down(end->position, BLOCK_BYTES),
+                          &repair.before);
+    size_t bytes = has_point ? end->position - repair.before.position : 0;
+    uint8_t *data = bytes > 0 && bytes <= RANGE_BYTES_MAX ? io_alloc_raw(io, bytes, 1) : NULL;
     size_t count = 0;
     bool is_whole = data &&
-                    io_read_whole(io, log, (struct bytes_mut){data, bytes}, mend.before.position,
+                    io_read_whole(io, log, (struct bytes_mut){data, bytes}, repair.before.position,
                                   &count) == 0 &&
-                    !mend_check(&shape, &mend, (struct bytes){data, count});
+                    !verify_replacement(&shape, &repair, (struct bytes){data, count});
     io_free(io, data);
     io_close(io, digest);
     io_close(io, log);

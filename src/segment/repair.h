@@ -19,33 +19,33 @@
 #include "segment/log.h"
 
 /* The range to fetch from a replica, bounded by two digest entries. */
-struct segment_mend {
-    struct segment_point before;
-    struct segment_point behind;
+struct segment_repair {
+    struct digest_entry before;
+    struct digest_entry after;
     /* Write only up to here, which excludes the active segment's last block. */
     uint32_t position_end;
 };
 
-/** Find the range to repair around @offset. @is_written is true for the active segment. Returns
+/** Find the range to repair around @offset. @is_active is true for the active segment. Returns
  * PYR_ERR_UNSUPPORTED if it cannot be repaired; other errors as for segment_view_read. */
-MUST_CHECK enum pyr_err segment_mend_find(struct segment_view *view,
-                                          int64_t offset,
-                                          bool is_written,
-                                          struct segment_mend *ret_mend,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_repair_find(struct segment_view *view,
+                                            int64_t offset,
+                                            bool is_active,
+                                            struct segment_repair *ret_repair,
+                                            struct pyr_error *reterr);
 
-/** Verify @batches and durably write them over the range @mend. Returns PYR_ERR_INVALID, writing
+/** Verify @batches and durably write them over the range @repair. Returns PYR_ERR_INVALID, writing
  * nothing, if they do not match the original. */
-MUST_CHECK enum pyr_err segment_mend_write(struct segment_view *view,
-                                           const struct segment_mend *mend,
-                                           struct bytes batches,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
+                                             const struct segment_repair *repair,
+                                             struct bytes batches,
+                                             struct pyr_error *reterr);
 
 /** Return whether the last block before @end, in a segment that is not open, matches its digest. If
  * so, a saved copy must not replace it: the copy may predate a repair. */
-bool segment_mend_is_whole(struct io *io,
-                           const char *folder,
-                           const struct segment_identity *identity,
-                           const struct segment_point *end);
+bool segment_tail_is_intact(struct io *io,
+                            const char *dir,
+                            const struct segment_identity *identity,
+                            const struct digest_entry *end);
 
 #endif /* SEGMENT_REPAIR_H */

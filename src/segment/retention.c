@@ -18,8 +18,8 @@ static int64_t first_clock_ms(const struct segment_log *log)
     ASSERT(log->count <= log->capacity);
 
     for (size_t index = 0; index < log->count; index++) {
-        if (log->rows[index]->shape.end.clock_ms > 0) {
-            return log->rows[index]->shape.end.clock_ms;
+        if (log->rows[index]->info.end.clock_ms > 0) {
+            return log->rows[index]->info.end.clock_ms;
         }
     }
     return INT64_MAX;
@@ -35,7 +35,7 @@ int64_t segment_retention_start(const struct segment_log *log,
     int64_t clock_ms = first_clock_ms(log);
     ASSERT(retention->age_max_ms >= 0);
     for (size_t index = 0; index + 1 < log->count; index++) {
-        const struct segment_shape *shape = &log->rows[index]->shape;
+        const struct segment_info *shape = &log->rows[index]->info;
         clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
         bool is_old = retention->age_max_ms > 0 && retention->clock_ms > clock_ms &&
                       retention->clock_ms - clock_ms > retention->age_max_ms;
@@ -60,7 +60,7 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 
     int64_t clock_ms = first_clock_ms(log);
     for (size_t index = 0; index + 1 < log->count; index++) {
-        const struct segment_shape *shape = &log->rows[index]->shape;
+        const struct segment_info *shape = &log->rows[index]->info;
         clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
         if (shape->end.offset > offset_start) {
             return clock_ms < INT64_MAX - age_max_ms ? clock_ms + age_max_ms + 1 : INT64_MAX;
@@ -74,11 +74,11 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
     ASSERT(log->count <= log->capacity);
 
     const struct segment *last = log->count > 0 ? log->rows[log->count - 1] : NULL;
-    if (!last || last->shape.end.position == 0 || log->age_max_ms <= 0) {
+    if (!last || last->info.end.position == 0 || log->age_max_ms <= 0) {
         return INT64_MAX;
     }
-    *ret_base = last->shape.identity.offset_base;
-    int64_t clock_ms = last->shape.start.clock_ms;
+    *ret_base = last->info.identity.offset_base;
+    int64_t clock_ms = last->info.start.clock_ms;
     return clock_ms < INT64_MAX - log->age_max_ms ? clock_ms + log->age_max_ms : INT64_MAX;
 }
 
@@ -88,28 +88,28 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
     if (log->is_removing || log->is_truncating) {
         return false;
     }
-    *job = (struct segment_removal){.io = log->io, .folder = log->folder};
+    *job = (struct segment_removal){.io = log->io, .dir = log->dir};
     if (log->retired_count > 0) {
         memcpy(job->bases, log->retired, sizeof job->bases);
         job->count = log->retired_count;
-        job->is_second = true;
+        job->is_unlink_phase = true;
         log->retired_count = 0;
         log->is_removing = true;
         return true;
     }
-    if (segment_left_plan(log, job)) {
+    if (segment_pre_reset_removal_plan(log, job)) {
         return true;
     }
     while (end + 1 < log->count && job->count < SEGMENT_REMOVE_MAX) {
         const struct segment *segment = log->rows[end];
-        bool may_go =
-            segment->shape.end.offset <= log->offset_start && !segment->is_claimed &&
+        bool is_removable =
+            segment->info.end.offset <= log->offset_start && !segment->is_claimed &&
             (segment->state == SEGMENT_STATE_SEALED || segment->state == SEGMENT_STATE_CLEANED);
-        if (!may_go) {
+        if (!is_removable) {
             break;
         }
-        job->bases[job->count++] = segment->shape.identity.offset_base;
-        job->bytes += segment->shape.end.position;
+        job->bases[job->count++] = segment->info.identity.offset_base;
+        job->bytes += segment->info.end.position;
         end++;
     }
     if (job->count == 0) {
@@ -117,7 +117,7 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
     }
     segment_log_drop(log, 0, end);
     ASSERT(log->count > 0);
-    segment_log_clip_epochs(log, log->rows[0]->shape.identity.offset_base);
+    segment_log_trim_epochs(log, log->rows[0]->info.identity.offset_base);
     log->is_removing = true;
     return true;
 }
@@ -125,25 +125,25 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 /* Rename the segments to *.deleted, oldest first. */
 static enum pyr_err retire(struct segment_removal *job)
 {
-    ASSERT(!job->is_second);
+    ASSERT(!job->is_unlink_phase);
 
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < job->count && err == PYR_OK; index++) {
-        err = segment_files_retire(job->io, job->folder, job->bases[index], &job->error);
+        err = segment_files_retire(job->io, job->dir, job->bases[index], &job->error);
     }
     if (err != PYR_OK) {
         return err;
     }
-    int number = io_sync_folder(job->io, job->folder);
+    int number = io_sync_dir(job->io, job->dir);
     return number == 0 ? PYR_OK
-                       : err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
+                       : err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
 }
 
 static void remove_files(struct segment_removal *job, int64_t offset_base)
 {
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
-        if (segment_path(path, job->folder, offset_base, kind, SEGMENT_SUFFIX_DELETED)) {
+        if (segment_path(path, job->dir, offset_base, kind, SEGMENT_SUFFIX_DELETED)) {
             /* On failure, recovery deletes the file. */
             (void)!io_remove(job->io, path);
         }
@@ -152,7 +152,7 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
 
 static enum pyr_err remove_retired(struct segment_removal *job)
 {
-    ASSERT(job->is_second);
+    ASSERT(job->is_unlink_phase);
 
     for (uint32_t index = 0; index < job->count; index++) {
         remove_files(job, job->bases[index]);
@@ -163,21 +163,21 @@ static enum pyr_err remove_retired(struct segment_removal *job)
 void segment_removal_run(struct segment_removal *job)
 {
     ASSERT(job->count <= SEGMENT_REMOVE_MAX);
-    job->err = job->is_second ? remove_retired(job) : retire(job);
-    job->is_second = true;
+    job->err = job->is_unlink_phase ? remove_retired(job) : retire(job);
+    job->is_unlink_phase = true;
 }
 
 enum pyr_err segment_removal_apply(struct segment_log *log,
                                    struct segment_removal *job,
                                    struct pyr_error *reterr)
 {
-    ASSERT(job->folder == log->folder);
+    ASSERT(job->dir == log->dir);
     ASSERT(log->is_removing);
-    ASSERT(job->is_second);
+    ASSERT(job->is_unlink_phase);
     log->is_removing = false;
     if (job->err != PYR_OK) {
         /* The segments are already out of the list; recovery deletes their files. */
-        segment_give_error(reterr, &job->error);
+        segment_copy_error(reterr, &job->error);
     }
     return job->err;
 }

@@ -11,21 +11,21 @@
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 
-enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t stretch_bytes)
+enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size_t read_bytes)
 {
-    ASSERT(stretch_bytes > 0);
-    ASSERT(stretch_bytes % BLOCK_BYTES == 0);
+    ASSERT(read_bytes > 0);
+    ASSERT(read_bytes % BLOCK_BYTES == 0);
 
-    uint8_t *stretch = io_alloc(io, stretch_bytes, BLOCK_BYTES);
-    uint8_t *room = io_alloc(io, stretch_bytes, 1);
-    if (!stretch || !room) {
-        io_free(io, stretch);
-        io_free(io, room);
+    uint8_t *aligned_buffer = io_alloc(io, read_bytes, BLOCK_BYTES);
+    uint8_t *buffer = io_alloc(io, read_bytes, 1);
+    if (!aligned_buffer || !buffer) {
+        io_free(io, aligned_buffer);
+        io_free(io, buffer);
         return PYR_ERR_NO_MEMORY;
     }
     *scrub = (struct segment_scrub){
-        .room = {room, stretch_bytes},
-        .stage.buffer = {stretch, stretch_bytes},
+        .buffer = {buffer, read_bytes},
+        .direct_reader.buffer = {aligned_buffer, read_bytes},
     };
     return PYR_OK;
 }
@@ -33,23 +33,23 @@ enum pyr_err segment_scrub_init(struct segment_scrub *scrub, struct io *io, size
 void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io)
 {
     ASSERT(!scrub->view.segment);
-    ASSERT(!scrub->stage.file);
+    ASSERT(!scrub->direct_reader.file);
 
-    io_free(io, scrub->room.data);
-    io_free(io, scrub->stage.buffer.data);
+    io_free(io, scrub->buffer.data);
+    io_free(io, scrub->direct_reader.buffer.data);
     *scrub = (struct segment_scrub){0};
 }
 
-void segment_scrub_begin(struct segment_scrub *scrub, const struct segment_log *log, int64_t offset)
+void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *log, int64_t offset)
 {
     ASSERT(!scrub->view.segment);
-    ASSERT(scrub->room.data || scrub->room.count == 0);
+    ASSERT(scrub->buffer.data || scrub->buffer.count == 0);
 
     ASSERT(offset >= 0);
     scrub->offset = offset;
     scrub->offset_target = segment_log_synced(log).offset;
     scrub->cursor = (struct segment_cursor){0};
-    scrub->stage.serial = 0; /* Serial numbers are unique only within a log. */
+    scrub->direct_reader.serial = 0; /* Serial numbers are unique only within a log. */
 }
 
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max)
@@ -57,13 +57,13 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
     ASSERT(!scrub->view.segment);
     ASSERT(bytes_max > 0);
 
-    if (!segment_log_view_names(log, scrub->offset, scrub->offset_target, &scrub->view)) {
+    if (!segment_log_view_unopened(log, scrub->offset, scrub->offset_target, &scrub->view)) {
         return false;
     }
-    int64_t segment_end = scrub->view.shape.end.offset;
+    int64_t segment_end = scrub->view.info.end.offset;
     scrub->offset_end = segment_end < scrub->offset_target ? segment_end : scrub->offset_target;
     const struct segment *segment = scrub->view.segment;
-    int64_t base = segment->shape.identity.offset_base;
+    int64_t base = segment->info.identity.offset_base;
     scrub->offset = scrub->offset > base ? scrub->offset : base;
     scrub->segment = base;
     scrub->bytes_max = bytes_max;
@@ -71,32 +71,32 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
         segment->state == SEGMENT_STATE_SEALED || segment->state == SEGMENT_STATE_CLEANED;
     scrub->bytes = 0;
     scrub->batches = 0;
-    scrub->damage = -1;
+    scrub->offset_corrupt = -1;
     ASSERT(scrub->offset < scrub->offset_end);
     return true;
 }
 
 /* -- Run -- */
 
-static enum pyr_err room_grow(struct segment_scrub *scrub, size_t bytes, struct pyr_error *reterr)
+static enum pyr_err grow_buffer(struct segment_scrub *scrub, size_t bytes, struct pyr_error *reterr)
 {
-    ASSERT(bytes > scrub->room.count);
+    ASSERT(bytes > scrub->buffer.count);
 
     struct io *io = scrub->view.io;
-    io_free(io, scrub->room.data);
-    scrub->room = (struct bytes_mut){io_alloc(io, bytes, 1), bytes};
-    if (!scrub->room.data) {
-        scrub->room.count = 0;
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scrub '%s'", scrub->view.folder);
+    io_free(io, scrub->buffer.data);
+    scrub->buffer = (struct bytes_mut){io_alloc(io, bytes, 1), bytes};
+    if (!scrub->buffer.data) {
+        scrub->buffer.count = 0;
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scrub '%s'", scrub->view.dir);
     }
     return PYR_OK;
 }
 
 /* Verify up to @bytes_max bytes, but at least one batch. */
-static enum pyr_err step_run(struct segment_scrub *scrub,
-                             size_t bytes_max,
-                             bool *ret_is_through,
-                             struct pyr_error *reterr)
+static enum pyr_err verify_batches(struct segment_scrub *scrub,
+                                   size_t bytes_max,
+                                   bool *ret_is_finished,
+                                   struct pyr_error *reterr)
 {
     ASSERT(scrub->offset < scrub->offset_end);
 
@@ -105,38 +105,38 @@ static enum pyr_err step_run(struct segment_scrub *scrub,
         .offset = scrub->offset,
         .offset_end = scrub->offset_end,
         .bytes_max = bytes_max,
-        .buffer = scrub->room,
+        .buffer = scrub->buffer,
         .cursor = &scrub->cursor,
     };
     enum pyr_err err = segment_view_read(&scrub->view, &want, &run, reterr);
     if (err == PYR_ERR_TOO_LARGE) {
-        err = room_grow(scrub, run.bytes_needed, reterr);
-        want.buffer = scrub->room;
+        err = grow_buffer(scrub, run.bytes_needed, reterr);
+        want.buffer = scrub->buffer;
         err = err == PYR_OK ? segment_view_read(&scrub->view, &want, &run, reterr) : err;
     }
     if (err != PYR_OK) {
         return err;
     }
-    *ret_is_through = run.offset_next <= scrub->offset || run.offset_next >= scrub->offset_end;
-    scrub->offset = *ret_is_through ? scrub->offset_end : run.offset_next;
+    *ret_is_finished = run.offset_next <= scrub->offset || run.offset_next >= scrub->offset_end;
+    scrub->offset = *ret_is_finished ? scrub->offset_end : run.offset_next;
     scrub->bytes += run.data.count;
     scrub->batches += run.batches;
     return PYR_OK;
 }
 
-static enum pyr_err step_index(struct segment_scrub *scrub, struct pyr_error *reterr)
+static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
     ASSERT(scrub->checks_index);
     ASSERT(scrub->offset == scrub->offset_end);
 
-    const struct segment_shape *shape = &scrub->view.shape;
+    const struct segment_info *shape = &scrub->view.info;
     uint32_t wrong = 0;
     enum pyr_err err =
-        segment_rebuild_index(scrub->view.io, scrub->view.folder, shape, true, &wrong, reterr);
+        segment_rebuild_index(scrub->view.io, scrub->view.dir, shape, true, &wrong, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    scrub->bytes += (uint64_t)segment_point_position(shape->point_count) +
+    scrub->bytes += (uint64_t)digest_entry_position(shape->entry_count) +
                     (uint64_t)shape->index_count * SEGMENT_INDEX_ENTRY_BYTES +
                     (uint64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES;
     if (wrong > 0) {
@@ -144,7 +144,7 @@ static enum pyr_err step_index(struct segment_scrub *scrub, struct pyr_error *re
                        "'%s/%020" PRId64 "': %" PRIu32
                        " of its index files are wrong; reads do not use them, and opening the log "
                        "rebuilds them",
-                       scrub->view.folder, shape->identity.offset_base, wrong);
+                       scrub->view.dir, shape->identity.offset_base, wrong);
     }
     return PYR_OK;
 }
@@ -156,22 +156,23 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
 
     enum pyr_err err = segment_view_open(&scrub->view, reterr);
     if (err == PYR_OK) {
-        err = segment_stage_open(&scrub->stage, &scrub->view, reterr);
+        err = direct_reader_open(&scrub->direct_reader, &scrub->view, reterr);
     }
-    bool is_through = false;
-    uint64_t bytes_max = scrub->stage.buffer.count;
-    while (err == PYR_OK && !is_through && scrub->bytes < scrub->bytes_max) {
+    bool is_finished = false;
+    uint64_t bytes_max = scrub->direct_reader.buffer.count;
+    while (err == PYR_OK && !is_finished && scrub->bytes < scrub->bytes_max) {
         uint64_t left = scrub->bytes_max - scrub->bytes;
-        err = step_run(scrub, (size_t)(left < bytes_max ? left : bytes_max), &is_through, reterr);
+        err = verify_batches(scrub, (size_t)(left < bytes_max ? left : bytes_max), &is_finished,
+                             reterr);
         if (err == PYR_ERR_CORRUPT && bytes_max > 1) {
             /* Reread batch by batch, to rule out a memory error and to locate the corruption. */
             bytes_max = 1;
-            scrub->stage.count = 0;
+            scrub->direct_reader.count = 0;
             err = PYR_OK;
         }
     }
-    if (err == PYR_OK && is_through && scrub->checks_index) {
-        err = step_index(scrub, reterr);
+    if (err == PYR_OK && is_finished && scrub->checks_index) {
+        err = verify_indexes(scrub, reterr);
     }
     return err;
 }
@@ -182,11 +183,11 @@ void segment_scrub_run(struct segment_scrub *scrub)
     ASSERT(!scrub->view.handle);
 
     scrub->err = step(scrub, &scrub->error);
-    scrub->damage = scrub->offset;
-    segment_stage_close(&scrub->stage, scrub->view.io);
+    scrub->offset_corrupt = scrub->offset;
+    direct_reader_close(&scrub->direct_reader, scrub->view.io);
     segment_handle_release(scrub->view.handle);
     scrub->view.handle = NULL;
-    scrub->view.stage = NULL;
+    scrub->view.direct_reader = NULL;
 }
 
 enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
@@ -198,7 +199,7 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
 
     enum pyr_err err = scrub->err;
     bool is_stale = segment_view_is_stale(&scrub->view);
-    int64_t segment_end = scrub->view.shape.end.offset;
+    int64_t segment_end = scrub->view.info.end.offset;
     segment_log_view_release(log, &scrub->view);
     if (err == PYR_OK || err == PYR_ERR_NO_MEMORY) {
         return err;
@@ -207,7 +208,7 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
     if (is_stale) {
         return PYR_OK; /* The segment was deleted during the step. */
     }
-    segment_give_error(reterr, &scrub->error);
+    segment_copy_error(reterr, &scrub->error);
     bool is_damage = err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_FOREIGN;
     return is_damage ? PYR_ERR_CORRUPT : PYR_ERR_IO;
 }

@@ -22,32 +22,32 @@ struct segment_scrub {
 
     /* The current step. */
     struct segment_view view;
-    int64_t offset_end;    /* Offset at which to stop in this segment. */
-    uint64_t bytes_max;    /* Approximate size of this step. */
-    bool checks_index;     /* The segment is sealed, so check its indexes too. */
-    struct bytes_mut room; /* Read buffer; grows to the largest batch. */
-    struct segment_stage stage;
+    int64_t offset_end;      /* Offset at which to stop in this segment. */
+    uint64_t bytes_max;      /* Approximate size of this step. */
+    bool checks_index;       /* The segment is sealed, so check its indexes too. */
+    struct bytes_mut buffer; /* Read buffer; grows to the largest batch. */
+    struct direct_reader direct_reader;
     enum pyr_err err;
     struct pyr_error error;
 
     /* Results of a step. */
-    uint64_t bytes;   /* Read and checked. */
-    uint64_t batches; /* Batches checked. */
-    int64_t segment;  /* Base offset of the segment. */
-    int64_t damage;   /* First unreadable offset, after PYR_ERR_CORRUPT or PYR_ERR_IO. */
+    uint64_t bytes;         /* Read and checked. */
+    uint64_t batches;       /* Batches checked. */
+    int64_t segment;        /* Base offset of the segment. */
+    int64_t offset_corrupt; /* First unreadable offset, after PYR_ERR_CORRUPT or PYR_ERR_IO. */
 };
 
-/** Initialize @scrub with a read size of @stretch_bytes, a multiple of BLOCK_BYTES. Free it with
+/** Initialize @scrub with a read size of @read_bytes, a multiple of BLOCK_BYTES. Free it with
  * segment_scrub_deinit. May return PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_scrub_init(struct segment_scrub *scrub,
                                            struct io *io,
-                                           size_t stretch_bytes);
+                                           size_t read_bytes);
 
 /** Free the buffers of @scrub, which may be zeroed. No step may be in progress. */
 void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io);
 
 /** Start scrubbing @log at @offset, or at its first segment if that is later. */
-void segment_scrub_begin(struct segment_scrub *scrub,
+void segment_scrub_start(struct segment_scrub *scrub,
                          const struct segment_log *log,
                          int64_t offset);
 

@@ -14,7 +14,7 @@ static const uint8_t state_edges[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_DELETED] = 0,
 };
 
-bool segment_state_can(enum segment_state from, enum segment_state to)
+bool segment_transition_is_valid(enum segment_state from, enum segment_state to)
 {
     ASSERT(from < SEGMENT_STATE_COUNT);
     ASSERT(to < SEGMENT_STATE_COUNT);
@@ -23,22 +23,22 @@ bool segment_state_can(enum segment_state from, enum segment_state to)
 
 void segment_state_set(struct segment *segment, enum segment_state state)
 {
-    ASSERT(segment_state_can(segment->state, state)); /* SEG-2 */
+    ASSERT(segment_transition_is_valid(segment->state, state)); /* SEG-2 */
     segment->state = state;
 }
 
 struct segment *segment_create(struct io *io,
-                               const struct segment_shape *shape,
+                               const struct segment_info *info,
                                enum segment_state state)
 {
     ASSERT(state != SEGMENT_STATE_DELETED);
-    ASSERT(shape->is_cleaned == (state == SEGMENT_STATE_CLEANED));
+    ASSERT(info->is_cleaned == (state == SEGMENT_STATE_CLEANED));
 
     struct segment *segment = io_alloc(io, sizeof *segment, _Alignof(struct segment));
     if (!segment) {
         return NULL;
     }
-    *segment = (struct segment){.shape = *shape, .state = state};
+    *segment = (struct segment){.info = *info, .state = state};
     return segment;
 }
 
@@ -52,14 +52,14 @@ void segment_destroy(struct io *io, struct segment *segment)
     }
 }
 
-struct segment_shape segment_shape_after(const struct log_id *log,
-                                         const struct segment_point *end,
-                                         int64_t clock_ms)
+struct segment_info segment_info_after(const struct log_id *log,
+                                       const struct digest_entry *end,
+                                       int64_t clock_ms)
 {
     ASSERT(end->offset >= 0);
     ASSERT(end->epoch >= -1);
 
-    struct segment_shape shape = {
+    struct segment_info shape = {
         .identity = {.log = *log, .offset_base = end->offset},
         .start =
             {
@@ -69,10 +69,10 @@ struct segment_shape segment_shape_after(const struct log_id *log,
                 .clock_ms = clock_ms,
                 .epoch = end->epoch,
                 .batch_epoch = end->epoch,
-                .kind = SEGMENT_POINT_START,
+                .kind = DIGEST_ENTRY_START,
             },
         .history_digest = end->digest,
-        .point_count = 1,
+        .entry_count = 1,
         .time_last = -1,
     };
     ASSERT(shape.start.offset >= 0);

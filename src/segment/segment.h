@@ -36,16 +36,16 @@ enum segment_state {
 };
 
 /* A segment's in-memory metadata. */
-struct segment_shape {
+struct segment_info {
     struct segment_identity identity;
     bool is_cleaned;
-    struct segment_point start; /* State before the first batch. */
-    struct segment_point end;   /* State after the last batch; `position` is the valid size. */
+    struct digest_entry start; /* State before the first batch. */
+    struct digest_entry end;   /* State after the last batch; `position` is the valid size. */
     /* End digest of the original batches; equals end.digest unless compacted. */
     uint64_t history_digest;
     bool is_stride_due;      /* The last batch crossed a stride boundary, so an entry is due. */
     uint32_t history_count;  /* History entries in the .digest; compacted segments only. */
-    uint32_t point_count;    /* Slots of the .digest in use, history included. */
+    uint32_t entry_count;    /* Slots of the .digest in use, history included. */
     uint32_t index_count;    /* Entries of the .index. */
     uint32_t time_count;     /* Entries of the .timeindex. */
     int64_t time_last;       /* Last .timeindex timestamp; -1 if none. */
@@ -55,7 +55,7 @@ struct segment_shape {
 
 /* One segment of a log. */
 struct segment {
-    struct segment_shape shape;
+    struct segment_info info;
     enum segment_state state;
     uint64_t serial;         /* Unique within the log; used to validate cursors. */
     uint32_t views;          /* Outstanding views. */
@@ -69,22 +69,22 @@ struct segment {
 };
 
 /** Return whether a segment may go from @from to @to (SEG-2). */
-bool segment_state_can(enum segment_state from, enum segment_state to);
+bool segment_transition_is_valid(enum segment_state from, enum segment_state to);
 
 /** Change the state of @segment. The transition must be valid. */
 void segment_state_set(struct segment *segment, enum segment_state state);
 
 /** Allocate a segment, or return NULL if out of memory. Free it with segment_destroy. */
 struct segment *segment_create(struct io *io,
-                               const struct segment_shape *shape,
+                               const struct segment_info *info,
                                enum segment_state state);
 
 /** Free @segment (may be NULL), which must have no views and no cached handle. */
 void segment_destroy(struct io *io, struct segment *segment);
 
 /** Return the metadata for a new, empty segment that starts at @end. */
-struct segment_shape segment_shape_after(const struct log_id *log,
-                                         const struct segment_point *end,
-                                         int64_t clock_ms);
+struct segment_info segment_info_after(const struct log_id *log,
+                                       const struct digest_entry *end,
+                                       int64_t clock_ms);
 
 #endif /* SEGMENT_SEGMENT_H */

@@ -39,7 +39,7 @@ static enum pyr_err copy_epochs(struct segment_log *log, struct segment_sync *jo
     return PYR_OK;
 }
 
-static void take_segments(struct segment_log *log, struct segment_sync *job)
+static void select_segments(struct segment_log *log, struct segment_sync *job)
 {
     ASSERT(job->count == 0);
     ASSERT(job->full_count == 0);
@@ -54,11 +54,11 @@ static void take_segments(struct segment_log *log, struct segment_sync *job)
         if (job->count == SEGMENT_SYNC_SEGMENTS_MAX) {
             return;
         }
-        job->handles[job->count] = segment_files_get(log->files, segment, 0, true);
-        job->shapes[job->count] = segment->shape;
+        job->handles[job->count] = file_cache_get(log->files, segment, 0, true);
+        job->infos[job->count] = segment->info;
         job->count++;
         job->full_count += is_full;
-        job->end = segment_end_of(&segment->shape);
+        job->end = segment_end_of(&segment->info);
     }
 }
 
@@ -71,24 +71,24 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
         return err;
     }
     if (log->is_syncing || log->is_truncating) {
-        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
     *job = (struct segment_sync){
         .io = log->io,
-        .folder = log->folder,
-        .syncs_folder = log->folder_dirty,
-        .tail_turn = ++log->tail_turn,
+        .dir = log->dir,
+        .syncs_dir = log->dir_dirty,
+        .tail_sequence = ++log->tail_sequence,
         .end = segment_log_end(log),
     };
     err = copy_epochs(log, job);
     if (err != PYR_OK) {
-        return err_set(reterr, err, "no memory to sync '%s'", log->folder);
+        return err_set(reterr, err, "no memory to sync '%s'", log->dir);
     }
-    take_segments(log, job);
+    select_segments(log, job);
     ASSERT(job->full_count <= job->count);
     ASSERT(job->end.offset >= log->synced.offset); /* SEG-8 */
     log->is_syncing = true;
-    log->folder_dirty = false;
+    log->dir_dirty = false;
     log->epochs_dirty = false;
     return PYR_OK;
 }
@@ -102,15 +102,15 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 
     struct segment_writer writer = {0};
     struct segment_handle *handle = job->handles[index];
-    enum pyr_err err = segment_writer_open(&writer, job->io, job->folder, SEGMENT_SUFFIX_NONE,
-                                           &job->shapes[index], &job->error);
+    enum pyr_err err = segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
+                                           &job->infos[index], &job->error);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(handle->is_writable);
-    segment_writer_lend(&writer, SEGMENT_KIND_LOG, handle->log);
-    segment_writer_lend(&writer, SEGMENT_KIND_DIGEST, handle->digest);
-    err = segment_writer_end(&writer, &job->error);
+    segment_writer_set_file(&writer, SEGMENT_KIND_LOG, handle->log);
+    segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, handle->digest);
+    err = segment_writer_seal(&writer, &job->error);
     if (err == PYR_OK) {
         err = segment_writer_sync(&writer, &job->error);
     }
@@ -118,7 +118,7 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
     return err;
 }
 
-static enum pyr_err sync_open(struct segment_sync *job, uint32_t index)
+static enum pyr_err sync_active(struct segment_sync *job, uint32_t index)
 {
     ASSERT(index >= job->full_count);
     ASSERT(index < job->count);
@@ -126,7 +126,7 @@ static enum pyr_err sync_open(struct segment_sync *job, uint32_t index)
 
     struct segment_handle *handle = job->handles[index];
     enum pyr_err err =
-        segment_tail_save(job->io, handle, &job->shapes[index], job->tail_turn, &job->error);
+        segment_tail_save(job->io, handle, &job->infos[index], job->tail_sequence, &job->error);
     if (err != PYR_OK) {
         return err;
     }
@@ -136,7 +136,7 @@ static enum pyr_err sync_open(struct segment_sync *job, uint32_t index)
     }
     if (number != 0) {
         (void)err_set_errno(&job->error, number, "sync segment %020lld of '%s'",
-                            (long long)job->shapes[index].identity.offset_base, job->folder);
+                            (long long)job->infos[index].identity.offset_base, job->dir);
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -147,8 +147,8 @@ static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
     ASSERT(index < job->count);
 
     struct segment_handle_options options = {
-        .folder = job->folder,
-        .offset_base = job->shapes[index].identity.offset_base,
+        .dir = job->dir,
+        .offset_base = job->infos[index].identity.offset_base,
         .is_writable = true,
     };
     if (!job->handles[index]) {
@@ -158,28 +158,28 @@ static enum pyr_err sync_one(struct segment_sync *job, uint32_t index)
             return err;
         }
     }
-    return index < job->full_count ? seal(job, index) : sync_open(job, index);
+    return index < job->full_count ? seal(job, index) : sync_active(job, index);
 }
 
 /* Write the epoch file and fsync the directory, if needed. */
-static enum pyr_err sync_names(struct segment_sync *job)
+static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
 {
     ASSERT(job->err == PYR_OK);
     ASSERT(job->epochs || job->epoch_count == 0);
 
     if (job->epochs) {
         enum pyr_err err =
-            segment_epochs_write(job->io, job->folder, job->epochs, job->epoch_count, &job->error);
+            segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error);
         if (err != PYR_OK) {
             return err;
         }
     }
-    if ((!job->syncs_folder && !job->epochs) || MUTANT(no_folder_sync)) {
+    if ((!job->syncs_dir && !job->epochs) || MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    int number = io_sync_folder(job->io, job->folder);
+    int number = io_sync_dir(job->io, job->dir);
     if (number != 0) {
-        (void)err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
+        (void)err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -194,32 +194,32 @@ void segment_sync_run(struct segment_sync *job)
         job->err = sync_one(job, index);
     }
     if (job->err == PYR_OK) {
-        job->err = sync_names(job);
+        job->err = sync_epochs_and_dir(job);
     }
 }
 
 /* -- Apply -- */
 
-static void seal_planned(struct segment_log *log, struct segment_sync *job)
+static void mark_sealed(struct segment_log *log, struct segment_sync *job)
 {
     ASSERT(job->err == PYR_OK);
     ASSERT(job->count <= SEGMENT_SYNC_SEGMENTS_MAX);
 
     for (uint32_t index = 0; index < job->count; index++) {
-        size_t row = segment_log_index_of(log, job->shapes[index].identity.offset_base);
-        bool is_there = row < log->count && log->rows[row]->shape.identity.offset_base ==
-                                                job->shapes[index].identity.offset_base;
+        size_t row = segment_log_index_of(log, job->infos[index].identity.offset_base);
+        bool is_there = row < log->count && log->rows[row]->info.identity.offset_base ==
+                                                job->infos[index].identity.offset_base;
         if (!is_there) {
             continue; /* The segment is still empty. */
         }
         struct segment *segment = log->rows[row];
         if (index < job->full_count) {
             ASSERT(segment->state == SEGMENT_STATE_FULL);
-            segment->shape = job->shapes[index];
+            segment->info = job->infos[index];
             segment_state_set(segment, SEGMENT_STATE_SEALED);
         }
         ASSERT(job->handles[index]);
-        segment_files_put(log->files, segment, job->handles[index]);
+        file_cache_put(log->files, segment, job->handles[index]);
     }
 }
 
@@ -227,20 +227,20 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
                                 struct segment_sync *job,
                                 struct pyr_error *reterr)
 {
-    ASSERT(job->folder == log->folder);
+    ASSERT(job->dir == log->dir);
     ASSERT(!log->is_truncating);
     ASSERT(log->is_syncing);
     log->is_syncing = false;
     if (job->err == PYR_OK) {
-        seal_planned(log, job);
+        mark_sealed(log, job);
         ASSERT(job->end.offset >= log->synced.offset);
         log->synced = job->end;
-        ASSERT(log->synced.offset <= segment_log_point(log).offset); /* SEG-8 */
+        ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     } else {
-        segment_log_note(log, job->err); /* SEG-6 */
-        log->folder_dirty = log->folder_dirty || job->syncs_folder;
+        segment_log_record_error(log, job->err); /* SEG-6 */
+        log->dir_dirty = log->dir_dirty || job->syncs_dir;
         log->epochs_dirty = log->epochs_dirty || job->epochs;
-        segment_give_error(reterr, &job->error);
+        segment_copy_error(reterr, &job->error);
     }
     for (uint32_t index = 0; index < job->count; index++) {
         segment_handle_release(job->handles[index]);

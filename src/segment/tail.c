@@ -12,16 +12,16 @@
 
 enum { TAIL_MAGIC_BYTES = 8, TAIL_HEADER_BYTES = 24, TAIL_CHECK_AT = 20 };
 
-static int64_t slot_position(uint32_t turn)
+static int64_t slot_position(uint32_t sequence)
 {
     ASSERT(SEGMENT_TAIL_BYTES > BLOCK_BYTES);
 
-    return SEGMENT_TAIL_AT + (int64_t)(turn % 2) * SEGMENT_TAIL_BYTES;
+    return SEGMENT_TAIL_AT + (int64_t)(sequence % 2) * SEGMENT_TAIL_BYTES;
 }
 
-static uint32_t tail_check(const uint8_t *header,
-                           const struct segment_identity *identity,
-                           struct bytes data)
+static uint32_t tail_checksum(const uint8_t *header,
+                              const struct segment_identity *identity,
+                              struct bytes data)
 {
     ASSERT(data.count < BLOCK_BYTES);
 
@@ -35,8 +35,8 @@ static uint32_t tail_check(const uint8_t *header,
 
 enum pyr_err segment_tail_save(struct io *io,
                                struct segment_handle *handle,
-                               const struct segment_shape *shape,
-                               uint32_t turn,
+                               const struct segment_info *shape,
+                               uint32_t sequence,
                                struct pyr_error *reterr)
 {
     ASSERT(handle->is_writable);
@@ -67,13 +67,14 @@ enum pyr_err segment_tail_save(struct io *io,
     memcpy(header, TAIL_MAGIC, TAIL_MAGIC_BYTES);
     put_le32(header + 8, position);
     put_le32(header + 12, (uint32_t)count);
-    put_le32(header + 16, turn);
-    put_le32(header + TAIL_CHECK_AT, tail_check(header, &shape->identity, bytes));
-    number = io_write_whole(io, handle->digest, bytes, slot_position(turn) + BLOCK_BYTES, false);
+    put_le32(header + 16, sequence);
+    put_le32(header + TAIL_CHECK_AT, tail_checksum(header, &shape->identity, bytes));
+    number =
+        io_write_whole(io, handle->digest, bytes, slot_position(sequence) + BLOCK_BYTES, false);
     if (number == 0) {
         number = io_write_whole(io, handle->digest,
                                 (struct bytes){.data = header, .count = sizeof header},
-                                slot_position(turn), false);
+                                slot_position(sequence), false);
     }
     return number == 0 ? PYR_OK
                        : err_set_errno(reterr, number, "copy the end of segment %020lld",
@@ -84,14 +85,14 @@ enum pyr_err segment_tail_save(struct io *io,
 struct slot {
     uint8_t data[BLOCK_BYTES];
     uint32_t position;
-    uint32_t turn;
+    uint32_t sequence;
     size_t count; /* 0 if the slot is invalid. */
 };
 
 static int read_slot(struct io *io,
                      struct io_file *digest,
                      const struct segment_identity *identity,
-                     uint32_t turn,
+                     uint32_t sequence,
                      struct slot *slot)
 {
     uint8_t header[TAIL_HEADER_BYTES];
@@ -99,51 +100,51 @@ static int read_slot(struct io *io,
     slot->count = 0;
     int number =
         io_read_whole(io, digest, (struct bytes_mut){.data = header, .count = sizeof header},
-                      slot_position(turn), &got);
+                      slot_position(sequence), &got);
     size_t count = got == sizeof header ? get_le32(header + 12) : 0;
     if (number != 0 || count == 0 || count >= BLOCK_BYTES ||
         memcmp(header, TAIL_MAGIC, TAIL_MAGIC_BYTES) != 0) {
         return number;
     }
     number = io_read_whole(io, digest, (struct bytes_mut){.data = slot->data, .count = count},
-                           slot_position(turn) + BLOCK_BYTES, &got);
+                           slot_position(sequence) + BLOCK_BYTES, &got);
     struct bytes bytes = {.data = slot->data, .count = count};
     if (number == 0 && got == count &&
-        tail_check(header, identity, bytes) == get_le32(header + TAIL_CHECK_AT)) {
+        tail_checksum(header, identity, bytes) == get_le32(header + TAIL_CHECK_AT)) {
         slot->position = get_le32(header + 8);
-        slot->turn = get_le32(header + 16);
+        slot->sequence = get_le32(header + 16);
         slot->count = count;
     }
     return number;
 }
 
 /* Write @bytes at @position unless the .log already has them. */
-static int put_back(struct io *io,
-                    struct io_file *log,
-                    struct bytes bytes,
-                    uint32_t position,
-                    bool *ret_changed)
+static int restore_if_different(struct io *io,
+                                struct io_file *log,
+                                struct bytes bytes,
+                                uint32_t position,
+                                bool *ret_changed)
 {
     ASSERT(bytes.count > 0);
     ASSERT(bytes.count < BLOCK_BYTES);
     ASSERT(!*ret_changed);
 
-    uint8_t there[SECTOR_BYTES];
+    uint8_t on_disk[SECTOR_BYTES];
     int64_t log_bytes = 0;
     bool is_same = true;
     int error = io_bytes(io, log, &log_bytes);
     if (error != 0 || log_bytes < position + (int64_t)bytes.count) {
         return error; /* A torn write never shortens a file, so this is other corruption. */
     }
-    for (size_t at = 0; at < bytes.count && is_same; at += sizeof there) {
+    for (size_t at = 0; at < bytes.count && is_same; at += sizeof on_disk) {
         size_t got = 0;
-        size_t count = bytes.count - at < sizeof there ? bytes.count - at : sizeof there;
-        int number = io_read_whole(io, log, (struct bytes_mut){.data = there, .count = count},
+        size_t count = bytes.count - at < sizeof on_disk ? bytes.count - at : sizeof on_disk;
+        int number = io_read_whole(io, log, (struct bytes_mut){.data = on_disk, .count = count},
                                    position + (int64_t)at, &got);
         if (number != 0) {
             return number;
         }
-        is_same = got == count && memcmp(there, bytes.data + at, count) == 0;
+        is_same = got == count && memcmp(on_disk, bytes.data + at, count) == 0;
     }
     if (is_same) {
         return 0;
@@ -153,9 +154,9 @@ static int put_back(struct io *io,
 }
 
 enum pyr_err segment_tail_restore(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   const struct segment_identity *identity,
-                                  uint32_t turn,
+                                  uint32_t sequence,
                                   bool *ret_changed,
                                   struct pyr_error *reterr)
 {
@@ -166,20 +167,21 @@ enum pyr_err segment_tail_restore(struct io *io,
     struct io_file *log = NULL;
     bool has_changed = false;
     enum pyr_err err = segment_file_open(
-        io, &(struct segment_file_name){folder, identity->offset_base, SEGMENT_KIND_DIGEST},
+        io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
         IO_OPEN_READ, &digest, reterr);
     if (err == PYR_OK) {
         err = segment_file_open(
-            io, &(struct segment_file_name){folder, identity->offset_base, SEGMENT_KIND_LOG},
+            io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG},
             IO_OPEN_READ | IO_OPEN_WRITE, &log, reterr);
     }
     int number = 0;
     if (err == PYR_OK && digest && log) {
-        number = read_slot(io, digest, identity, turn, &slot);
+        number = read_slot(io, digest, identity, sequence, &slot);
     }
     if (number == 0 && slot.count > 0) {
-        number = put_back(io, log, (struct bytes){.data = slot.data, .count = slot.count},
-                          slot.position, &has_changed);
+        number =
+            restore_if_different(io, log, (struct bytes){.data = slot.data, .count = slot.count},
+                                 slot.position, &has_changed);
     }
     io_close(io, digest);
     io_close(io, log);
@@ -191,11 +193,11 @@ enum pyr_err segment_tail_restore(struct io *io,
     return err;
 }
 
-enum pyr_err segment_tail_turn(struct io *io,
-                               const char *folder,
-                               const struct segment_identity *identity,
-                               uint32_t *ret_turn,
-                               struct pyr_error *reterr)
+enum pyr_err segment_tail_last_sequence(struct io *io,
+                                        const char *dir,
+                                        const struct segment_identity *identity,
+                                        uint32_t *ret_sequence,
+                                        struct pyr_error *reterr)
 {
     ASSERT(identity->offset_base >= 0);
 
@@ -204,18 +206,18 @@ enum pyr_err segment_tail_turn(struct io *io,
     uint32_t newest = 0;
     int number = 0;
     enum pyr_err err = segment_file_open(
-        io, &(struct segment_file_name){folder, identity->offset_base, SEGMENT_KIND_DIGEST},
+        io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
         IO_OPEN_READ, &digest, reterr);
-    for (uint32_t turn = 0; turn < 2 && digest && number == 0; turn++) {
-        number = read_slot(io, digest, identity, turn, &slot);
-        if (number == 0 && slot.count > 0 && (newest == 0 || slot.turn - newest < INT32_MAX)) {
-            newest = slot.turn;
+    for (uint32_t sequence = 0; sequence < 2 && digest && number == 0; sequence++) {
+        number = read_slot(io, digest, identity, sequence, &slot);
+        if (number == 0 && slot.count > 0 && (newest == 0 || slot.sequence - newest < INT32_MAX)) {
+            newest = slot.sequence;
         }
     }
     io_close(io, digest);
     if (number != 0) {
         return err_set_errno(reterr, number, "read a segment's tail block copy");
     }
-    *ret_turn = newest;
+    *ret_sequence = newest;
     return err;
 }

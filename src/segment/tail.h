@@ -16,27 +16,27 @@
 #include "io/io.h"
 #include "segment/segment.h"
 
-/** Copy the last partial block of @shape into slot @turn % 2, without syncing. Blocks. */
+/** Copy the last partial block of @shape into slot @sequence % 2, without syncing. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           struct segment_handle *handle,
-                                          const struct segment_shape *shape,
-                                          uint32_t turn,
+                                          const struct segment_info *shape,
+                                          uint32_t sequence,
                                           struct pyr_error *reterr);
 
-/** Restore the .log's tail block from slot @turn % 2 if the slot is valid and differs. Sets
+/** Restore the .log's tail block from slot @sequence % 2 if the slot is valid and differs. Sets
  * *@ret_changed if it wrote. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              const struct segment_identity *identity,
-                                             uint32_t turn,
+                                             uint32_t sequence,
                                              bool *ret_changed,
                                              struct pyr_error *reterr);
 
 /** Get the sequence number of the newest valid copy, or 0 if there is none. Blocks. */
-MUST_CHECK enum pyr_err segment_tail_turn(struct io *io,
-                                          const char *folder,
-                                          const struct segment_identity *identity,
-                                          uint32_t *ret_turn,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_tail_last_sequence(struct io *io,
+                                                   const char *dir,
+                                                   const struct segment_identity *identity,
+                                                   uint32_t *ret_sequence,
+                                                   struct pyr_error *reterr);
 
 #endif /* SEGMENT_TAIL_H */

@@ -30,37 +30,36 @@ static enum pyr_err can_truncate(const struct segment_log *log,
     bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
                    log->is_truncating || log->is_removing || log->is_compacting;
     if (is_busy) {
-        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress",
-                       log->folder);
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
-    if (offset < log->offset_start || offset > segment_log_point(log).offset) {
+    if (offset < log->offset_start || offset > segment_log_end_entry(log).offset) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "offset %" PRId64 " is not in '%s'", offset,
-                       log->folder);
+                       log->dir);
     }
     for (size_t index = first; index < log->count; index++) {
         const struct segment *segment = log->rows[index];
         if (segment->views_unopened > 0) { /* SEG-3 */
-            return err_set(reterr, PYR_ERR_BUSY, "'%s' is being read", log->folder);
+            return err_set(reterr, PYR_ERR_BUSY, "'%s' is being read", log->dir);
         }
         if (segment->state == SEGMENT_STATE_CLEANED) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "offset %" PRId64 " of '%s' is in a compacted segment", offset,
-                           log->folder);
+                           log->dir);
         }
     }
     return PYR_OK;
 }
 
-static enum pyr_err take_tables(struct segment_log *log,
+static enum pyr_err copy_tables(struct segment_log *log,
                                 struct segment_truncate *job,
-                                size_t first_gone)
+                                size_t first_deleted)
 {
-    ASSERT(first_gone <= log->count);
+    ASSERT(first_deleted <= log->count);
     ASSERT(!job->bases);
     ASSERT(!job->epochs);
     ASSERT(job->epoch_count == 0);
 
-    job->base_count = log->count - first_gone;
+    job->base_count = log->count - first_deleted;
     job->bases = io_alloc(log->io, (job->base_count + 1) * sizeof *job->bases, sizeof(int64_t));
     job->epochs = io_alloc(log->io, (log->epoch_count + 1) * sizeof *job->epochs,
                            _Alignof(struct segment_epoch));
@@ -70,7 +69,7 @@ static enum pyr_err take_tables(struct segment_log *log,
         return PYR_ERR_NO_MEMORY;
     }
     for (size_t index = 0; index < job->base_count; index++) {
-        job->bases[index] = log->rows[log->count - 1 - index]->shape.identity.offset_base;
+        job->bases[index] = log->rows[log->count - 1 - index]->info.identity.offset_base;
     }
     for (size_t index = 0; index < log->epoch_count; index++) {
         if (log->epochs[index].offset_start < job->offset) {
@@ -95,18 +94,18 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
         return err;
     }
     *job = (struct segment_truncate){.io = log->io,
-                                     .folder = log->folder,
+                                     .dir = log->dir,
                                      .offset = offset,
-                                     .tail_turn = ++log->tail_turn};
-    size_t first_gone = first;
-    if (first < log->count && log->rows[first]->shape.identity.offset_base < offset) {
-        job->cuts = true;
-        job->shape = log->rows[first]->shape;
-        first_gone = first + 1;
+                                     .tail_sequence = ++log->tail_sequence};
+    size_t first_deleted = first;
+    if (first < log->count && log->rows[first]->info.identity.offset_base < offset) {
+        job->has_partial_segment = true;
+        job->info = log->rows[first]->info;
+        first_deleted = first + 1;
     }
-    err = take_tables(log, job, first_gone);
+    err = copy_tables(log, job, first_deleted);
     if (err != PYR_OK) {
-        return err_set(reterr, err, "no memory to truncate '%s'", log->folder);
+        return err_set(reterr, err, "no memory to truncate '%s'", log->dir);
     }
     log->is_truncating = true;
     return PYR_OK;
@@ -115,30 +114,30 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
 /* -- Run -- */
 
 /* Find the truncation position and truncate the indexes there, leaving the .log unchanged. */
-static enum pyr_err find_cut(struct segment_truncate *job)
+static enum pyr_err truncate_indexes(struct segment_truncate *job)
 {
-    ASSERT(job->cuts);
-    ASSERT(job->offset > job->shape.identity.offset_base);
-    ASSERT(!job->shape.is_cleaned);
+    ASSERT(job->has_partial_segment);
+    ASSERT(job->offset > job->info.identity.offset_base);
+    ASSERT(!job->info.is_cleaned);
 
-    struct segment_shape *shape = &job->shape;
+    struct segment_info *shape = &job->info;
     struct segment_rebuild rebuild = {
         .io = job->io,
-        .folder = job->folder,
-        .shape = {.identity = shape->identity,
-                  .start = shape->start,
-                  .end = shape->start,
-                  .history_digest = shape->start.digest,
-                  .point_count = 1,
-                  .time_last = -1},
+        .dir = job->dir,
+        .info = {.identity = shape->identity,
+                 .start = shape->start,
+                 .end = shape->start,
+                 .history_digest = shape->start.digest,
+                 .entry_count = 1,
+                 .time_last = -1},
         .offset_trusted = job->offset,
         .offset_end = job->offset,
     };
     enum pyr_err err = segment_rebuild(&rebuild, &job->error);
     if (err == PYR_OK) {
-        ASSERT(rebuild.shape.end.offset == job->offset);
-        job->shape = rebuild.shape;
-        job->shape.bytes_allocated = job->shape.end.position;
+        ASSERT(rebuild.info.end.offset == job->offset);
+        job->info = rebuild.info;
+        job->info.bytes_allocated = job->info.end.position;
     }
     return err;
 }
@@ -146,28 +145,28 @@ static enum pyr_err find_cut(struct segment_truncate *job)
 /* Save the new tail block, which the next append will rewrite. */
 static enum pyr_err save_tail(struct segment_truncate *job)
 {
-    ASSERT(job->cuts);
-    ASSERT(job->shape.end.offset == job->offset);
+    ASSERT(job->has_partial_segment);
+    ASSERT(job->info.end.offset == job->offset);
 
     struct segment_handle_options options = {
-        .folder = job->folder,
-        .offset_base = job->shape.identity.offset_base,
+        .dir = job->dir,
+        .offset_base = job->info.identity.offset_base,
         .is_writable = true,
     };
     struct segment_handle *handle = NULL;
     enum pyr_err err = segment_handle_open(job->io, &options, &handle, &job->error);
     if (err == PYR_OK) {
-        err = segment_tail_save(job->io, handle, &job->shape, job->tail_turn, &job->error);
+        err = segment_tail_save(job->io, handle, &job->info, job->tail_sequence, &job->error);
     }
     segment_handle_release(handle);
     return err;
 }
 
 /* Truncate the .log and sync all four files. */
-static enum pyr_err cut(struct segment_truncate *job)
+static enum pyr_err truncate_and_sync(struct segment_truncate *job)
 {
-    ASSERT(job->cuts);
-    ASSERT(job->shape.bytes_allocated == job->shape.end.position);
+    ASSERT(job->has_partial_segment);
+    ASSERT(job->info.bytes_allocated == job->info.end.position);
 
     enum pyr_err saved = save_tail(job);
     if (saved != PYR_OK) {
@@ -176,8 +175,7 @@ static enum pyr_err cut(struct segment_truncate *job)
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         struct io_file *file = NULL;
         enum pyr_err err = segment_file_open(
-            job->io,
-            &(struct segment_file_name){job->folder, job->shape.identity.offset_base, kind},
+            job->io, &(struct segment_file_name){job->dir, job->info.identity.offset_base, kind},
             IO_OPEN_READ | IO_OPEN_WRITE, &file, &job->error);
         if (err != PYR_OK || !file) {
             return err != PYR_OK ? err
@@ -185,13 +183,13 @@ static enum pyr_err cut(struct segment_truncate *job)
                                            "a segment file disappeared during truncation");
         }
         int number =
-            kind == SEGMENT_KIND_LOG ? io_truncate(job->io, file, job->shape.end.position) : 0;
+            kind == SEGMENT_KIND_LOG ? io_truncate(job->io, file, job->info.end.position) : 0;
         if (number == 0) {
             number = io_sync(job->io, file);
         }
         io_close(job->io, file);
         if (number != 0) {
-            (void)err_set_errno(&job->error, number, "truncate '%s'", job->folder);
+            (void)err_set_errno(&job->error, number, "truncate '%s'", job->dir);
             return err_recode(&job->error, PYR_ERR_IO);
         }
     }
@@ -202,23 +200,23 @@ void segment_truncate_run(struct segment_truncate *job)
 {
     ASSERT(job->epochs);
     ASSERT(job->err == PYR_OK);
-    if (job->cuts) {
-        job->err = find_cut(job);
+    if (job->has_partial_segment) {
+        job->err = truncate_indexes(job);
     }
     for (size_t index = 0; index < job->base_count && job->err == PYR_OK; index++) {
-        job->err = segment_files_remove(job->io, job->folder, job->bases[index], &job->error);
+        job->err = segment_files_remove(job->io, job->dir, job->bases[index], &job->error);
     }
-    if (job->err == PYR_OK && job->cuts) {
-        job->err = cut(job);
+    if (job->err == PYR_OK && job->has_partial_segment) {
+        job->err = truncate_and_sync(job);
     }
     if (job->err == PYR_OK) {
         job->err =
-            segment_epochs_write(job->io, job->folder, job->epochs, job->epoch_count, &job->error);
+            segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error);
     }
-    if (job->err == PYR_OK && !MUTANT(no_folder_sync)) {
-        int number = io_sync_folder(job->io, job->folder);
+    if (job->err == PYR_OK && !MUTANT(no_dir_sync)) {
+        int number = io_sync_dir(job->io, job->dir);
         if (number != 0) {
-            (void)err_set_errno(&job->error, number, "sync directory '%s'", job->folder);
+            (void)err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
             job->err = PYR_ERR_IO;
         }
     }
@@ -226,51 +224,51 @@ void segment_truncate_run(struct segment_truncate *job)
 
 /* -- Apply -- */
 
-static void fold_in(struct segment_log *log, struct segment_truncate *job)
+static void apply_result(struct segment_log *log, struct segment_truncate *job)
 {
     ASSERT(job->err == PYR_OK);
     ASSERT(job->base_count <= log->count);
 
     if (job->base_count > 0 && job->base_count == log->count) {
-        log->first = log->rows[0]->shape.start;
+        log->first = log->rows[0]->info.start;
     }
     segment_log_drop(log, log->count - job->base_count, log->count);
     struct segment *last = segment_log_last(log);
-    if (job->cuts) {
-        ASSERT(last->shape.identity.offset_base == job->shape.identity.offset_base);
+    if (job->has_partial_segment) {
+        ASSERT(last->info.identity.offset_base == job->info.identity.offset_base);
         /* The handle may be read-only or map past the new end. */
-        segment_files_drop(log->files, last);
-        last->shape = job->shape;
+        file_cache_evict(log->files, last);
+        last->info = job->info;
         last->serial = ++log->serial_last; /* Invalidate existing cursors. */
         if (last->state != SEGMENT_STATE_OPEN) {
             segment_state_set(last, SEGMENT_STATE_OPEN);
         }
     }
-    segment_log_cut_epochs(log, job->offset);
+    segment_log_truncate_epochs(log, job->offset);
     log->epochs_dirty = false;
-    log->folder_dirty = false;
-    if (log->synced.offset > job->offset || job->cuts) {
+    log->dir_dirty = false;
+    if (log->synced.offset > job->offset || job->has_partial_segment) {
         log->synced = segment_log_end(log);
     }
-    ASSERT(segment_log_point(log).offset == job->offset);
+    ASSERT(segment_log_end_entry(log).offset == job->offset);
 }
 
 enum pyr_err segment_truncate_apply(struct segment_log *log,
                                     struct segment_truncate *job,
                                     struct pyr_error *reterr)
 {
-    ASSERT(job->folder == log->folder);
+    ASSERT(job->dir == log->dir);
     ASSERT(!log->is_appending);
     ASSERT(!log->is_syncing);
     ASSERT(log->is_truncating);
     log->is_truncating = false;
     if (job->err == PYR_OK) {
-        fold_in(log, job);
+        apply_result(log, job);
     } else {
         if (job->err != PYR_ERR_INVALID) {
             log->has_failed = true; /* SEG-6: the files may no longer match the in-memory state. */
         }
-        segment_give_error(reterr, &job->error);
+        segment_copy_error(reterr, &job->error);
     }
     io_free(log->io, job->bases);
     io_free(log->io, job->epochs);

@@ -11,96 +11,100 @@
 /* State of one verification. */
 struct pass {
     struct io *io;
-    const char *folder;
-    struct segment_verdict *verdict;
+    const char *dir;
+    struct segment_verify_result *result;
     int64_t *bases;
     size_t count;
-    struct segment_point end; /* End of the previous segment, with its pre-compaction digest. */
+    struct digest_entry end; /* End of the previous segment, with its pre-compaction digest. */
     bool has_end;
     struct bytes_mut buffer;
     int64_t offset_end; /* The recovery point; -1 if unknown. */
 };
 
-static void find(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
+static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
 {
     ASSERT(err != PYR_OK);
-    ASSERT(pass->verdict);
+    ASSERT(pass->result);
 
-    struct segment_verdict *verdict = pass->verdict;
+    struct segment_verify_result *result = pass->result;
     if (pass->offset_end >= 0 && segment >= pass->offset_end) {
         return; /* Past the recovery point: recovery truncates it and replays the WAL. */
     }
-    if (verdict->finding_count < SEGMENT_FINDINGS_MAX) {
-        struct segment_finding *finding = &verdict->findings[verdict->finding_count];
+    if (result->finding_count < SEGMENT_FINDINGS_MAX) {
+        struct segment_finding *finding = &result->findings[result->finding_count];
         finding->err = err;
         finding->segment = segment;
         (void)snprintf(finding->text, sizeof finding->text, "%.255s", text);
     }
-    verdict->finding_count++;
+    result->finding_count++;
 }
 
-/* Report the problem @what in the file of segment @base with the extension @ending. */
-static void find_in(struct pass *pass, int64_t base, const char *ending, const char *what)
+/* Report the problem @what in the file of segment @base with the extension @extension. */
+static void add_file_finding(struct pass *pass,
+                             int64_t base,
+                             const char *extension,
+                             const char *what)
 {
     char text[PATH_BYTES_MAX + 256];
 
-    (void)snprintf(text, sizeof text, "'%s/%020" PRId64 "%s': %s", pass->folder, base, ending,
+    (void)snprintf(text, sizeof text, "'%s/%020" PRId64 "%s': %s", pass->dir, base, extension,
                    what);
-    find(pass, PYR_ERR_CORRUPT, base, text);
+    add_finding(pass, PYR_ERR_CORRUPT, base, text);
 }
 
-static void sort_name(struct pass *pass, const char *name)
+static void classify_file(struct pass *pass, const char *name)
 {
     int64_t base = 0;
     enum segment_kind kind = SEGMENT_KIND_LOG;
     enum segment_suffix suffix = SEGMENT_SUFFIX_NONE;
     bool is_segment = segment_name_parse(name, &base, &kind, &suffix);
-    bool is_own =
-        strcmp(name, SEGMENT_EPOCH_FILE_NAME) == 0 ||
-        strcmp(name, SEGMENT_METADATA_FILE_NAME) == 0 ||
-        strcmp(name, SEGMENT_DELETED_FILE_NAME) == 0 || strcmp(name, SEGMENT_FOLD_FILE_NAME) == 0 ||
-        strcmp(name, SEGMENT_TABLE_FILE_NAME) == 0 || strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
+    bool is_own = strcmp(name, SEGMENT_EPOCH_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_METADATA_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_DELETED_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_STATE_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_TABLE_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
     if (is_segment && suffix == SEGMENT_SUFFIX_NONE) {
         if (kind == SEGMENT_KIND_LOG) {
             pass->bases[pass->count++] = base;
         }
     } else if (is_segment || strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0) {
-        pass->verdict->unfinished++;
+        pass->result->unfinished++;
     } else if (!is_own) {
-        pass->verdict->unknown++;
+        pass->result->unknown++;
     }
 }
 
 /* List the directory: collect segment base offsets and count other files. */
-static enum pyr_err list_names(struct pass *pass, struct pyr_error *reterr)
+static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
 {
     ASSERT(!pass->bases);
     ASSERT(pass->count == 0);
 
     struct io_entries entries = {0};
-    int number = io_list(pass->io, pass->folder, &entries);
+    int number = io_list(pass->io, pass->dir, &entries);
     if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", pass->folder);
+        return err_set_errno(reterr, number, "list '%s'", pass->dir);
     }
     pass->bases = io_alloc(pass->io, (entries.count + 1) * sizeof *pass->bases, sizeof(int64_t));
     for (size_t index = 0; index < entries.count && pass->bases; index++) {
-        sort_name(pass, entries.rows[index].name);
+        classify_file(pass, entries.rows[index].name);
     }
     io_entries_free(pass->io, &entries);
     return pass->bases ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify");
 }
 
 /* Read and verify every batch of a segment. */
-static enum pyr_err read_through(struct pass *pass, struct segment_view *view)
+static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 {
     ASSERT(pass->buffer.data);
     ASSERT(!view->use_mmap);
 
     struct pyr_error error = {0};
     struct segment_cursor cursor = {0};
-    int64_t offset = view->shape.identity.offset_base;
+    int64_t offset = view->info.identity.offset_base;
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && offset < view->shape.end.offset) {
+    while (err == PYR_OK && offset < view->info.end.offset) {
         struct segment_run run = {0};
         struct segment_read want = {
             .offset = offset,
@@ -112,21 +116,21 @@ static enum pyr_err read_through(struct pass *pass, struct segment_view *view)
         err = segment_view_read(view, &want, &run, &error);
         if (err == PYR_OK) {
             offset = run.offset_next;
-            pass->verdict->batches += run.batches;
-            pass->verdict->records += run.records;
-            pass->verdict->bytes += run.data.count;
+            pass->result->batches += run.batches;
+            pass->result->records += run.records;
+            pass->result->bytes += run.data.count;
         }
     }
     if (err != PYR_OK) {
-        find(pass, err, view->shape.identity.offset_base, error.message);
+        add_finding(pass, err, view->info.identity.offset_base, error.message);
     }
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
 /* Check that the segment continues from the end of the previous one. */
-static void check_joined(struct pass *pass, const struct segment_shape *shape)
+static void check_continuity(struct pass *pass, const struct segment_info *shape)
 {
-    ASSERT(pass->verdict);
+    ASSERT(pass->result);
 
     char text[128];
     if (!pass->has_end) {
@@ -136,37 +140,34 @@ static void check_joined(struct pass *pass, const struct segment_shape *shape)
         (void)snprintf(text, sizeof text,
                        "offsets %" PRId64 " to %" PRId64 " before it are missing", pass->end.offset,
                        shape->start.offset - 1);
-        find_in(pass, shape->identity.offset_base, ".log", text);
+        add_file_finding(pass, shape->identity.offset_base, ".log", text);
     } else if (shape->start.digest != pass->end.digest || shape->start.epoch != pass->end.epoch) {
-        find_in(pass, shape->identity.offset_base, ".digest",
-                "does not continue from the end of the previous segment");
+        add_file_finding(pass, shape->identity.offset_base, ".digest",
+                         "does not continue from the end of the previous segment");
     }
 }
 
-static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape *shape)
+static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *shape)
 {
-    struct segment_view view = {.serial = 1,
-                                .shape = *shape,
-                                .io = pass->io,
-                                .folder = pass->folder};
+    struct segment_view view = {.serial = 1, .info = *shape, .io = pass->io, .dir = pass->dir};
     struct pyr_error error = {0};
     uint32_t wrong = 0;
-    enum pyr_err err = read_through(pass, &view);
+    enum pyr_err err = verify_batches(pass, &view);
     segment_handle_release(view.handle);
     if (err != PYR_OK) {
         return err;
     }
-    err = segment_rebuild_index(pass->io, pass->folder, shape, true, &wrong, &error);
+    err = segment_rebuild_index(pass->io, pass->dir, shape, true, &wrong, &error);
     if (err == PYR_ERR_NO_MEMORY) {
         return err;
     }
     if (err != PYR_OK) {
-        find(pass, PYR_ERR_CORRUPT, shape->identity.offset_base, error.message);
+        add_finding(pass, PYR_ERR_CORRUPT, shape->identity.offset_base, error.message);
     } else if (wrong > 0) {
-        find_in(pass, shape->identity.offset_base, "",
-                "an index file is missing or wrong (opening the log rebuilds it)");
+        add_file_finding(pass, shape->identity.offset_base, "",
+                         "an index file is missing or wrong (opening the log rebuilds it)");
     }
-    pass->verdict->cleaned += shape->is_cleaned;
+    pass->result->cleaned += shape->is_cleaned;
     pass->end = shape->end;
     pass->end.digest = shape->history_digest;
     pass->has_end = true;
@@ -174,13 +175,13 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_shape 
 }
 
 /* Scan an unsealed segment up to its first invalid batch. */
-static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *seen, bool is_last)
+static enum pyr_err verify_open(struct pass *pass, const struct segment_info *seen, bool is_last)
 {
     struct pyr_error error = {0};
-    struct segment_point start = pass->has_end ? pass->end : seen->start;
+    struct digest_entry start = pass->has_end ? pass->end : seen->start;
     int64_t offset_base = seen->identity.offset_base;
-    if (seen->is_cleaned || (!pass->has_end && !(seen->start.kind & SEGMENT_POINT_START))) {
-        find_in(pass, offset_base, ".digest", "it is missing or damaged");
+    if (seen->is_cleaned || (!pass->has_end && !(seen->start.kind & DIGEST_ENTRY_START))) {
+        add_file_finding(pass, offset_base, ".digest", "it is missing or damaged");
         pass->has_end = false;
         return PYR_OK;
     }
@@ -190,32 +191,32 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_shape *s
     }
     struct segment_rebuild rebuild = {
         .io = pass->io,
-        .folder = pass->folder,
-        .shape = segment_shape_after(&seen->identity.log, &start, start.clock_ms),
+        .dir = pass->dir,
+        .info = segment_info_after(&seen->identity.log, &start, start.clock_ms),
         .offset_trusted = offset_base,
         .offset_end = offset_base,
-        .may_pass = true,
-        .is_dry = true,
+        .may_scan_past_end = true,
+        .is_dry_run = true,
     };
     enum pyr_err err = segment_rebuild(&rebuild, &error);
     if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO) {
         return err;
     }
     if (err != PYR_OK) {
-        find(pass, err, offset_base, error.message);
+        add_finding(pass, err, offset_base, error.message);
         pass->has_end = false;
         return PYR_OK;
     }
-    pass->verdict->batches += rebuild.batches;
-    pass->verdict->records += rebuild.records;
-    pass->verdict->bytes += rebuild.bytes_scanned;
-    pass->verdict->bytes_behind = rebuild.bytes_behind;
+    pass->result->batches += rebuild.batches;
+    pass->result->records += rebuild.records;
+    pass->result->bytes += rebuild.bytes_scanned;
+    pass->result->bytes_trailing = rebuild.bytes_trailing;
     /* A segment is sealed before the recovery point passes it. */
-    bool must_be_sealed = pass->offset_end < 0 || rebuild.shape.end.offset < pass->offset_end;
+    bool must_be_sealed = pass->offset_end < 0 || rebuild.info.end.offset < pass->offset_end;
     if (!is_last && must_be_sealed) {
-        find_in(pass, offset_base, ".digest", "it is missing or damaged");
+        add_file_finding(pass, offset_base, ".digest", "it is missing or damaged");
     }
-    pass->end = rebuild.shape.end;
+    pass->end = rebuild.info.end;
     pass->has_end = true;
     return PYR_OK;
 }
@@ -224,19 +225,19 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
 {
     ASSERT(index < pass->count);
 
-    struct segment_identity identity = {.log = pass->verdict->metadata.log,
+    struct segment_identity identity = {.log = pass->result->metadata.log,
                                         .offset_base = pass->bases[index]};
-    enum segment_look look = SEGMENT_LOOK_BAD;
-    struct segment_shape shape;
-    enum pyr_err err = segment_look_at(pass->io, pass->folder, &identity, &look, &shape, reterr);
+    enum segment_status status = SEGMENT_STATUS_BAD;
+    struct segment_info shape;
+    enum pyr_err err = segment_probe(pass->io, pass->dir, &identity, &status, &shape, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    pass->verdict->segments++;
-    if (shape.start.kind & SEGMENT_POINT_START) {
-        check_joined(pass, &shape);
+    pass->result->segments++;
+    if (shape.start.kind & DIGEST_ENTRY_START) {
+        check_continuity(pass, &shape);
     }
-    if (look == SEGMENT_LOOK_GOOD || look == SEGMENT_LOOK_INDEX_BAD) {
+    if (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) {
         return verify_sealed(pass, &shape);
     }
     return verify_open(pass, &shape, index + 1 == pass->count);
@@ -246,45 +247,42 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
 static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_end)
 {
     char text[PATH_BYTES_MAX + 128];
-    const struct segment_verdict *verdict = pass->verdict;
+    const struct segment_verify_result *result = pass->result;
     ASSERT(offset_start <= offset_end);
 
-    if (pass->count > 0 && verdict->offset_start > offset_start && offset_start >= 0) {
+    if (pass->count > 0 && result->offset_start > offset_start && offset_start >= 0) {
         (void)snprintf(text, sizeof text,
-                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, pass->folder,
-                       verdict->offset_start, offset_start);
-        find(pass, PYR_ERR_CORRUPT, -1, text);
+                       "'%s' begins at offset %" PRId64 ", but should hold %" PRId64, pass->dir,
+                       result->offset_start, offset_start);
+        add_finding(pass, PYR_ERR_CORRUPT, -1, text);
     }
-    if (verdict->offset_end < offset_end) {
+    if (result->offset_end < offset_end) {
         (void)snprintf(text, sizeof text,
                        "'%s': the good batches end at offset %" PRId64
                        ", but should reach %" PRId64,
-                       pass->folder, verdict->offset_end, offset_end);
-        find(pass, PYR_ERR_CORRUPT, -1, text);
+                       pass->dir, result->offset_end, offset_end);
+        add_finding(pass, PYR_ERR_CORRUPT, -1, text);
     }
 }
 
-enum pyr_err segment_verify_folder(struct io *io,
-                                   const char *folder,
-                                   int64_t offset_start,
-                                   int64_t offset_end,
-                                   struct segment_verdict *ret_verdict,
-                                   struct pyr_error *reterr)
+enum pyr_err segment_verify_dir(struct io *io,
+                                const char *dir,
+                                int64_t offset_start,
+                                int64_t offset_end,
+                                struct segment_verify_result *ret_result,
+                                struct pyr_error *reterr)
 {
     char text[PATH_BYTES_MAX + 64];
-    struct pass pass = {.io = io,
-                        .folder = folder,
-                        .verdict = ret_verdict,
-                        .offset_end = offset_end};
-    *ret_verdict = (struct segment_verdict){.offset_start = -1};
-    enum pyr_err err = segment_log_identify(io, folder, &ret_verdict->metadata, reterr);
+    struct pass pass = {.io = io, .dir = dir, .result = ret_result, .offset_end = offset_end};
+    *ret_result = (struct segment_verify_result){.offset_start = -1};
+    enum pyr_err err = segment_log_identify(io, dir, &ret_result->metadata, reterr);
     if (err == PYR_ERR_CORRUPT) {
-        (void)snprintf(text, sizeof text, "'%s/%s' is damaged", folder, SEGMENT_METADATA_FILE_NAME);
-        find(&pass, err, -1, text);
+        (void)snprintf(text, sizeof text, "'%s/%s' is damaged", dir, SEGMENT_METADATA_FILE_NAME);
+        add_finding(&pass, err, -1, text);
         return PYR_OK;
     }
     if (err == PYR_OK) {
-        err = list_names(&pass, reterr);
+        err = list_files(&pass, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -292,14 +290,14 @@ enum pyr_err segment_verify_folder(struct io *io,
     pass.buffer = (struct bytes_mut){.data = io_alloc(io, BATCH_BYTES_MAX, BLOCK_BYTES),
                                      .count = BATCH_BYTES_MAX};
     if (!pass.buffer.data) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify '%s'", folder);
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify '%s'", dir);
     }
     for (size_t index = 0; index < pass.count && err == PYR_OK; index++) {
         err = verify_segment(&pass, index, reterr);
     }
-    ret_verdict->offset_start = pass.count ? pass.bases[0] : 0;
-    ret_verdict->offset_end = pass.has_end ? pass.end.offset : ret_verdict->offset_start;
-    ret_verdict->digest = pass.end.digest;
+    ret_result->offset_start = pass.count ? pass.bases[0] : 0;
+    ret_result->offset_end = pass.has_end ? pass.end.offset : ret_result->offset_start;
+    ret_result->digest = pass.end.digest;
     if (err == PYR_OK) {
         check_ends(&pass, offset_start, offset_end);
     }

@@ -18,35 +18,35 @@ struct segment_finding {
 };
 
 /* Result of offline verification. */
-struct segment_verdict {
+struct segment_verify_result {
     struct segment_metadata metadata;
     uint64_t segments;
     uint64_t cleaned; /* Compacted segments. */
     uint64_t batches;
     uint64_t records;
     uint64_t bytes;
-    uint64_t bytes_behind; /* After the last valid batch of the last segment. */
-    int64_t offset_start;  /* Base of the first segment. */
-    int64_t offset_end;    /* After the last valid batch of the last segment. */
-    uint64_t digest;       /* Digest at offset_end. */
-    uint64_t unknown;      /* Unrecognized files. */
-    uint64_t unfinished;   /* Leftovers of interrupted jobs, which recovery cleans up. */
+    uint64_t bytes_trailing; /* After the last valid batch of the last segment. */
+    int64_t offset_start;    /* Base of the first segment. */
+    int64_t offset_end;      /* After the last valid batch of the last segment. */
+    uint64_t digest;         /* Digest at offset_end. */
+    uint64_t unknown;        /* Unrecognized files. */
+    uint64_t unfinished;     /* Leftovers of interrupted jobs, which recovery cleans up. */
     uint64_t finding_count;
     struct segment_finding findings[SEGMENT_FINDINGS_MAX]; /* The first problems found. */
 };
 
 /**
- * Verify the metadata, batches, hash chain and indexes of the log in @folder. Blocks.
+ * Verify the metadata, batches, hash chain and indexes of the log in @dir. Blocks.
  *
- * Corruption is reported in @ret_verdict; the call itself fails only if it cannot read
+ * Corruption is reported in @ret_result; the call itself fails only if it cannot read
  * (PYR_ERR_NOT_FOUND, PYR_ERR_IO, PYR_ERR_NO_MEMORY). @offset_start and @offset_end give the range
  * that must exist, or are negative if unknown. Corruption in segments past that range is ignored.
  */
-MUST_CHECK enum pyr_err segment_verify_folder(struct io *io,
-                                              const char *folder,
-                                              int64_t offset_start,
-                                              int64_t offset_end,
-                                              struct segment_verdict *ret_verdict,
-                                              struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_verify_dir(struct io *io,
+                                           const char *dir,
+                                           int64_t offset_start,
+                                           int64_t offset_end,
+                                           struct segment_verify_result *ret_result,
+                                           struct pyr_error *reterr);
 
 #endif /* SEGMENT_VERIFY_H */

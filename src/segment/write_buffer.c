@@ -8,22 +8,22 @@
 #include "base/limits.h"
 #include "io/full_io.h"
 
-void segment_stream_init(struct segment_stream *stream,
-                         struct io *io,
-                         struct io_file *file,
-                         int64_t position)
+void write_buffer_init(struct write_buffer *stream,
+                       struct io *io,
+                       struct io_file *file,
+                       int64_t position)
 {
     ASSERT(position >= 0);
 
-    *stream = (struct segment_stream){.io = io,
-                                      .file = file,
-                                      .buffer_bytes = SEGMENT_GATHER_BYTES,
-                                      .position = position};
+    *stream = (struct write_buffer){.io = io,
+                                    .file = file,
+                                    .buffer_bytes = SEGMENT_GATHER_BYTES,
+                                    .position = position};
 }
 
-void segment_stream_lend(struct segment_stream *stream,
-                         struct io_file *direct,
-                         struct bytes_mut buffer)
+void write_buffer_set_direct(struct write_buffer *stream,
+                             struct io_file *direct,
+                             struct bytes_mut buffer)
 {
     ASSERT(stream->count == 0);
     ASSERT(!stream->buffer);
@@ -33,28 +33,25 @@ void segment_stream_lend(struct segment_stream *stream,
     stream->direct = direct;
     stream->buffer = buffer.data;
     stream->buffer_bytes = buffer.count;
-    stream->is_lent = true;
+    stream->is_borrowed = true;
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
 /* Advance past @count written bytes, and write back each chunk that they complete. */
-static int advance(struct segment_stream *stream, size_t count)
+static int advance(struct write_buffer *stream, size_t count)
 {
     const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
-    int64_t piece = stream->position / bytes * bytes;
+    int64_t chunk = stream->position / bytes * bytes;
     stream->position += (int64_t)count;
-    for (; !stream->direct && piece + bytes <= stream->position; piece += bytes) { /* SEG-16 */
-        if (io_write_back(stream->io, stream->file, piece, bytes) != 0) {
+    for (; !stream->direct && chunk + bytes <= stream->position; chunk += bytes) { /* SEG-16 */
+        if (io_write_back(stream->io, stream->file, chunk, bytes) != 0) {
             return EIO; /* Earlier writes may be lost, so this is never retryable. */
         }
     }
     return 0;
 }
 
-static int write_range(struct segment_stream *stream,
-                       struct io_file *file,
-                       size_t first,
-                       size_t end)
+static int write_range(struct write_buffer *stream, struct io_file *file, size_t first, size_t end)
 {
     ASSERT(first >= stream->lead);
     ASSERT(end <= stream->lead + stream->count);
@@ -72,7 +69,7 @@ static int write_range(struct segment_stream *stream,
 }
 
 /* Write whole blocks with direct I/O, and partial blocks through the page cache. */
-static int write_blocks(struct segment_stream *stream)
+static int write_blocks(struct write_buffer *stream)
 {
     ASSERT(stream->direct);
     ASSERT(stream->lead < BLOCK_BYTES);
@@ -96,7 +93,7 @@ static int write_blocks(struct segment_stream *stream)
     return number;
 }
 
-int segment_stream_flush(struct segment_stream *stream)
+int write_buffer_flush(struct write_buffer *stream)
 {
     ASSERT(stream->buffer || stream->count == 0);
     ASSERT(stream->lead + stream->count <= stream->buffer_bytes);
@@ -115,7 +112,7 @@ int segment_stream_flush(struct segment_stream *stream)
     return number;
 }
 
-static void take(struct segment_stream *stream, struct bytes data)
+static void copy_in(struct write_buffer *stream, struct bytes data)
 {
     ASSERT(stream->buffer);
     ASSERT(stream->lead + stream->count + data.count <= stream->buffer_bytes);
@@ -125,16 +122,16 @@ static void take(struct segment_stream *stream, struct bytes data)
 }
 
 /* Fill the buffer completely before each flush, so that writes end on a block boundary. */
-static int put_direct(struct segment_stream *stream, struct bytes data)
+static int put_direct(struct write_buffer *stream, struct bytes data)
 {
     ASSERT(stream->lead + stream->count < stream->buffer_bytes);
 
     while (data.count > 0) {
-        size_t room = stream->buffer_bytes - stream->lead - stream->count;
-        size_t count = data.count < room ? data.count : room;
-        take(stream, (struct bytes){.data = data.data, .count = count});
+        size_t space = stream->buffer_bytes - stream->lead - stream->count;
+        size_t count = data.count < space ? data.count : space;
+        copy_in(stream, (struct bytes){.data = data.data, .count = count});
         data = (struct bytes){.data = data.data + count, .count = data.count - count};
-        int number = count == room ? segment_stream_flush(stream) : 0;
+        int number = count == space ? write_buffer_flush(stream) : 0;
         if (number != 0) {
             return number;
         }
@@ -142,7 +139,7 @@ static int put_direct(struct segment_stream *stream, struct bytes data)
     return 0;
 }
 
-int segment_stream_put(struct segment_stream *stream, struct bytes data)
+int write_buffer_put(struct write_buffer *stream, struct bytes data)
 {
     ASSERT(data.count > 0);
     ASSERT(stream->file);
@@ -152,7 +149,7 @@ int segment_stream_put(struct segment_stream *stream, struct bytes data)
     }
     int number = 0;
     if (stream->count + data.count > stream->buffer_bytes) {
-        number = segment_stream_flush(stream);
+        number = write_buffer_flush(stream);
     }
     if (number != 0) {
         return number;
@@ -168,17 +165,17 @@ int segment_stream_put(struct segment_stream *stream, struct bytes data)
     if (!stream->buffer) {
         return ENOMEM;
     }
-    take(stream, data);
+    copy_in(stream, data);
     return 0;
 }
 
-void segment_stream_deinit(struct segment_stream *stream)
+void write_buffer_deinit(struct write_buffer *stream)
 {
     ASSERT(stream->io || !stream->buffer);
     ASSERT(stream->buffer || stream->count == 0);
 
-    if (stream->buffer && !stream->is_lent) {
+    if (stream->buffer && !stream->is_borrowed) {
         io_free(stream->io, stream->buffer);
     }
-    *stream = (struct segment_stream){.io = NULL};
+    *stream = (struct write_buffer){.io = NULL};
 }

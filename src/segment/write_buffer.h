@@ -23,37 +23,37 @@
 #include "io/io.h"
 
 /* All fields are private. */
-struct segment_stream {
+struct write_buffer {
     struct io *io;
     struct io_file *file;   /* Buffered descriptor. */
     struct io_file *direct; /* Direct I/O descriptor, or NULL. */
     uint8_t *buffer;        /* With direct I/O, starts at a block boundary of the file. */
     size_t buffer_bytes;
-    bool is_lent;
+    bool is_borrowed;
     size_t lead;      /* Unused bytes at the start of the buffer, for alignment. */
     size_t count;     /* Bytes buffered after `lead`. */
     int64_t position; /* File position of the buffered data. */
 };
 
 /** Initialize @stream for buffered writes to @file, starting at @position. */
-void segment_stream_init(struct segment_stream *stream,
-                         struct io *io,
-                         struct io_file *file,
-                         int64_t position);
+void write_buffer_init(struct write_buffer *stream,
+                       struct io *io,
+                       struct io_file *file,
+                       int64_t position);
 
 /** Enable direct I/O on an empty @stream. @buffer must be whole, aligned blocks; it and @direct
  * must stay valid until deinit. */
-void segment_stream_lend(struct segment_stream *stream,
-                         struct io_file *direct,
-                         struct bytes_mut buffer);
+void write_buffer_set_direct(struct write_buffer *stream,
+                             struct io_file *direct,
+                             struct bytes_mut buffer);
 
 /** Append @data. Returns 0 or an errno value. */
-MUST_CHECK int segment_stream_put(struct segment_stream *stream, struct bytes data);
+MUST_CHECK int write_buffer_put(struct write_buffer *stream, struct bytes data);
 
 /** Write all buffered data. Returns 0 or an errno value. */
-MUST_CHECK int segment_stream_flush(struct segment_stream *stream);
+MUST_CHECK int write_buffer_flush(struct write_buffer *stream);
 
 /** Free the buffer, discarding unwritten data. A zeroed @stream is allowed. */
-void segment_stream_deinit(struct segment_stream *stream);
+void write_buffer_deinit(struct write_buffer *stream);
 
 #endif /* SEGMENT_WRITE_BUFFER_H */

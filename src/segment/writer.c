@@ -7,9 +7,9 @@
 #include "record/batch.h"
 
 enum {
-    POINTS_BYTES = SEGMENT_POINTS_BUFFERED * SEGMENT_POINT_BYTES,
-    INDEX_BYTES = SEGMENT_POINTS_BUFFERED * SEGMENT_INDEX_ENTRY_BYTES,
-    TIMES_BYTES = SEGMENT_POINTS_BUFFERED * SEGMENT_TIME_ENTRY_BYTES,
+    POINTS_BYTES = SEGMENT_ENTRIES_BUFFERED * DIGEST_ENTRY_BYTES,
+    INDEX_BYTES = SEGMENT_ENTRIES_BUFFERED * SEGMENT_INDEX_ENTRY_BYTES,
+    TIMES_BYTES = SEGMENT_ENTRIES_BUFFERED * SEGMENT_TIME_ENTRY_BYTES,
 };
 
 /* -- Helpers -- */
@@ -23,17 +23,17 @@ static enum pyr_err file_error(const struct segment_writer *writer,
     ASSERT(number != 0);
 
     char path[PATH_BYTES_MAX] = "";
-    if (!segment_path(path, writer->folder, writer->shape->identity.offset_base, kind,
+    if (!segment_path(path, writer->dir, writer->info->identity.offset_base, kind,
                       writer->suffix)) {
         path[0] = '\0';
     }
     return err_set_errno(reterr, number, "%s '%s'", what, path);
 }
 
-static enum pyr_err need_file(struct segment_writer *writer,
-                              enum segment_kind kind,
-                              uint32_t flags,
-                              struct pyr_error *reterr)
+static enum pyr_err ensure_open(struct segment_writer *writer,
+                                enum segment_kind kind,
+                                uint32_t flags,
+                                struct pyr_error *reterr)
 {
     ASSERT(kind < SEGMENT_KIND_COUNT);
 
@@ -41,9 +41,9 @@ static enum pyr_err need_file(struct segment_writer *writer,
         return PYR_OK;
     }
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, writer->folder, writer->shape->identity.offset_base, kind,
+    if (!segment_path(path, writer->dir, writer->info->identity.offset_base, kind,
                       writer->suffix)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", writer->folder);
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", writer->dir);
     }
     int number =
         io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | flags, &writer->files[kind]);
@@ -63,7 +63,7 @@ static enum pyr_err write_at(struct segment_writer *writer,
     if (data.count == 0) {
         return PYR_OK;
     }
-    enum pyr_err err = need_file(writer, kind, IO_OPEN_CREATE, reterr);
+    enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -80,7 +80,7 @@ static enum pyr_err write_at(struct segment_writer *writer,
  * It is not retried, because each attempt can briefly consume all remaining space. */
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
-    struct segment_shape *shape = writer->shape;
+    struct segment_info *shape = writer->info;
     if (!writer->allocates || bytes <= shape->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
         return;
     }
@@ -91,31 +91,32 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
     want = want > writer->bytes_max ? writer->bytes_max : want;
     want = want < bytes ? bytes : want;
     ASSERT(want >= bytes);
-    if (!writer->is_refused) {
-        writer->is_refused = io_allocate(writer->io, writer->files[SEGMENT_KIND_LOG], want) != 0;
+    if (!writer->allocate_failed) {
+        writer->allocate_failed =
+            io_allocate(writer->io, writer->files[SEGMENT_KIND_LOG], want) != 0;
     }
-    shape->bytes_allocated = writer->is_refused ? bytes : want;
+    shape->bytes_allocated = writer->allocate_failed ? bytes : want;
 }
 
-static enum pyr_err gather(struct segment_writer *writer,
-                           struct bytes data,
-                           struct pyr_error *reterr)
+static enum pyr_err buffer_batch(struct segment_writer *writer,
+                                 struct bytes data,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(writer->shape->end.position >= data.count);
+    ASSERT(writer->info->end.position >= data.count);
 
     if (!writer->writes_log) {
         return PYR_OK;
     }
-    enum pyr_err err = need_file(writer, SEGMENT_KIND_LOG, IO_OPEN_CREATE, reterr);
+    enum pyr_err err = ensure_open(writer, SEGMENT_KIND_LOG, IO_OPEN_CREATE, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    allocate_ahead(writer, (int64_t)writer->shape->end.position);
+    allocate_ahead(writer, (int64_t)writer->info->end.position);
     if (!writer->stream.file) {
-        segment_stream_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
-                            (int64_t)writer->shape->end.position - (int64_t)data.count);
+        write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
+                          (int64_t)writer->info->end.position - (int64_t)data.count);
     }
-    int number = segment_stream_put(&writer->stream, data);
+    int number = write_buffer_put(&writer->stream, data);
     return number == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, number, "write", reterr);
 }
 
@@ -123,22 +124,22 @@ static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *r
 {
     ASSERT(writer->writes_log || !writer->stream.file);
 
-    int number = segment_stream_flush(&writer->stream);
+    int number = write_buffer_flush(&writer->stream);
     return number == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, number, "write", reterr);
 }
 
 /* -- Index files -- */
 
-static enum pyr_err flush_sides(struct segment_writer *writer, struct pyr_error *reterr)
+static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->point_count <= SEGMENT_POINTS_BUFFERED);
-    ASSERT(writer->index_count <= writer->point_count);
+    ASSERT(writer->entry_count <= SEGMENT_ENTRIES_BUFFERED);
+    ASSERT(writer->index_count <= writer->entry_count);
     ASSERT(writer->time_count <= writer->index_count);
 
-    struct bytes points = {.data = writer->points,
-                           .count = (size_t)writer->point_count * SEGMENT_POINT_BYTES};
+    struct bytes points = {.data = writer->entries,
+                           .count = (size_t)writer->entry_count * DIGEST_ENTRY_BYTES};
     enum pyr_err err = write_at(writer, SEGMENT_KIND_DIGEST, points,
-                                segment_point_position(writer->point_first), reterr);
+                                digest_entry_position(writer->entry_first), reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -156,36 +157,36 @@ static enum pyr_err flush_sides(struct segment_writer *writer, struct pyr_error 
     if (err != PYR_OK) {
         return err;
     }
-    writer->point_first += writer->point_count;
+    writer->entry_first += writer->entry_count;
     writer->index_first += writer->index_count;
     writer->time_first += writer->time_count;
-    writer->point_count = 0;
+    writer->entry_count = 0;
     writer->index_count = 0;
     writer->time_count = 0;
     return PYR_OK;
 }
 
 /* Buffer a digest entry and its .index and .timeindex entries. */
-static enum pyr_err hold_point(struct segment_writer *writer,
-                               const struct segment_point *point,
-                               struct pyr_error *reterr)
+static enum pyr_err buffer_entry(struct segment_writer *writer,
+                                 const struct digest_entry *point,
+                                 struct pyr_error *reterr)
 {
     ASSERT(point->kind != 0);
-    ASSERT(writer->point_count <= SEGMENT_POINTS_BUFFERED);
+    ASSERT(writer->entry_count <= SEGMENT_ENTRIES_BUFFERED);
 
-    if (writer->point_count == SEGMENT_POINTS_BUFFERED) {
-        enum pyr_err err = flush_sides(writer, reterr);
+    if (writer->entry_count == SEGMENT_ENTRIES_BUFFERED) {
+        enum pyr_err err = flush_indexes(writer, reterr);
         if (err != PYR_OK) {
             return err;
         }
     }
-    struct segment_shape *shape = writer->shape;
-    ASSERT(writer->point_first + writer->point_count == shape->point_count);
-    segment_point_put(writer->points + (size_t)writer->point_count * SEGMENT_POINT_BYTES,
-                      &shape->identity, shape->point_count, point);
-    writer->point_count++;
-    bool has_time = segment_shape_count(shape, point);
-    if (point->kind & SEGMENT_POINT_INDEX) {
+    struct segment_info *shape = writer->info;
+    ASSERT(writer->entry_first + writer->entry_count == shape->entry_count);
+    digest_entry_put(writer->entries + (size_t)writer->entry_count * DIGEST_ENTRY_BYTES,
+                     &shape->identity, shape->entry_count, point);
+    writer->entry_count++;
+    bool has_time = segment_info_count_entry(shape, point);
+    if (point->kind & DIGEST_ENTRY_INDEX) {
         segment_index_entry_put(writer->index +
                                     (size_t)writer->index_count * SEGMENT_INDEX_ENTRY_BYTES,
                                 shape->identity.offset_base, point);
@@ -203,13 +204,13 @@ static enum pyr_err hold_point(struct segment_writer *writer,
 
 enum pyr_err segment_writer_open(struct segment_writer *writer,
                                  struct io *io,
-                                 const char *folder,
+                                 const char *dir,
                                  enum segment_suffix suffix,
-                                 struct segment_shape *shape,
+                                 struct segment_info *info,
                                  struct pyr_error *reterr)
 {
-    ASSERT(shape->point_count > shape->history_count);
-    ASSERT(shape->point_count > 0);
+    ASSERT(info->entry_count > info->history_count);
+    ASSERT(info->entry_count > 0);
     ASSERT(suffix == SEGMENT_SUFFIX_NONE || suffix == SEGMENT_SUFFIX_CLEANED);
 
     size_t bytes = POINTS_BYTES + INDEX_BYTES + TIMES_BYTES;
@@ -219,24 +220,24 @@ enum pyr_err segment_writer_open(struct segment_writer *writer,
     }
     *writer = (struct segment_writer){
         .io = io,
-        .folder = folder,
+        .dir = dir,
         .suffix = suffix,
-        .shape = shape,
+        .info = info,
         .memory = memory,
-        .points = memory,
+        .entries = memory,
         .index = memory + POINTS_BYTES,
         .times = memory + POINTS_BYTES + INDEX_BYTES,
-        .point_first = shape->point_count,
-        .index_first = shape->index_count,
-        .time_first = shape->time_count,
+        .entry_first = info->entry_count,
+        .index_first = info->index_count,
+        .time_first = info->time_count,
         .bytes_max = SEGMENT_BYTES_MAX,
     };
     return PYR_OK;
 }
 
-void segment_writer_lend(struct segment_writer *writer,
-                         enum segment_kind kind,
-                         struct io_file *file)
+void segment_writer_set_file(struct segment_writer *writer,
+                             enum segment_kind kind,
+                             struct io_file *file)
 {
     ASSERT(kind < SEGMENT_KIND_COUNT);
     ASSERT(!writer->files[kind]);
@@ -244,36 +245,36 @@ void segment_writer_lend(struct segment_writer *writer,
     writer->is_borrowed[kind] = true;
 }
 
-void segment_writer_lend_direct(struct segment_writer *writer,
-                                struct io_file *direct,
-                                struct bytes_mut buffer)
+void segment_writer_set_direct(struct segment_writer *writer,
+                               struct io_file *direct,
+                               struct bytes_mut buffer)
 {
     ASSERT(writer->files[SEGMENT_KIND_LOG]);
     ASSERT(!writer->stream.file);
 
-    segment_stream_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
-                        writer->shape->end.position);
-    segment_stream_lend(&writer->stream, direct, buffer);
+    write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
+                      writer->info->end.position);
+    write_buffer_set_direct(&writer->stream, direct, buffer);
 }
 
-enum pyr_err segment_writer_begin(struct segment_writer *writer, struct pyr_error *reterr)
+enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->point_count == 0);
+    ASSERT(writer->entry_count == 0);
 
-    const struct segment_shape *shape = writer->shape;
-    uint8_t head[SEGMENT_DIGEST_HEADER_BYTES + SEGMENT_POINT_BYTES];
+    const struct segment_info *shape = writer->info;
+    uint8_t head[SEGMENT_DIGEST_HEADER_BYTES + DIGEST_ENTRY_BYTES];
     struct segment_digest_header header = {
         .identity = shape->identity,
         .is_cleaned = shape->is_cleaned,
         .history_count = shape->history_count,
     };
 
-    ASSERT(shape->point_count == shape->history_count + 1);
+    ASSERT(shape->entry_count == shape->history_count + 1);
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         if (kind == SEGMENT_KIND_LOG && (!writer->writes_log || writer->files[kind])) {
             continue;
         }
-        enum pyr_err err = need_file(writer, kind, IO_OPEN_CREATE, reterr);
+        enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -290,26 +291,26 @@ enum pyr_err segment_writer_begin(struct segment_writer *writer, struct pyr_erro
         return err;
     }
     uint32_t slot = shape->history_count;
-    segment_point_put(head, &shape->identity, slot, &shape->start);
+    digest_entry_put(head, &shape->identity, slot, &shape->start);
     return write_at(writer, SEGMENT_KIND_DIGEST,
-                    (struct bytes){.data = head, .count = SEGMENT_POINT_BYTES},
-                    segment_point_position(slot), reterr);
+                    (struct bytes){.data = head, .count = DIGEST_ENTRY_BYTES},
+                    digest_entry_position(slot), reterr);
 }
 
 enum pyr_err segment_writer_history(struct segment_writer *writer,
-                                    const struct segment_point *points,
+                                    const struct digest_entry *entries,
                                     uint32_t count,
                                     struct pyr_error *reterr)
 {
-    ASSERT(points || count == 0);
-    ASSERT(count == writer->shape->history_count);
-    ASSERT(writer->shape->is_cleaned);
+    ASSERT(entries || count == 0);
+    ASSERT(count == writer->info->history_count);
+    ASSERT(writer->info->is_cleaned);
     for (uint32_t slot = 0; slot < count; slot++) {
-        uint8_t data[SEGMENT_POINT_BYTES];
-        segment_point_put(data, &writer->shape->identity, slot, &points[slot]);
+        uint8_t data[DIGEST_ENTRY_BYTES];
+        digest_entry_put(data, &writer->info->identity, slot, &entries[slot]);
         enum pyr_err err = write_at(writer, SEGMENT_KIND_DIGEST,
                                     (struct bytes){.data = data, .count = sizeof data},
-                                    segment_point_position(slot), reterr);
+                                    digest_entry_position(slot), reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -326,44 +327,45 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
 {
     ASSERT(data.count > 0);
 
-    struct segment_point point;
+    struct digest_entry point;
     struct segment_batch batch;
-    enum pyr_err err = segment_shape_add(writer->shape, data, clock_ms, &point, &batch, ret_why);
+    enum pyr_err err =
+        segment_info_add_batch(writer->info, data, clock_ms, &point, &batch, ret_why);
     if (err != PYR_OK) {
         return err;
     }
     if (point.kind != 0) {
-        err = hold_point(writer, &point, reterr);
+        err = buffer_entry(writer, &point, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     *ret_batch = batch;
-    return gather(writer, (struct bytes){.data = data.data, .count = batch.bytes}, reterr);
+    return buffer_batch(writer, (struct bytes){.data = data.data, .count = batch.bytes}, reterr);
 }
 
 enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->point_first + writer->point_count == writer->shape->point_count);
+    ASSERT(writer->entry_first + writer->entry_count == writer->info->entry_count);
 
     enum pyr_err err = flush_log(writer, reterr);
     if (err == PYR_OK) {
-        err = flush_sides(writer, reterr);
+        err = flush_indexes(writer, reterr);
     }
     if (err == PYR_OK && writer->stream.file) {
-        ASSERT(writer->stream.position == (int64_t)writer->shape->end.position);
+        ASSERT(writer->stream.position == (int64_t)writer->info->end.position);
     }
     return err;
 }
 
-static enum pyr_err cut_file(struct segment_writer *writer,
-                             enum segment_kind kind,
-                             int64_t bytes,
-                             struct pyr_error *reterr)
+static enum pyr_err truncate_file(struct segment_writer *writer,
+                                  enum segment_kind kind,
+                                  int64_t bytes,
+                                  struct pyr_error *reterr)
 {
     ASSERT(kind < SEGMENT_KIND_COUNT);
 
-    enum pyr_err err = need_file(writer, kind, IO_OPEN_CREATE, reterr);
+    enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -371,25 +373,25 @@ static enum pyr_err cut_file(struct segment_writer *writer,
     return number == 0 ? PYR_OK : file_error(writer, kind, number, "truncate", reterr);
 }
 
-enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error *reterr)
+enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error *reterr)
 {
-    ASSERT(writer->shape->time_count <= writer->shape->index_count);
+    ASSERT(writer->info->time_count <= writer->info->index_count);
 
-    struct segment_shape *shape = writer->shape;
+    struct segment_info *shape = writer->info;
     enum pyr_err err = segment_writer_flush(writer, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    uint8_t data[SEGMENT_POINT_BYTES];
-    struct segment_point end = segment_shape_end_point(shape);
-    segment_point_put(data, &shape->identity, shape->point_count, &end);
+    uint8_t data[DIGEST_ENTRY_BYTES];
+    struct digest_entry end = segment_info_end_entry(shape);
+    digest_entry_put(data, &shape->identity, shape->entry_count, &end);
     err = write_at(writer, SEGMENT_KIND_DIGEST,
-                   (struct bytes){.data = data, .count = SEGMENT_POINT_BYTES},
-                   segment_point_position(shape->point_count), reterr);
+                   (struct bytes){.data = data, .count = DIGEST_ENTRY_BYTES},
+                   digest_entry_position(shape->entry_count), reterr);
     if (err != PYR_OK) {
         return err;
     }
-    shape->point_count++;
+    shape->entry_count++;
     if (end.timestamp_max > shape->time_last) {
         segment_time_entry_put(data, &end);
         err = write_at(writer, SEGMENT_KIND_TIMEINDEX,
@@ -402,10 +404,10 @@ enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error 
         [SEGMENT_KIND_LOG] = shape->end.position,
         [SEGMENT_KIND_INDEX] = (int64_t)shape->index_count * SEGMENT_INDEX_ENTRY_BYTES,
         [SEGMENT_KIND_TIMEINDEX] = (int64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES,
-        [SEGMENT_KIND_DIGEST] = segment_point_position(shape->point_count),
+        [SEGMENT_KIND_DIGEST] = digest_entry_position(shape->entry_count),
     };
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT && err == PYR_OK; kind++) {
-        err = cut_file(writer, kind, bytes[kind], reterr);
+        err = truncate_file(writer, kind, bytes[kind], reterr);
     }
     shape->bytes_allocated = shape->end.position;
     return err;
@@ -433,7 +435,7 @@ void segment_writer_close(struct segment_writer *writer)
 {
     ASSERT(writer->memory || !writer->stream.buffer);
 
-    segment_stream_deinit(&writer->stream);
+    write_buffer_deinit(&writer->stream);
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         if (writer->files[kind] && !writer->is_borrowed[kind]) {
             io_close(writer->io, writer->files[kind]);
@@ -471,16 +473,16 @@ static enum pyr_err write_new(struct io *io,
 
 /* Replace the file atomically, without syncing the directory. */
 static enum pyr_err replace(struct io *io,
-                            const char *folder,
+                            const char *dir,
                             const char *name,
                             struct bytes data,
                             struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
-    size_t count = segment_path_join(path, folder, name) ? strlen(path) : PATH_BYTES_MAX;
+    size_t count = segment_path_join(path, dir, name) ? strlen(path) : PATH_BYTES_MAX;
     if (count + sizeof SEGMENT_NEW_SUFFIX > PATH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", folder);
+        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
     }
     memcpy(path_new, path, count + 1);
     memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
@@ -493,21 +495,21 @@ static enum pyr_err replace(struct io *io,
 }
 
 enum pyr_err segment_file_replace(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   const char *name,
                                   struct bytes data,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = replace(io, folder, name, data, reterr);
-    if (err != PYR_OK || MUTANT(no_folder_sync)) {
+    enum pyr_err err = replace(io, dir, name, data, reterr);
+    if (err != PYR_OK || MUTANT(no_dir_sync)) {
         return err;
     }
-    int number = io_sync_folder(io, folder);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "sync directory '%s'", folder);
+    int number = io_sync_dir(io, dir);
+    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "sync directory '%s'", dir);
 }
 
 enum pyr_err segment_epochs_write(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   const struct segment_epoch *rows,
                                   size_t count,
                                   struct pyr_error *reterr)
@@ -522,7 +524,7 @@ enum pyr_err segment_epochs_write(struct io *io,
     size_t used = segment_epochs_put(text, bytes, rows, count);
     ASSERT(used > 0);
     enum pyr_err err =
-        replace(io, folder, SEGMENT_EPOCH_FILE_NAME,
+        replace(io, dir, SEGMENT_EPOCH_FILE_NAME,
                 (struct bytes){.data = (const uint8_t *)text, .count = used}, reterr);
     io_free(io, text);
     return err;

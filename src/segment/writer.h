@@ -13,56 +13,56 @@
 
 struct segment_writer {
     struct io *io;
-    const char *folder;
+    const char *dir;
     enum segment_suffix suffix;
-    struct segment_shape *shape;
+    struct segment_info *info;
     struct io_file *files[SEGMENT_KIND_COUNT];
     bool is_borrowed[SEGMENT_KIND_COUNT];
-    uint8_t *memory;              /* Backs the three entry buffers below. */
-    struct segment_stream stream; /* Buffer for the .log. */
-    uint8_t *points;
-    uint32_t point_first; /* Slot of the first buffered entry. */
-    uint32_t point_count;
+    uint8_t *memory;            /* Backs the three entry buffers below. */
+    struct write_buffer stream; /* Buffer for the .log. */
+    uint8_t *entries;
+    uint32_t entry_first; /* Slot of the first buffered entry. */
+    uint32_t entry_count;
     uint8_t *index;
     uint32_t index_first;
     uint32_t index_count;
     uint8_t *times;
     uint32_t time_first;
     uint32_t time_count;
-    bool writes_log; /* False to write only the indexes. */
-    bool allocates;  /* Preallocate space in the .log. */
-    bool is_refused; /* Preallocation failed and is not retried. */
+    bool writes_log;      /* False to write only the indexes. */
+    bool allocates;       /* Preallocate space in the .log. */
+    bool allocate_failed; /* Preallocation failed and is not retried. */
     int64_t bytes_max;
 };
 
-/** Initialize @writer at the end of @shape, which it updates until it is closed. @suffix is added
+/** Initialize @writer at the end of @info, which it updates until it is closed. @suffix is added
  * to the file names. */
 MUST_CHECK enum pyr_err segment_writer_open(struct segment_writer *writer,
                                             struct io *io,
-                                            const char *folder,
+                                            const char *dir,
                                             enum segment_suffix suffix,
-                                            struct segment_shape *shape,
+                                            struct segment_info *info,
                                             struct pyr_error *reterr);
 
 /** Use the already open @file for @kind. The caller still owns it. */
-void segment_writer_lend(struct segment_writer *writer,
-                         enum segment_kind kind,
-                         struct io_file *file);
+void segment_writer_set_file(struct segment_writer *writer,
+                             enum segment_kind kind,
+                             struct io_file *file);
 
 /** Enable direct I/O, after setting the .log file and before adding a batch. See
- * segment_stream_lend. */
-void segment_writer_lend_direct(struct segment_writer *writer,
-                                struct io_file *direct,
-                                struct bytes_mut buffer);
+ * write_buffer_set_direct. */
+void segment_writer_set_direct(struct segment_writer *writer,
+                               struct io_file *direct,
+                               struct bytes_mut buffer);
 
 /** Create the segment's files with the header and START entry. The .log is created only if the
  * writer writes it and none was supplied. */
-MUST_CHECK enum pyr_err segment_writer_begin(struct segment_writer *writer,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
+                                                    struct pyr_error *reterr);
 
 /** Write the history entries of a compacted segment. @count must equal shape->history_count. */
 MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
-                                               const struct segment_point *points,
+                                               const struct digest_entry *entries,
                                                uint32_t count,
                                                struct pyr_error *reterr);
 
@@ -80,7 +80,8 @@ MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
                                              struct pyr_error *reterr);
 
 /** Flush, write the END entry and the last .timeindex entry, and trim all files. */
-MUST_CHECK enum pyr_err segment_writer_end(struct segment_writer *writer, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err segment_writer_seal(struct segment_writer *writer,
+                                            struct pyr_error *reterr);
 
 /** Sync the files of the segment. */
 MUST_CHECK enum pyr_err segment_writer_sync(struct segment_writer *writer,
@@ -89,16 +90,16 @@ MUST_CHECK enum pyr_err segment_writer_sync(struct segment_writer *writer,
 /** Close the files that the writer opened and free its buffers. A zeroed @writer is allowed. */
 void segment_writer_close(struct segment_writer *writer);
 
-/** Replace the file @name in @folder with @data, atomically and durably. */
+/** Replace the file @name in @dir with @data, atomically and durably. */
 MUST_CHECK enum pyr_err segment_file_replace(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              const char *name,
                                              struct bytes data,
                                              struct pyr_error *reterr);
 
-/** Write @count rows as the epoch file of @folder. Does not sync the directory. */
+/** Write @count rows as the epoch file of @dir. Does not sync the directory. */
 MUST_CHECK enum pyr_err segment_epochs_write(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              const struct segment_epoch *rows,
                                              size_t count,
                                              struct pyr_error *reterr);

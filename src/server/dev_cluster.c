@@ -29,16 +29,16 @@ enum { PORT_ANY = 10000, PORT_LAST = 32000, PORT_TRIES = 100 };
 enum port_use {
     PORT_USE_CLIENTS,
     PORT_USE_PEERS,
-    PORT_USE_PAGES,
+    PORT_USE_HTTP,
 };
 
 ASSERT_STATIC(PORT_PEERS == PORT_CLIENTS + PORT_USE_PEERS, "default ports are consecutive");
-ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_PAGES, "likewise");
+ASSERT_STATIC(PORT_HTTP == PORT_CLIENTS + PORT_USE_HTTP, "likewise");
 
 #define OWN_BYTES_MAX (PATH_BYTES_MAX + 256)
 
-struct ensemble_node {
-    struct ensemble *ensemble;
+struct dev_cluster_node {
+    struct dev_cluster *dev_cluster;
     struct settings *settings;
     struct logger *logger;
     struct server *server;
@@ -48,13 +48,13 @@ struct ensemble_node {
     struct pyr_error error;
 };
 
-struct ensemble {
-    struct ensemble_options options;
+struct dev_cluster {
+    struct dev_cluster_options options;
     struct io *io; /* Used by the loggers. */
     struct host host;
     int64_t port;    /* First port of the first node. */
     int port_holder; /* Socket that reserves the port range; -1 if none. */
-    struct ensemble_node nodes[ENSEMBLE_NODES_MAX];
+    struct dev_cluster_node nodes[DEV_CLUSTER_NODES_MAX];
 };
 
 /* -- Ports -- */
@@ -79,22 +79,22 @@ static bool port_is_free(int64_t port)
     return is_free;
 }
 
-static int64_t port_at(const struct ensemble *ensemble, int64_t index, enum port_use use)
+static int64_t port_at(const struct dev_cluster *dev_cluster, int64_t index, enum port_use use)
 {
-    return ensemble->port + PORT_STEP * index + use;
+    return dev_cluster->port + PORT_STEP * index + use;
 }
 
-static void ports_let_go(struct ensemble *ensemble)
+static void ports_release(struct dev_cluster *dev_cluster)
 {
-    if (ensemble->port_holder >= 0) {
-        (void)close(ensemble->port_holder);
-        ensemble->port_holder = -1;
+    if (dev_cluster->port_holder >= 0) {
+        (void)close(dev_cluster->port_holder);
+        dev_cluster->port_holder = -1;
     }
 }
 
 /* Reserve the range at @port with a named socket, so that two clusters starting at once do not both
  * pick it. Return -1 if it is taken. */
-static int ports_hold(int64_t port)
+static int lock_port_range(int64_t port)
 {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     int handle = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -109,34 +109,34 @@ static int ports_hold(int64_t port)
 }
 
 /* Reserve the ports starting at @port. Return false if one is in use. */
-static bool ports_take(struct ensemble *ensemble, int64_t port)
+static bool ports_reserve(struct dev_cluster *dev_cluster, int64_t port)
 {
-    ports_let_go(ensemble);
-    ensemble->port = port;
-    ensemble->port_holder = ports_hold(port);
-    bool are_free = ensemble->port_holder >= 0;
-    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
-        for (enum port_use use = PORT_USE_CLIENTS; use <= PORT_USE_PAGES; use++) {
-            are_free = are_free && port_is_free(port_at(ensemble, index, use));
+    ports_release(dev_cluster);
+    dev_cluster->port = port;
+    dev_cluster->port_holder = lock_port_range(port);
+    bool are_free = dev_cluster->port_holder >= 0;
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        for (enum port_use use = PORT_USE_CLIENTS; use <= PORT_USE_HTTP; use++) {
+            are_free = are_free && port_is_free(port_at(dev_cluster, index, use));
         }
     }
     return are_free;
 }
 
-static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *reterr)
+static enum pyr_err ports_choose(struct dev_cluster *dev_cluster, struct pyr_error *reterr)
 {
-    int64_t asked = ensemble->options.port;
+    int64_t asked = dev_cluster->options.port;
     if (asked > 0) {
-        return ports_take(ensemble, asked)
+        return ports_reserve(dev_cluster, asked)
                    ? PYR_OK
                    : err_set(reterr, PYR_ERR_BUSY,
                              "some of the ports starting at %" PRId64 " are in use", asked);
     }
-    bool are_free = ports_take(ensemble, PORT_CLIENTS);
-    struct prng prng = prng_of(io_random_seed(ensemble->io), 0);
+    bool are_free = ports_reserve(dev_cluster, PORT_CLIENTS);
+    struct prng prng = prng_of(io_random_seed(dev_cluster->io), 0);
     for (int tries = 0; tries < PORT_TRIES && !are_free; tries++) {
         int64_t further = (int64_t)prng_below(&prng, PORT_LAST - PORT_ANY);
-        are_free = ports_take(ensemble, PORT_ANY + further);
+        are_free = ports_reserve(dev_cluster, PORT_ANY + further);
     }
     return are_free ? PYR_OK : err_set(reterr, PYR_ERR_BUSY, "no ports are free for the nodes");
 }
@@ -144,53 +144,56 @@ static enum pyr_err ports_choose(struct ensemble *ensemble, struct pyr_error *re
 /* -- Settings -- */
 
 /* The "key=value" settings of one node. */
-struct told {
+struct node_settings {
     char own[OWN_MAX][OWN_BYTES_MAX];
     const char *all[ASSIGNMENTS_MAX];
     size_t count;
 };
 
 /* Add an empty setting for the caller to fill. */
-static struct text told_add(struct told *told)
+static struct text add_setting(struct node_settings *node_settings)
 {
-    ASSERT(told->count < OWN_MAX);
-    struct text text = text_of(told->own[told->count], OWN_BYTES_MAX);
-    told->all[told->count] = told->own[told->count];
-    told->count++;
+    ASSERT(node_settings->count < OWN_MAX);
+    struct text text = text_of(node_settings->own[node_settings->count], OWN_BYTES_MAX);
+    node_settings->all[node_settings->count] = node_settings->own[node_settings->count];
+    node_settings->count++;
     return text;
 }
 
-static void told_fill(const struct ensemble *ensemble, int64_t index, struct told *told)
+static void fill_settings(const struct dev_cluster *dev_cluster,
+                          int64_t index,
+                          struct node_settings *node_settings)
 {
     /* Use small limits, because the nodes share one machine. */
     static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
                                         "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
-    const struct ensemble_options *options = &ensemble->options;
-    ASSERT(options->nodes <= ENSEMBLE_NODES_MAX);
-    struct text text = told_add(told);
+    const struct dev_cluster_options *options = &dev_cluster->options;
+    ASSERT(options->nodes <= DEV_CLUSTER_NODES_MAX);
+    struct text text = add_setting(node_settings);
     text_format(&text, "node.node_id=%" PRId64, index + 1);
-    text = told_add(told);
-    text_format(&text, "node.data_dir=%s/node%" PRId64, options->folder, index + 1);
-    text = told_add(told);
-    text_format(&text, "log.file=%s/node%" PRId64 ".log", options->folder, index + 1);
-    text = told_add(told);
+    text = add_setting(node_settings);
+    text_format(&text, "node.data_dir=%s/node%" PRId64, options->dir, index + 1);
+    text = add_setting(node_settings);
+    text_format(&text, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
+    text = add_setting(node_settings);
     text_put(&text, "node.cluster_nodes=");
     for (int64_t node = 0; node < options->nodes; node++) {
         text_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
-                    port_at(ensemble, node, PORT_USE_PEERS));
+                    port_at(dev_cluster, node, PORT_USE_PEERS));
     }
-    text = told_add(told);
+    text = add_setting(node_settings);
     text_format(&text, "network.client_address=127.0.0.1:%" PRId64,
-                port_at(ensemble, index, PORT_USE_CLIENTS));
-    text = told_add(told);
+                port_at(dev_cluster, index, PORT_USE_CLIENTS));
+    text = add_setting(node_settings);
     text_format(&text, "network.http_address=127.0.0.1:%" PRId64,
-                port_at(ensemble, index, PORT_USE_PAGES));
+                port_at(dev_cluster, index, PORT_USE_HTTP));
     for (size_t row = 0; row < sizeof small / sizeof *small; row++) {
-        text = told_add(told);
+        text = add_setting(node_settings);
         text_put(&text, small[row]);
     }
-    for (size_t row = 0; row < options->assignment_count && told->count < ASSIGNMENTS_MAX; row++) {
-        told->all[told->count++] = options->assignments[row];
+    for (size_t row = 0; row < options->assignment_count && node_settings->count < ASSIGNMENTS_MAX;
+         row++) {
+        node_settings->all[node_settings->count++] = options->assignments[row];
     }
 }
 
@@ -198,24 +201,27 @@ static void told_fill(const struct ensemble *ensemble, int64_t index, struct tol
 
 static void node_failed(void *ctx)
 {
-    const struct ensemble_node *node = ctx;
-    node->ensemble->options.failed(node->ensemble->options.ctx);
+    const struct dev_cluster_node *node = ctx;
+    node->dev_cluster->options.failed(node->dev_cluster->options.ctx);
 }
 
 /* Load the configuration of node @index and open its logger. */
-static enum pyr_err node_prepare(struct ensemble *ensemble, int64_t index, struct pyr_error *reterr)
+static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
+                                 int64_t index,
+                                 struct pyr_error *reterr)
 {
-    struct ensemble_node *node = &ensemble->nodes[index];
-    struct told *told = calloc(1, sizeof *told);
+    struct dev_cluster_node *node = &dev_cluster->nodes[index];
+    struct node_settings *node_settings = calloc(1, sizeof *node_settings);
     ASSERT(!node->settings);
-    if (!told) {
+    if (!node_settings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the settings of a node");
     }
-    told_fill(ensemble, index, told);
-    enum pyr_err err = settings_load(
-        &(struct settings_sources){.assignments = told->all, .assignment_count = told->count},
-        &node->settings, reterr);
-    free(told);
+    fill_settings(dev_cluster, index, node_settings);
+    enum pyr_err err =
+        settings_load(&(struct settings_sources){.assignments = node_settings->all,
+                                                 .assignment_count = node_settings->count},
+                      &node->settings, reterr);
+    free(node_settings);
     if (err != PYR_OK) {
         return err;
     }
@@ -224,15 +230,15 @@ static enum pyr_err node_prepare(struct ensemble *ensemble, int64_t index, struc
                                            .level = (enum logger_level)config->log_level,
                                            .format = (enum logger_format)config->log_format,
                                            .node = config->node_id};
-    return logger_open(ensemble->io, &options, &node->logger, reterr);
+    return logger_open(dev_cluster->io, &options, &node->logger, reterr);
 }
 
 static void *node_start(void *ctx)
 {
-    struct ensemble_node *node = ctx;
+    struct dev_cluster_node *node = ctx;
     const struct server_options options = {.config = &node->settings->loaded.config,
                                            .logger = node->logger,
-                                           .host = node->ensemble->host,
+                                           .host = node->dev_cluster->host,
                                            .ctx = node,
                                            .failed = node_failed};
     ASSERT(!node->server);
@@ -242,25 +248,25 @@ static void *node_start(void *ctx)
 
 static void *node_stop(void *ctx)
 {
-    struct ensemble_node *node = ctx;
+    struct dev_cluster_node *node = ctx;
     node->is_stopped = !node->server || server_stop(node->server);
     return NULL;
 }
 
 /* Run @work for all nodes in parallel, because they wait for each other. */
-static enum pyr_err nodes_do(struct ensemble *ensemble,
-                             void *(*work)(void *),
-                             struct pyr_error *reterr)
+static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
+                                     void *(*work)(void *),
+                                     struct pyr_error *reterr)
 {
     int64_t count = 0;
     int error = 0;
-    while (count < ensemble->options.nodes && error == 0) {
-        struct ensemble_node *node = &ensemble->nodes[count];
+    while (count < dev_cluster->options.nodes && error == 0) {
+        struct dev_cluster_node *node = &dev_cluster->nodes[count];
         error = kernel_thread_start(&node->thread, "pyr-node", work, node);
         count += error == 0;
     }
     for (int64_t index = 0; index < count; index++) {
-        int result = pthread_join(ensemble->nodes[index].thread, NULL);
+        int result = pthread_join(dev_cluster->nodes[index].thread, NULL);
         ASSERT(result == 0);
     }
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the thread of a node");
@@ -268,16 +274,16 @@ static enum pyr_err nodes_do(struct ensemble *ensemble,
 
 /* -- Cluster -- */
 
-static bool ensemble_undo(struct ensemble *ensemble)
+static bool teardown(struct dev_cluster *dev_cluster)
 {
     struct pyr_error error;
-    ASSERT(ensemble->io);
-    if (nodes_do(ensemble, node_stop, &error) != PYR_OK) {
+    ASSERT(dev_cluster->io);
+    if (run_on_all_nodes(dev_cluster, node_stop, &error) != PYR_OK) {
         return false;
     }
     bool is_stopped = true;
-    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
-        struct ensemble_node *node = &ensemble->nodes[index];
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        struct dev_cluster_node *node = &dev_cluster->nodes[index];
         is_stopped = is_stopped && node->is_stopped;
         logger_close(node->logger);
         node->logger = NULL;
@@ -285,81 +291,81 @@ static bool ensemble_undo(struct ensemble *ensemble)
     if (!is_stopped) {
         return false; /* Running threads may still use the remaining state. */
     }
-    for (int64_t index = 0; index < ensemble->options.nodes; index++) {
-        settings_free(ensemble->nodes[index].settings);
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        settings_free(dev_cluster->nodes[index].settings);
     }
-    ports_let_go(ensemble);
-    io_destroy(ensemble->io);
-    free(ensemble);
+    ports_release(dev_cluster);
+    io_destroy(dev_cluster->io);
+    free(dev_cluster);
     return true;
 }
 
-bool ensemble_stop(struct ensemble *ensemble)
+bool dev_cluster_stop(struct dev_cluster *dev_cluster)
 {
-    return ensemble_undo(ensemble);
+    return teardown(dev_cluster);
 }
 
-static enum pyr_err start_all(struct ensemble *ensemble, struct pyr_error *reterr)
+static enum pyr_err start_all(struct dev_cluster *dev_cluster, struct pyr_error *reterr)
 {
-    const char *folder = ensemble->options.folder;
-    if (mkdir(folder, S_IRWXU) != 0 && errno != EEXIST) {
-        return err_set_errno(reterr, errno, "create directory '%s'", folder);
+    const char *dir = dev_cluster->options.dir;
+    if (mkdir(dir, S_IRWXU) != 0 && errno != EEXIST) {
+        return err_set_errno(reterr, errno, "create directory '%s'", dir);
     }
-    enum pyr_err err = ports_choose(ensemble, reterr);
-    for (int64_t index = 0; index < ensemble->options.nodes && err == PYR_OK; index++) {
-        err = node_prepare(ensemble, index, reterr);
+    enum pyr_err err = ports_choose(dev_cluster, reterr);
+    for (int64_t index = 0; index < dev_cluster->options.nodes && err == PYR_OK; index++) {
+        err = node_prepare(dev_cluster, index, reterr);
     }
     if (err == PYR_OK) {
-        err = nodes_do(ensemble, node_start, reterr);
+        err = run_on_all_nodes(dev_cluster, node_start, reterr);
     }
-    for (int64_t index = 0; index < ensemble->options.nodes && err == PYR_OK; index++) {
-        err = ensemble->nodes[index].err;
+    for (int64_t index = 0; index < dev_cluster->options.nodes && err == PYR_OK; index++) {
+        err = dev_cluster->nodes[index].err;
         if (err != PYR_OK && reterr) {
-            *reterr = ensemble->nodes[index].error;
+            *reterr = dev_cluster->nodes[index].error;
         }
     }
     return err;
 }
 
-enum pyr_err ensemble_start(const struct ensemble_options *options,
-                            struct ensemble **ret_ensemble,
-                            struct pyr_error *reterr)
+enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
+                               struct dev_cluster **ret_dev_cluster,
+                               struct pyr_error *reterr)
 {
-    ASSERT(options->nodes >= 1 && options->nodes <= ENSEMBLE_NODES_MAX);
-    struct ensemble *ensemble = calloc(1, sizeof *ensemble);
-    if (!ensemble) {
+    ASSERT(options->nodes >= 1 && options->nodes <= DEV_CLUSTER_NODES_MAX);
+    struct dev_cluster *dev_cluster = calloc(1, sizeof *dev_cluster);
+    if (!dev_cluster) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the nodes");
     }
-    ensemble->options = *options;
-    ensemble->port_holder = -1;
+    dev_cluster->options = *options;
+    dev_cluster->port_holder = -1;
     for (int64_t index = 0; index < options->nodes; index++) {
-        ensemble->nodes[index].ensemble = ensemble;
+        dev_cluster->nodes[index].dev_cluster = dev_cluster;
     }
-    ensemble->host = host_look("");
-    ensemble->host.files_max = host_raise_files();
+    dev_cluster->host = host_detect("");
+    dev_cluster->host.files_max = host_raise_files();
     enum pyr_err err =
-        io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &ensemble->io, reterr);
+        io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &dev_cluster->io, reterr);
     if (err != PYR_OK) {
-        free(ensemble);
+        free(dev_cluster);
         return err;
     }
-    err = start_all(ensemble, reterr);
+    err = start_all(dev_cluster, reterr);
     if (err != PYR_OK) {
-        (void)ensemble_undo(ensemble); /* On failure the process exits anyway. */
+        (void)teardown(dev_cluster); /* On failure the process exits anyway. */
         return err;
     }
-    *ret_ensemble = ensemble;
+    *ret_dev_cluster = dev_cluster;
     return PYR_OK;
 }
 
-const char *ensemble_client_address(const struct ensemble *ensemble, int64_t index)
+const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index)
 {
-    ASSERT(index >= 0 && index < ensemble->options.nodes);
-    return server_client_address(ensemble->nodes[index].server);
+    ASSERT(index >= 0 && index < dev_cluster->options.nodes);
+    return server_client_address(dev_cluster->nodes[index].server);
 }
 
-const char *ensemble_http_address(const struct ensemble *ensemble, int64_t index)
+const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index)
 {
-    ASSERT(index >= 0 && index < ensemble->options.nodes);
-    return server_http_address(ensemble->nodes[index].server);
+    ASSERT(index >= 0 && index < dev_cluster->options.nodes);
+    return server_http_address(dev_cluster->nodes[index].server);
 }

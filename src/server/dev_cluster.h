@@ -14,13 +14,13 @@
 #include "base/err.h"
 
 /* Enough to tolerate two failures. */
-#define ENSEMBLE_NODES_MAX 5
+#define DEV_CLUSTER_NODES_MAX 5
 
-struct ensemble;
+struct dev_cluster;
 
-struct ensemble_options {
-    const char *folder;             /* Created if missing. */
-    int64_t nodes;                  /* 1 to ENSEMBLE_NODES_MAX. */
+struct dev_cluster_options {
+    const char *dir;                /* Created if missing. */
+    int64_t nodes;                  /* 1 to DEV_CLUSTER_NODES_MAX. */
     int64_t port;                   /* First port; 0 selects PORT_CLIENTS or any free range. */
     const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;
@@ -29,20 +29,20 @@ struct ensemble_options {
     void (*failed)(void *ctx);
 };
 
-/** Start all nodes and block until they listen. The caller must stop them with ensemble_stop; the
+/** Start all nodes and block until they listen. The caller must stop them with dev_cluster_stop; the
  * strings in @options must stay valid until then. */
-MUST_CHECK enum pyr_err ensemble_start(const struct ensemble_options *options,
-                                       struct ensemble **ret_ensemble,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
+                                          struct dev_cluster **ret_dev_cluster,
+                                          struct pyr_error *reterr);
 
-/** Stop all nodes in parallel and free @ensemble. Blocks. Return false if one did not stop in time;
+/** Stop all nodes in parallel and free @dev_cluster. Blocks. Return false if one did not stop in time;
  * the process must then exit without cleanup. */
-MUST_CHECK bool ensemble_stop(struct ensemble *ensemble);
+MUST_CHECK bool dev_cluster_stop(struct dev_cluster *dev_cluster);
 
 /** Return the client address of node @index (zero-based). */
-const char *ensemble_client_address(const struct ensemble *ensemble, int64_t index);
+const char *dev_cluster_client_address(const struct dev_cluster *dev_cluster, int64_t index);
 
 /** Return the HTTP address of node @index. */
-const char *ensemble_http_address(const struct ensemble *ensemble, int64_t index);
+const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index);
 
 #endif /* SERVER_DEV_CLUSTER_H */

@@ -8,19 +8,19 @@
 #include "wire/messages.h"
 
 /* Buffer sizes for encoding and decoding a handshake. */
-enum { GREETING_BYTES = 2048, ROOM_BYTES = 256 };
+enum { HANDSHAKE_BYTES = 2048, DECODE_BYTES = 256 };
 
 /* Ignore a send error: the protocol tolerates lost frames, and the transport counts them. */
-static void bear(enum pyr_err err)
+static void ignore_send_error(enum pyr_err err)
 {
     ASSERT(err != PYR_ERR_INVALID);
 }
 
 /* -- Handshakes -- */
 
-static enum pyr_err hello_judge(const struct network *network,
-                                const struct wire_message *hello,
-                                struct pyr_error *reterr)
+static enum pyr_err validate_handshake(const struct network *network,
+                                       const struct wire_message *hello,
+                                       struct pyr_error *reterr)
 {
     const struct config_node *config = network->config;
     struct bytes name = hello->as.hello.cluster_name;
@@ -43,14 +43,14 @@ static enum pyr_err hello_judge(const struct network *network,
 }
 
 /* Send the rejection reason to the peer. */
-static void hello_refuse(struct network *network,
-                         struct connection_id connection,
-                         const struct pyr_error *error)
+static void reject_handshake(struct network *network,
+                             struct connection_id connection,
+                             const struct pyr_error *error)
 {
-    struct transport_buffer *frame = transport_buffer_acquire(network->transport, GREETING_BYTES);
-    struct wire_message answer = {
+    struct transport_buffer *frame = transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
+    struct wire_message response = {
         .kind = WIRE_HELLO,
-        .version = WIRE_VERSION_LEAST,
+        .version = WIRE_VERSION_MIN,
         .sender.node = network->node->self.node,
         .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
     size_t bytes = 0;
@@ -59,38 +59,38 @@ static void hello_refuse(struct network *network,
         return;
     }
     struct bytes_mut out = {frame->data, frame->count};
-    if (wire_encode(&answer, out, &bytes, NULL) == PYR_OK) {
+    if (wire_encode(&response, out, &bytes, NULL) == PYR_OK) {
         frame->count = (uint32_t)bytes;
-        bear(transport_answer(network->transport, connection, TRANSPORT_ACK, frame));
+        ignore_send_error(transport_send_on(network->transport, connection, TRANSPORT_ACK, frame));
     }
     transport_buffer_release(frame);
 }
 
 /* Give each shard thread a copy of the handshake @frame. */
-static void hello_share(struct network *network, const struct transport_buffer *frame)
+static void broadcast_handshake(struct network *network, const struct transport_buffer *frame)
 {
     for (uint32_t index = 0; index < network->worker_count; index++) {
         struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame->count);
         if (copy) {
             memcpy(copy->data, frame->data, frame->count);
-            worker_peer(&network->workers[index], copy);
+            worker_post_peer(&network->workers[index], copy);
         }
     }
 }
 
-static enum pyr_err on_greeting(void *ctx,
-                                const struct transport_from *from,
-                                const struct transport_buffer *frame,
-                                struct node_id *ret_node,
-                                struct pyr_error *reterr)
+static enum pyr_err on_handshake(void *ctx,
+                                 const struct transport_from *from,
+                                 const struct transport_buffer *frame,
+                                 struct node_id *ret_node,
+                                 struct pyr_error *reterr)
 {
     struct network *network = ctx;
     struct wire_message hello;
-    alignas(max_align_t) uint8_t memory[ROOM_BYTES];
-    struct wire_room room = {.data = memory, .bytes = sizeof memory};
+    alignas(max_align_t) uint8_t memory[DECODE_BYTES];
+    struct wire_arena space = {.data = memory, .bytes = sizeof memory};
     ASSERT(from->kind == TRANSPORT_PEER_IN);
     enum pyr_err err =
-        wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, reterr);
+        wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -99,32 +99,32 @@ static enum pyr_err on_greeting(void *ctx,
                        wire_kind_name(hello.kind));
     }
     struct pyr_error error;
-    err = hello_judge(network, &hello, &error);
+    err = validate_handshake(network, &hello, &error);
     if (err != PYR_OK) {
-        hello_refuse(network, from->connection, &error);
+        reject_handshake(network, from->connection, &error);
         return err_set(reterr, err, "%s", error.message);
     }
     *ret_node = hello.sender.node;
-    hello_share(network, frame);
+    broadcast_handshake(network, frame);
     return PYR_OK;
 }
 
 /* Log the reason if the peer rejected this node's handshake. */
-static void hello_hear(struct network *network,
-                       const struct transport_from *from,
-                       const struct transport_buffer *frame)
+static void log_rejection(struct network *network,
+                          const struct transport_from *from,
+                          const struct transport_buffer *frame)
 {
     struct wire_message hello;
-    alignas(max_align_t) uint8_t memory[ROOM_BYTES];
-    struct wire_room room = {.data = memory, .bytes = sizeof memory};
+    alignas(max_align_t) uint8_t memory[DECODE_BYTES];
+    struct wire_arena space = {.data = memory, .bytes = sizeof memory};
     char words[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(words, sizeof words);
-    if (wire_decode((struct bytes){frame->data, frame->count}, &room, &hello, NULL) == PYR_OK &&
+    if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) == PYR_OK &&
         hello.as.hello.error != PYR_OK) {
         text_put_bytes(&text, hello.as.hello.message);
         LOG(network->logger, LOGGER_WARNING, "refused_by_peer",
-            LOGGER_NUMBER("peer", from->node.value), LOGGER_WORDS("address", from->address),
-            LOGGER_WORDS("reason", words));
+            LOGGER_NUMBER("peer", from->node.value), LOGGER_STRING("address", from->address),
+            LOGGER_STRING("reason", words));
     }
 }
 
@@ -145,7 +145,7 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     if (header.kind == WIRE_HELLO) {
         /* Only outgoing connections get a handshake response. */
         if (from->kind == TRANSPORT_PEER_OUT) {
-            hello_hear(network, from, frame);
+            log_rejection(network, from, frame);
         }
         transport_buffer_release(frame);
         return;
@@ -153,8 +153,8 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
     struct worker *worker = &network->workers[header.shard % network->worker_count];
     frame->tag = from->connection.value;
     if (!is_client) {
-        worker_peer(worker, frame);
-    } else if (!worker_client(worker, frame)) {
+        worker_post_peer(worker, frame);
+    } else if (!worker_post_client(worker, frame)) {
         transport_close(network->transport, from->connection, "the shard's request queue is full");
         transport_buffer_release(frame);
     }
@@ -167,10 +167,10 @@ static void on_open(void *ctx, const struct transport_from *from)
     const struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_INFO, "peer_connected", LOGGER_NUMBER("peer", from->node.value),
-            LOGGER_WORDS("address", from->address));
+            LOGGER_STRING("address", from->address));
     } else if (from->kind == TRANSPORT_CLIENT) {
         LOG(network->logger, LOGGER_DEBUG, "client_connected",
-            LOGGER_WORDS("address", from->address));
+            LOGGER_STRING("address", from->address));
     }
 }
 
@@ -179,10 +179,10 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     const struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_lost", LOGGER_NUMBER("peer", from->node.value),
-            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
+            LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     } else if (from->kind == TRANSPORT_CLIENT) {
         LOG(network->logger, LOGGER_DEBUG, "client_disconnected",
-            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
+            LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     }
 }
 
@@ -191,17 +191,17 @@ static void on_trouble(void *ctx, const struct transport_from *from, const char 
     const struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_OUT) {
         LOG(network->logger, LOGGER_WARNING, "peer_unreachable",
-            LOGGER_NUMBER("peer", from->node.value), LOGGER_WORDS("address", from->address),
-            LOGGER_WORDS("reason", reason));
+            LOGGER_NUMBER("peer", from->node.value), LOGGER_STRING("address", from->address),
+            LOGGER_STRING("reason", reason));
     } else {
         LOG(network->logger, LOGGER_WARNING, "connection_refused",
-            LOGGER_WORDS("address", from->address), LOGGER_WORDS("reason", reason));
+            LOGGER_STRING("address", from->address), LOGGER_STRING("reason", reason));
     }
 }
 
 /* -- Host callbacks for shards -- */
 
-static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
+static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
 {
     const struct network *network = ctx;
     struct transport_buffer *buffer = transport_buffer_acquire(network->transport, bytes);
@@ -209,39 +209,40 @@ static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
         return false;
     }
     ASSERT(buffer->count == bytes);
-    *ret_room = (struct station_room){.bytes = {buffer->data, bytes}, .handle = buffer};
+    *ret_space = (struct send_buffer){.bytes = {buffer->data, bytes}, .handle = buffer};
     return true;
 }
 
-static void room_drop(void *ctx, const struct station_room *room)
+static void buffer_release(void *ctx, const struct send_buffer *space)
 {
     ASSERT(ctx != NULL);
-    transport_buffer_release(room->handle);
+    transport_buffer_release(space->handle);
 }
 
-/* Return the transport buffer of @room, trimmed to the bytes used. */
-static struct transport_buffer *room_buffer(const struct station_room *room)
+/* Return the transport buffer of @space, trimmed to the bytes used. */
+static struct transport_buffer *trim_buffer(const struct send_buffer *space)
 {
-    struct transport_buffer *buffer = room->handle;
-    ASSERT(room->bytes.count <= buffer->count);
-    buffer->count = (uint32_t)room->bytes.count;
+    struct transport_buffer *buffer = space->handle;
+    ASSERT(space->bytes.count <= buffer->count);
+    buffer->count = (uint32_t)space->bytes.count;
     return buffer;
 }
 
 static void peer_send(void *ctx,
                       struct node_id node,
-                      enum station_priority priority,
-                      const struct station_room *room)
+                      enum broker_priority priority,
+                      const struct send_buffer *space)
 {
     static const enum transport_priority priorities[] = {
-        [STATION_PRIORITY_LIVE] = TRANSPORT_URGENT,
-        [STATION_PRIORITY_ACK] = TRANSPORT_ACK,
-        [STATION_PRIORITY_DATA] = TRANSPORT_BULK,
+        [BROKER_PRIORITY_LIVE] = TRANSPORT_URGENT,
+        [BROKER_PRIORITY_ACK] = TRANSPORT_ACK,
+        [BROKER_PRIORITY_DATA] = TRANSPORT_BULK,
     };
     const struct network *network = ctx;
-    struct transport_buffer *buffer = room_buffer(room);
-    ASSERT(priority <= STATION_PRIORITY_DATA);
-    bear(transport_send_soon(network->transport, node, priorities[priority], buffer));
+    struct transport_buffer *buffer = trim_buffer(space);
+    ASSERT(priority <= BROKER_PRIORITY_DATA);
+    ignore_send_error(
+        transport_send_deferred(network->transport, node, priorities[priority], buffer));
     transport_buffer_release(buffer);
 }
 
@@ -251,13 +252,13 @@ static bool peer_is_gone(void *ctx, struct node_id node)
     return transport_peer_is_gone(network->transport, node);
 }
 
-static void client_send(void *ctx, uint64_t connection, const struct station_room *room)
+static void client_send(void *ctx, uint64_t connection, const struct send_buffer *space)
 {
     const struct network *network = ctx;
-    struct transport_buffer *buffer = room_buffer(room);
+    struct transport_buffer *buffer = trim_buffer(space);
     ASSERT(connection != 0);
-    bear(transport_answer_soon(network->transport, (struct connection_id){connection},
-                               TRANSPORT_BULK, buffer));
+    ignore_send_error(transport_send_on_deferred(
+        network->transport, (struct connection_id){connection}, TRANSPORT_BULK, buffer));
     transport_buffer_release(buffer);
 }
 
@@ -272,75 +273,75 @@ static void frame_release(void *ctx, void *handle)
     transport_buffer_release(handle);
 }
 
-static bool note_post(void *ctx, uint32_t index, struct station_note *note)
+static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *note)
 {
     const struct network *network = ctx;
     ASSERT(index < network->worker_count);
-    return worker_note(&network->workers[index], note);
+    return worker_post_shard_msg(&network->workers[index], note);
 }
 
-static void tell(void *ctx, const char *event, const char *words)
+static void log_event(void *ctx, const char *event, const char *words)
 {
     const struct network *network = ctx;
-    LOG(network->logger, LOGGER_INFO, event, LOGGER_WORDS("text", words));
+    LOG(network->logger, LOGGER_INFO, event, LOGGER_STRING("text", words));
 }
 
-struct station_world network_world(struct network *network)
+struct broker_env network_broker_env(struct network *network)
 {
-    return (struct station_world){.ctx = network,
-                                  .room_take = room_take,
-                                  .room_drop = room_drop,
-                                  .peer_send = peer_send,
-                                  .peer_is_gone = peer_is_gone,
-                                  .client_send = client_send,
-                                  .frame_release = frame_release,
-                                  .note_post = note_post,
-                                  .tell = tell};
+    return (struct broker_env){.ctx = network,
+                               .buffer_acquire = buffer_acquire,
+                               .buffer_release = buffer_release,
+                               .peer_send = peer_send,
+                               .peer_is_gone = peer_is_gone,
+                               .client_send = client_send,
+                               .frame_release = frame_release,
+                               .post_shard_msg = post_shard_msg,
+                               .log_event = log_event};
 }
 
 /* -- Opening and closing -- */
 
 /* Must match the order of the configuration choices. */
-ASSERT_STATIC(TRANSPORT_CARRIER_AUTO == 0, "auto|nng|socket");
-ASSERT_STATIC(TRANSPORT_CARRIER_NNG == 1, "auto|nng|socket");
-ASSERT_STATIC(TRANSPORT_CARRIER_SOCKET == 2, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_BACKEND_AUTO == 0, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "auto|nng|socket");
+ASSERT_STATIC(TRANSPORT_BACKEND_SOCKET == 2, "auto|nng|socket");
 
 enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
 {
     const struct transport_options options = {
         .io = network->io,
-        .carrier = (enum transport_carrier)network->config->network_backend,
+        .backend = (enum transport_backend)network->config->network_backend,
         .limits = {.buffer_bytes_max = (uint64_t)network->config->network_bytes_max,
                    .connections_max = (uint32_t)network->config->connections_max},
         .callbacks = {.ctx = network,
-                      .on_greeting = on_greeting,
+                      .on_handshake = on_handshake,
                       .on_open = on_open,
                       .on_frame = on_frame,
                       .on_closed = on_closed,
-                      .on_trouble = on_trouble}};
+                      .on_connect_failed = on_trouble}};
     return transport_create(&options, &network->transport, reterr);
 }
 
 static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 {
     const struct config_nodes *nodes = &network->config->cluster_nodes;
-    struct transport_buffer *greeting =
-        transport_buffer_acquire(network->transport, GREETING_BYTES);
+    struct transport_buffer *handshake =
+        transport_buffer_acquire(network->transport, HANDSHAKE_BYTES);
     enum pyr_err err = PYR_OK;
-    if (!greeting) {
+    if (!handshake) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the handshake");
     }
     size_t bytes =
-        station_greeting(network->node, (struct bytes_mut){greeting->data, greeting->count});
-    greeting->count = (uint32_t)bytes;
+        broker_handshake(network->node, (struct bytes_mut){handshake->data, handshake->count});
+    handshake->count = (uint32_t)bytes;
     for (size_t index = 0; index < nodes->count && err == PYR_OK; index++) {
         if (nodes->nodes[index].id != network->config->node_id) {
             struct node_id node = {(int32_t)nodes->nodes[index].id};
             err = transport_peer_add(network->transport, node, nodes->nodes[index].address,
-                                     greeting, reterr);
+                                     handshake, reterr);
         }
     }
-    transport_buffer_release(greeting);
+    transport_buffer_release(handshake);
     if (err != PYR_OK) {
         err_wrap(reterr, "node.cluster_nodes");
     }

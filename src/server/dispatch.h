@@ -9,7 +9,7 @@
  * mailboxes are rarely full. If one is, a client is disconnected rather than left waiting forever,
  * and a peer frame is dropped like a lost packet.
  *
- * Threads: transport callbacks run on transport threads, and the station_world callbacks on shard
+ * Threads: transport callbacks run on transport threads, and the broker_env callbacks on shard
  * threads.
  */
 #ifndef SERVER_DISPATCH_H
@@ -24,7 +24,7 @@ struct network {
     struct logger *logger;
     const struct config_node *config;
     const char *client_address; /* Where to listen for clients. */
-    const struct station_node *node;
+    const struct broker_node *node;
     struct transport *transport;
     struct worker *workers; /* One per shard. */
     uint32_t worker_count;
@@ -49,6 +49,6 @@ void network_stop(struct network *network);
 void network_close(struct network *network);
 
 /** Return the host callbacks for the shards, valid as long as @network. */
-struct station_world network_world(struct network *network);
+struct broker_env network_broker_env(struct network *network);
 
 #endif /* SERVER_DISPATCH_H */

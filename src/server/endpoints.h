@@ -15,7 +15,7 @@
 #include "stats/snapshot.h"
 
 /* The connection to another node. */
-struct pages_peer {
+struct endpoint_peer {
     uint32_t node;
     bool is_up;
     char address[CONFIG_TEXT_BYTES_MAX];
@@ -27,7 +27,7 @@ struct pages_peer {
 };
 
 /* Server-wide information that the shards do not have. */
-struct pages_facts {
+struct server_info {
     uint32_t node;
     const char *cluster;
     const char *version;
@@ -40,28 +40,31 @@ struct pages_facts {
     uint64_t bytes_received; /* Total over all connections. */
     uint64_t bytes_sent;
     size_t peer_count;
-    struct pages_peer peers[CONFIG_NODES_MAX];
+    struct endpoint_peer peers[CONFIG_NODES_MAX];
 };
 
-/* The latest snapshots of all shards, valid until the next pages_look. */
-struct pages_look {
-    const struct board_view *views[FOLDER_SHARDS_MAX];
+/* The latest snapshots of all shards, valid until the next endpoint_snapshot. */
+struct endpoint_snapshot {
+    const struct stats_snapshot *views[DIR_SHARDS_MAX];
     size_t count;
     struct histogram sum; /* Scratch space for merging the shards' histograms. */
 };
 
 /** Get the latest snapshot of every shard. */
-void pages_look(struct board *board, struct pages_look *ret_look);
+void endpoint_snapshot(struct stats *stats, struct endpoint_snapshot *ret_snapshot);
 
-/** Return why the node is not ready, or NULL if it is. The string is valid as long as @look. */
-const char *pages_unready(const struct pages_look *look, const struct pages_facts *facts);
+/** Return why the node is not ready, or NULL if it is. The string is valid as long as @snapshot. */
+const char *endpoint_unready_reason(const struct endpoint_snapshot *snapshot,
+                                    const struct server_info *info);
 
 /** Write the metrics in the Prometheus text format. */
-void pages_put_metrics(const struct pages_look *look,
-                       const struct pages_facts *facts,
-                       struct text *text);
+void endpoint_put_metrics(const struct endpoint_snapshot *snapshot,
+                          const struct server_info *info,
+                          struct text *text);
 
-/** Write the status as one JSON object. Overwrites `sum` in @look. */
-void pages_put_status(struct pages_look *look, const struct pages_facts *facts, struct text *text);
+/** Write the status as one JSON object. Overwrites `sum` in @snapshot. */
+void endpoint_put_status(struct endpoint_snapshot *snapshot,
+                         const struct server_info *info,
+                         struct text *text);
 
 #endif /* SERVER_ENDPOINTS_H */

@@ -26,7 +26,7 @@ enum { BACKLOG = 32, TIMEOUT_S = 10, PORT_BYTES = 16 };
 struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
-    struct pages_look look;
+    struct endpoint_snapshot snapshot;
     uint64_t page_bytes; /* Total size of the pages not yet sent. */
     char address[CONFIG_TEXT_BYTES_MAX];
 };
@@ -34,50 +34,50 @@ struct http {
 /* A rendered response body. */
 struct page {
     struct http *http;
-    size_t room;
+    size_t capacity;
     char data[];
 };
 
 /* Renders a response body. */
-typedef void (*page_put)(struct http *http, const struct pages_facts *facts, struct text *text);
+typedef void (*page_put)(struct http *http, const struct server_info *info, struct text *text);
 
 /* -- Pages -- */
 
-static void put_status(struct http *http, const struct pages_facts *facts, struct text *text)
+static void put_status(struct http *http, const struct server_info *info, struct text *text)
 {
-    pages_put_status(&http->look, facts, text);
+    endpoint_put_status(&http->snapshot, info, text);
 }
 
-static void put_metrics(struct http *http, const struct pages_facts *facts, struct text *text)
+static void put_metrics(struct http *http, const struct server_info *info, struct text *text)
 {
-    pages_put_metrics(&http->look, facts, text);
+    endpoint_put_metrics(&http->snapshot, info, text);
 }
 
 static void page_free(void *ctx)
 {
     struct page *page = ctx;
-    ASSERT(page->http->page_bytes >= page->room);
-    page->http->page_bytes -= page->room;
+    ASSERT(page->http->page_bytes >= page->capacity);
+    page->http->page_bytes -= page->capacity;
     free(page);
 }
 
 /* Render a page with @put. The returned text has no data if memory runs out. */
 static struct text page_make(struct http *http, page_put put, struct page **ret_page)
 {
-    struct pages_facts facts = {.node = 0};
-    http->options.facts(http->options.ctx, &facts);
-    pages_look(http->options.board, &http->look);
-    for (size_t room = HTTP_PAGE_BYTES_MIN; http->page_bytes + room <= HTTP_PAGES_BYTES_MAX;
-         room *= 2) {
-        struct page *page = malloc(sizeof *page + room);
+    struct server_info info = {.node = 0};
+    http->options.get_info(http->options.ctx, &info);
+    endpoint_snapshot(http->options.stats, &http->snapshot);
+    for (size_t capacity = HTTP_PAGE_BYTES_MIN; http->page_bytes + capacity <= HTTP_PAGES_BYTES_MAX;
+         capacity *= 2) {
+        struct page *page = malloc(sizeof *page + capacity);
         if (!page) {
             break;
         }
-        *page = (struct page){.http = http, .room = room};
-        http->page_bytes += room;
-        struct text text = text_of(page->data, room);
-        put(http, &facts, &text);
-        if (!text.is_cut) {
+        *page = (struct page){.http = http, .capacity = capacity};
+        http->page_bytes += capacity;
+        struct text text = text_of(page->data, capacity);
+        put(http, &info, &text);
+        if (!text.is_truncated) {
             *ret_page = page;
             return text;
         }
@@ -89,56 +89,56 @@ static struct text page_make(struct http *http, page_put put, struct page **ret_
 /* -- Responses -- */
 
 /* Status code and headers of a response. */
-struct answer {
+struct response {
     unsigned int code;
     const char *kind;   /* Content-Type. */
     const char *policy; /* Content-Security-Policy, or NULL. */
 };
 
 /* Send and release @response. */
-static enum MHD_Result answer_send(struct MHD_Connection *connection,
-                                   struct MHD_Response *response,
-                                   const struct answer *answer)
+static enum MHD_Result send_response(struct MHD_Connection *connection,
+                                     struct MHD_Response *response,
+                                     const struct response *reply)
 {
-    ASSERT(answer->code >= MHD_HTTP_OK);
+    ASSERT(reply->code >= MHD_HTTP_OK);
     if (!response) {
         return MHD_NO;
     }
     bool is_complete =
-        MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, answer->kind) == MHD_YES &&
+        MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, reply->kind) == MHD_YES &&
         MHD_add_response_header(response, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store") == MHD_YES &&
         MHD_add_response_header(response, "X-Content-Type-Options", "nosniff") == MHD_YES &&
-        (!answer->policy ||
-         MHD_add_response_header(response, "Content-Security-Policy", answer->policy) == MHD_YES);
+        (!reply->policy ||
+         MHD_add_response_header(response, "Content-Security-Policy", reply->policy) == MHD_YES);
     enum MHD_Result result =
-        is_complete ? MHD_queue_response(connection, answer->code, response) : MHD_NO;
+        is_complete ? MHD_queue_response(connection, reply->code, response) : MHD_NO;
     MHD_destroy_response(response);
     return result;
 }
 
 /* Respond with one line of plain text. */
-static enum MHD_Result answer_words(struct MHD_Connection *connection,
+static enum MHD_Result respond_text(struct MHD_Connection *connection,
                                     unsigned int code,
                                     const char *words)
 {
-    char room[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(room, sizeof room);
+    char capacity[PYR_ERROR_MESSAGE_MAX];
+    struct text text = text_of(capacity, sizeof capacity);
     text_format(&text, "%s\n", words);
     struct MHD_Response *response =
-        MHD_create_response_from_buffer(text.count, room, MHD_RESPMEM_MUST_COPY);
-    return answer_send(connection, response,
-                       &(struct answer){.code = code, .kind = "text/plain; charset=utf-8"});
+        MHD_create_response_from_buffer(text.count, capacity, MHD_RESPMEM_MUST_COPY);
+    return send_response(connection, response,
+                         &(struct response){.code = code, .kind = "text/plain; charset=utf-8"});
 }
 
-static enum MHD_Result answer_page(struct http *http,
-                                   struct MHD_Connection *connection,
-                                   page_put put,
-                                   const char *kind)
+static enum MHD_Result respond_page(struct http *http,
+                                    struct MHD_Connection *connection,
+                                    page_put put,
+                                    const char *kind)
 {
     struct page *page = NULL;
     struct text text = page_make(http, put, &page);
     if (!text.data) {
-        return answer_words(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
+        return respond_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                             "too many concurrent requests, or out of memory");
     }
     struct MHD_Response *response = MHD_create_response_from_buffer_with_free_callback_cls(
@@ -146,62 +146,63 @@ static enum MHD_Result answer_page(struct http *http,
     if (!response) {
         page_free(page);
     }
-    return answer_send(connection, response, &(struct answer){.code = MHD_HTTP_OK, .kind = kind});
+    return send_response(connection, response,
+                         &(struct response){.code = MHD_HTTP_OK, .kind = kind});
 }
 
-static enum MHD_Result answer_dashboard(struct MHD_Connection *connection)
+static enum MHD_Result respond_dashboard(struct MHD_Connection *connection)
 {
     ASSERT(dashboard_bytes > 0);
     struct MHD_Response *response = MHD_create_response_from_buffer(
         dashboard_bytes, bytes_unconst(dashboard_page), MHD_RESPMEM_PERSISTENT);
-    return answer_send(connection, response,
-                       &(struct answer){.code = MHD_HTTP_OK,
-                                        .kind = "text/html; charset=utf-8",
-                                        .policy = DASHBOARD_POLICY});
+    return send_response(connection, response,
+                         &(struct response){.code = MHD_HTTP_OK,
+                                            .kind = "text/html; charset=utf-8",
+                                            .policy = DASHBOARD_POLICY});
 }
 
 /* Respond "ok", or 503 with @problem if it is not NULL. */
-static enum MHD_Result answer_probe(struct MHD_Connection *connection, const char *problem)
+static enum MHD_Result respond_probe(struct MHD_Connection *connection, const char *problem)
 {
-    return answer_words(connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
+    return respond_text(connection, problem ? MHD_HTTP_SERVICE_UNAVAILABLE : MHD_HTTP_OK,
                         problem ? problem : "ok");
 }
 
-static enum MHD_Result answer_path(struct http *http,
-                                   struct MHD_Connection *connection,
-                                   const char *path)
+static enum MHD_Result route_request(struct http *http,
+                                     struct MHD_Connection *connection,
+                                     const char *path)
 {
     if (strcmp(path, "/") == 0) {
-        return answer_dashboard(connection);
+        return respond_dashboard(connection);
     }
     if (strcmp(path, "/status") == 0) {
-        return answer_page(http, connection, put_status, "application/json");
+        return respond_page(http, connection, put_status, "application/json");
     }
     if (strcmp(path, "/metrics") == 0) {
-        return answer_page(http, connection, put_metrics, "text/plain; version=0.0.4");
+        return respond_page(http, connection, put_metrics, "text/plain; version=0.0.4");
     }
     if (strcmp(path, "/health") == 0) {
-        return answer_probe(connection, http->options.health(http->options.ctx));
+        return respond_probe(connection, http->options.health(http->options.ctx));
     }
     if (strcmp(path, "/ready") == 0) {
-        struct pages_facts facts = {.node = 0};
-        http->options.facts(http->options.ctx, &facts);
-        pages_look(http->options.board, &http->look);
-        return answer_probe(connection, pages_unready(&http->look, &facts));
+        struct server_info info = {.node = 0};
+        http->options.get_info(http->options.ctx, &info);
+        endpoint_snapshot(http->options.stats, &http->snapshot);
+        return respond_probe(connection, endpoint_unready_reason(&http->snapshot, &info));
     }
-    return answer_words(connection, MHD_HTTP_NOT_FOUND,
+    return respond_text(connection, MHD_HTTP_NOT_FOUND,
                         "not found; try /, /status, /metrics, /health or /ready");
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the parameters are libmicrohttpd's. */
-static enum MHD_Result answer(void *ctx,
-                              struct MHD_Connection *connection,
-                              const char *path,
-                              const char *method,
-                              const char *version,
-                              const char *upload,
-                              size_t *upload_bytes,
-                              void **request)
+static enum MHD_Result response(void *ctx,
+                                struct MHD_Connection *connection,
+                                const char *path,
+                                const char *method,
+                                const char *version,
+                                const char *upload,
+                                size_t *upload_bytes,
+                                void **request)
 {
     (void)version;
     (void)upload;
@@ -209,8 +210,8 @@ static enum MHD_Result answer(void *ctx,
     (void)request;
     bool is_read =
         strcmp(method, MHD_HTTP_METHOD_GET) == 0 || strcmp(method, MHD_HTTP_METHOD_HEAD) == 0;
-    return is_read ? answer_path(ctx, connection, path)
-                   : answer_words(connection, MHD_HTTP_METHOD_NOT_ALLOWED,
+    return is_read ? route_request(ctx, connection, path)
+                   : respond_text(connection, MHD_HTTP_METHOD_NOT_ALLOWED,
                                   "only GET and HEAD are allowed");
 }
 
@@ -232,8 +233,8 @@ static bool address_split(const char *address, char *host, char *port)
     struct text port_text = text_of(port, PORT_BYTES);
     text_put_bytes(&host_text, name);
     text_put(&port_text, colon + 1);
-    ASSERT(!port_text.is_cut);
-    return !host_text.is_cut && name.count > 0;
+    ASSERT(!port_text.is_truncated);
+    return !host_text.is_truncated && name.count > 0;
 }
 
 /* Listen at @at. Return the socket, or -1 with errno. */
@@ -257,7 +258,7 @@ static int socket_listen(const struct addrinfo *at)
 }
 
 /* Store the bound address of @file in @http. */
-static void address_keep(struct http *http, int file)
+static void store_address(struct http *http, int file)
 {
     struct sockaddr_storage at = {.ss_family = AF_UNSPEC};
     socklen_t bytes = sizeof at;
@@ -270,7 +271,7 @@ static void address_keep(struct http *http, int file)
     if (is_known) {
         text_format(&text, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
     }
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
 }
 
 /* Listen on the first usable address that @address resolves to. */
@@ -309,7 +310,7 @@ enum pyr_err http_open(const struct http_options *options,
                        struct pyr_error *reterr)
 {
     int file = -1;
-    ASSERT(options->facts && options->health);
+    ASSERT(options->get_info && options->health);
     enum pyr_err err = http_listen(options->address, &file, reterr);
     if (err != PYR_OK) {
         return err;
@@ -320,9 +321,9 @@ enum pyr_err http_open(const struct http_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
     }
     http->options = *options;
-    address_keep(http, file);
+    store_address(http, file);
     http->daemon = MHD_start_daemon(
-        MHD_USE_AUTO_INTERNAL_THREAD, 0, NULL, NULL, answer, http, MHD_OPTION_LISTEN_SOCKET, file,
+        MHD_USE_AUTO_INTERNAL_THREAD, 0, NULL, NULL, response, http, MHD_OPTION_LISTEN_SOCKET, file,
         MHD_OPTION_CONNECTION_LIMIT, (unsigned int)HTTP_CONNECTIONS_MAX,
         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned int)TIMEOUT_S, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)HTTP_CONNECTION_BYTES_MAX, MHD_OPTION_END);

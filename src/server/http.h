@@ -25,10 +25,10 @@ struct http;
 struct http_options {
     struct io *io;
     const char *address; /* "host:port"; port 0 picks a free port. */
-    struct board *board;
+    struct stats *stats;
     void *ctx; /* Passed to the callbacks. */
-    /** Fill the zeroed @ret_facts. Its pointers must stay valid until the next call. */
-    void (*facts)(void *ctx, struct pages_facts *ret_facts);
+    /** Fill the zeroed @ret_info. Its pointers must stay valid until the next call. */
+    void (*get_info)(void *ctx, struct server_info *ret_info);
     /** Return NULL if the process is healthy, or else the reason. */
     const char *(*health)(void *ctx);
 };

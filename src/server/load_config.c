@@ -16,9 +16,9 @@ struct reading {
     uint8_t bytes[CONFIG_FILE_BYTES_MAX + 1]; /* One extra byte detects an oversized file. */
 };
 
-static enum pyr_err file_take(struct settings *settings,
-                              struct reading *reading,
-                              struct pyr_error *reterr)
+static enum pyr_err file_parse(struct settings *settings,
+                               struct reading *reading,
+                               struct pyr_error *reterr)
 {
     FILE *file = fopen(settings->file_name, "re");
     if (!file) {
@@ -46,7 +46,7 @@ static enum pyr_err file_load(const struct settings_sources *sources,
         return PYR_OK;
     }
     text_put(&name, sources->file);
-    if (name.is_cut || name.count == 0) {
+    if (name.is_truncated || name.count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "invalid configuration file path '%s'",
                        sources->file);
     }
@@ -54,7 +54,7 @@ static enum pyr_err file_load(const struct settings_sources *sources,
     if (!reading) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
-    enum pyr_err err = file_take(settings, reading, reterr);
+    enum pyr_err err = file_parse(settings, reading, reterr);
     free(reading);
     return err;
 }
@@ -68,22 +68,22 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     if (!settings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
     }
-    settings->target = config_begin(&settings->loaded);
+    settings->target = config_init(&settings->loaded);
     enum pyr_err err = file_load(sources, settings, reterr);
     if (err != PYR_OK) {
         settings_free(settings);
         return err;
     }
     if (sources->environment) {
-        config_environment(&settings->target, sources->environment, &settings->problems);
+        config_apply_environment(&settings->target, sources->environment, &settings->problems);
     }
     for (size_t index = 0; index < sources->assignment_count; index++) {
         config_override(&settings->target, sources->assignments[index], &settings->problems);
     }
-    config_settle(&settings->target, &settings->problems);
-    config_settle_node(&settings->target, &settings->problems);
+    config_validate(&settings->target, &settings->problems);
+    config_validate_node(&settings->target, &settings->problems);
     *ret_settings = settings;
-    return config_problems_end(&settings->problems, reterr);
+    return config_problems_result(&settings->problems, reterr);
 }
 
 void settings_free(struct settings *settings)

@@ -29,7 +29,7 @@
 #include "base/time_units.h"
 #include "io/system.h"
 
-#define LOOKS_MAX    8U
+#define PROBES_MAX   8U
 #define SINK_WAIT_MS 100
 #define FILE_MODE    0640
 #define COUNT_BITS   32U
@@ -55,12 +55,12 @@ struct logger {
     int64_t node;
     _Atomic int level;
     struct logger_line *lines;
-    struct ring ring;
-    struct ring_cell cells[LOGGER_LINES_MAX];
+    struct mpsc_queue ring;
+    struct mpsc_cell cells[LOGGER_LINES_MAX];
     _Atomic uint32_t next; /* Where the search for a free buffer starts. */
     struct logger_event events[LOGGER_EVENTS_MAX];
     _Atomic uint64_t lost;
-    _Atomic bool has_news; /* Some lost or suppressed lines have not been reported yet. */
+    _Atomic bool has_drops; /* Some lost or suppressed lines have not been reported yet. */
     _Atomic bool wants_reopen;
     _Atomic bool is_closing;
     sem_t wake;
@@ -68,7 +68,7 @@ struct logger {
 
     /* Owned by the logger thread. */
     int sink;
-    uint64_t news_ns;    /* When unreported drops were first seen; 0 if none. */
+    uint64_t drops_ns;   /* When unreported drops were first seen; 0 if none. */
     uint64_t give_up_ns; /* Deadline for flushing during close. */
     uint32_t gathered;
     uint32_t gathered_lines;
@@ -85,14 +85,14 @@ static void put_time(int64_t time_ms, struct text *text)
 {
     time_t seconds = (time_t)(time_ms / MS_PER_S);
     struct tm parts;
-    char room[32];
+    char buffer[32];
     if (gmtime_r(&seconds, &parts) &&
-        strftime(room, sizeof room, "%Y-%m-%dT%H:%M:%S", &parts) > 0) {
-        text_format(text, "%s.%03dZ", room, (int)(time_ms % MS_PER_S));
+        strftime(buffer, sizeof buffer, "%Y-%m-%dT%H:%M:%S", &parts) > 0) {
+        text_format(text, "%s.%03dZ", buffer, (int)(time_ms % MS_PER_S));
     }
 }
 
-/* Return whether @words needs no quoting. */
+/* Return whether @string needs no quoting. */
 static bool is_plain(const char *words)
 {
     const char *at = words;
@@ -106,7 +106,7 @@ static void put_value(const struct logger_field *field, bool is_json, struct tex
 {
     ASSERT(field->kind != LOGGER_KIND_END);
 
-    const char *words = field->words ? field->words : "";
+    const char *words = field->string ? field->string : "";
     if (field->kind == LOGGER_KIND_NUMBER) {
         text_format(text, "%" PRId64, field->number);
     } else if (field->kind == LOGGER_KIND_FLAG) {
@@ -121,23 +121,23 @@ static void put_value(const struct logger_field *field, bool is_json, struct tex
 /* Append @field. If it does not fit, leave @text unchanged and return false. */
 static bool put_field(const struct logger_field *field, bool is_json, struct text *text)
 {
-    struct text rest = text_of(text->data + text->count, text->bytes_room - text->count);
+    struct text rest = text_of(text->data + text->count, text->capacity - text->count);
     text_format(&rest, is_json ? ",\"%s\":" : " %s=", field->name);
     put_value(field, is_json, &rest);
-    if (rest.is_cut) {
+    if (rest.is_truncated) {
         text->data[text->count] = '\0';
         return false;
     }
     text->count += rest.count;
-    ASSERT(text->count < text->bytes_room);
+    ASSERT(text->count < text->capacity);
     return true;
 }
 
-static void line_write(const struct logger *logger,
-                       enum logger_level level,
-                       const char *event,
-                       const struct logger_field *fields,
-                       struct logger_line *line)
+static void line_format(const struct logger *logger,
+                        enum logger_level level,
+                        const char *event,
+                        const struct logger_field *fields,
+                        struct logger_line *line)
 {
     static const char *const names[] = {"debug", "info", "warning", "error"};
     static const char end[] = "}\n";
@@ -152,7 +152,7 @@ static void line_write(const struct logger *logger,
         text_format(&text, is_json ? ",\"node\":%" PRId64 : "node %" PRId64 ": ", logger->node);
     }
     text_format(&text, is_json ? ",\"event\":\"%s\"" : "%s", event);
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
     for (const struct logger_field *field = fields; field->kind != LOGGER_KIND_END; field++) {
         (void)put_field(field, is_json, &text); /* Fields that do not fit are omitted. */
     }
@@ -175,7 +175,7 @@ static struct logger_event *event_of(struct logger *logger, const char *event)
     for (const char *at = event; *at; at++) {
         hash = hash * 31 + (uint8_t)*at;
     }
-    for (uint32_t step = 0; step < LOOKS_MAX; step++) {
+    for (uint32_t step = 0; step < PROBES_MAX; step++) {
         struct logger_event *row = &logger->events[(hash + step) % (LOGGER_EVENTS_MAX - 1)];
         const char *name = NULL;
         if (atomic_compare_exchange_strong(&row->name, &name, event) || strcmp(name, event) == 0) {
@@ -186,7 +186,7 @@ static struct logger_event *event_of(struct logger *logger, const char *event)
 }
 
 /* Count a line of @event, and return whether it exceeds the rate limit. */
-static bool is_too_many(struct logger *logger, const char *event)
+static bool is_rate_limited(struct logger *logger, const char *event)
 {
     struct logger_event *row = event_of(logger, event);
     uint64_t second = io_now_mono_ns(logger->io) / NS_PER_S;
@@ -195,18 +195,18 @@ static bool is_too_many(struct logger *logger, const char *event)
     do {
         bool is_same = before >> COUNT_BITS == (second & COUNT_MASK);
         after = is_same ? before + 1 : second << COUNT_BITS | 1;
-        if (is_same && (before & COUNT_MASK) >= LOGGER_LINES_A_SECOND) {
+        if (is_same && (before & COUNT_MASK) >= LOGGER_LINES_PER_SECOND) {
             (void)atomic_fetch_add(&row->suppressed, 1);
             return true;
         }
     } while (!atomic_compare_exchange_weak(&row->second, &before, after));
-    ASSERT((after & COUNT_MASK) <= LOGGER_LINES_A_SECOND);
+    ASSERT((after & COUNT_MASK) <= LOGGER_LINES_PER_SECOND);
     return false;
 }
 
-static struct logger_line *line_take(struct logger *logger)
+static struct logger_line *line_acquire(struct logger *logger)
 {
-    for (uint32_t look = 0; look < LOOKS_MAX; look++) {
+    for (uint32_t probe = 0; probe < PROBES_MAX; probe++) {
         uint32_t number = atomic_fetch_add(&logger->next, 1) % LOGGER_LINES_MAX;
         struct logger_line *line = &logger->lines[number];
         if (!atomic_exchange(&line->is_taken, true)) {
@@ -217,9 +217,9 @@ static struct logger_line *line_take(struct logger *logger)
 }
 
 /* Flag dropped lines, and wake the thread the first time. */
-static void tell_news(struct logger *logger)
+static void flag_drops(struct logger *logger)
 {
-    if (!atomic_exchange(&logger->has_news, true)) {
+    if (!atomic_exchange(&logger->has_drops, true)) {
         wake(logger);
     }
 }
@@ -232,20 +232,20 @@ void logger_write(struct logger *logger,
     if (!logger || (int)level < atomic_load(&logger->level)) {
         return;
     }
-    if (is_too_many(logger, event)) {
-        tell_news(logger);
+    if (is_rate_limited(logger, event)) {
+        flag_drops(logger);
         return;
     }
-    struct logger_line *line = line_take(logger);
+    struct logger_line *line = line_acquire(logger);
     if (!line) {
         (void)atomic_fetch_add(&logger->lost, 1);
-        tell_news(logger);
+        flag_drops(logger);
         return; /* LOG-1 */
     }
-    line_write(logger, level, event, fields, line);
+    line_format(logger, level, event, fields, line);
     bool must_wake = false;
-    bool has_room = ring_push(&logger->ring, line, &must_wake);
-    ASSERT(has_room); /* The queue has a slot for every buffer. */
+    bool has_space = mpsc_push(&logger->ring, line, &must_wake);
+    ASSERT(has_space); /* The queue has a slot for every buffer. */
     if (must_wake) {
         wake(logger);
     }
@@ -319,43 +319,43 @@ static void out_add(struct logger *logger, const struct logger_line *line)
 }
 
 /* Add a warning from the logger itself. */
-static void out_say(struct logger *logger,
-                    const char *event,
-                    const char *about,
-                    uint64_t line_count)
+static void out_warn(struct logger *logger,
+                     const char *event,
+                     const char *about,
+                     uint64_t line_count)
 {
     struct logger_line line;
-    line_write(logger, LOGGER_WARNING, event,
-               (const struct logger_field[]){LOGGER_NUMBER("lines", line_count),
-                                             LOGGER_WORDS("about", about),
-                                             {.kind = LOGGER_KIND_END}},
-               &line);
+    line_format(logger, LOGGER_WARNING, event,
+                (const struct logger_field[]){LOGGER_NUMBER("lines", line_count),
+                                              LOGGER_STRING("about", about),
+                                              {.kind = LOGGER_KIND_END}},
+                &line);
     out_add(logger, &line);
 }
 
 /* Report dropped lines a second after the first drop, and at close (LOG-2). */
-static void news_write(struct logger *logger, bool is_last)
+static void report_drops(struct logger *logger, bool is_last)
 {
-    if (!atomic_load(&logger->has_news)) {
+    if (!atomic_load(&logger->has_drops)) {
         return;
     }
     uint64_t now_ns = io_now_mono_ns(logger->io);
-    logger->news_ns = logger->news_ns ? logger->news_ns : now_ns;
-    if (!is_last && now_ns < logger->news_ns + NS_PER_S) {
+    logger->drops_ns = logger->drops_ns ? logger->drops_ns : now_ns;
+    if (!is_last && now_ns < logger->drops_ns + NS_PER_S) {
         return;
     }
-    logger->news_ns = 0;
-    atomic_store(&logger->has_news, false);
+    logger->drops_ns = 0;
+    atomic_store(&logger->has_drops, false);
     uint64_t lost = atomic_exchange(&logger->lost, 0);
     if (lost > 0) {
-        out_say(logger, "lines_lost", "the log output was too slow or failed", lost);
+        out_warn(logger, "lines_lost", "the log output was too slow or failed", lost);
     }
     for (size_t index = 0; index < LOGGER_EVENTS_MAX; index++) {
         struct logger_event *row = &logger->events[index];
         uint64_t suppressed = atomic_exchange(&row->suppressed, 0);
         if (suppressed > 0) {
             const char *name = atomic_load(&row->name);
-            out_say(logger, "lines_suppressed", name ? name : "others", suppressed);
+            out_warn(logger, "lines_suppressed", name ? name : "others", suppressed);
         }
     }
 }
@@ -373,7 +373,7 @@ static void sink_reopen(struct logger *logger)
     out_flush(logger);
     int sink = sink_open(logger->file);
     if (sink < 0) {
-        out_say(logger, "log_not_reopened", strerror(errno), 0);
+        out_warn(logger, "log_not_reopened", strerror(errno), 0);
         return;
     }
     ASSERT(logger->sink > STDERR_FILENO);
@@ -384,18 +384,18 @@ static void sink_reopen(struct logger *logger)
 static void sleep_until_woken(struct logger *logger)
 {
     ASSERT(logger->gathered == 0);
-    if (!ring_arm(&logger->ring)) {
+    if (!mpsc_arm(&logger->ring)) {
         return;
     }
-    if (!atomic_load(&logger->has_news)) {
+    if (!atomic_load(&logger->has_drops)) {
         (void)sem_wait(&logger->wake); /* Spurious wakeups are harmless. */
     } else {
-        uint64_t until_ns = logger->news_ns + NS_PER_S;
+        uint64_t until_ns = logger->drops_ns + NS_PER_S;
         struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                                  .tv_nsec = (long)(until_ns % NS_PER_S)};
         (void)sem_clockwait(&logger->wake, CLOCK_MONOTONIC, &until);
     }
-    ring_disarm(&logger->ring);
+    mpsc_disarm(&logger->ring);
 }
 
 static void *logger_run(void *ctx)
@@ -406,15 +406,15 @@ static void *logger_run(void *ctx)
         /* Read the flag first, so that all lines logged before the close are drained below. */
         is_last = atomic_load(&logger->is_closing);
         sink_reopen(logger);
-        for (struct logger_line *line = ring_pop(&logger->ring); line;
-             line = ring_pop(&logger->ring)) {
+        for (struct logger_line *line = mpsc_pop(&logger->ring); line;
+             line = mpsc_pop(&logger->ring)) {
             out_add(logger, line);
             atomic_store(&line->is_taken, false);
         }
         if (logger->gathered > 0 && atomic_load(&logger->lost) > 0) {
-            atomic_store(&logger->has_news, true);
+            atomic_store(&logger->has_drops, true);
         }
-        news_write(logger, is_last);
+        report_drops(logger, is_last);
         out_flush(logger);
         if (!is_last) {
             sleep_until_woken(logger);
@@ -449,7 +449,7 @@ enum pyr_err logger_open(struct io *io,
     logger->node = options->node;
     logger->sink = options->sink > 0 ? options->sink : STDERR_FILENO;
     atomic_init(&logger->level, (int)options->level);
-    ring_init(&logger->ring, logger->cells, LOGGER_LINES_MAX);
+    mpsc_init(&logger->ring, logger->cells, LOGGER_LINES_MAX);
     logger->lines =
         io_alloc(io, LOGGER_LINES_MAX * sizeof *logger->lines, alignof(struct logger_line));
     if (!logger->lines) {
@@ -459,7 +459,7 @@ enum pyr_err logger_open(struct io *io,
     if (options->file && options->file[0] != '\0') {
         struct text file = text_of(logger->file, sizeof logger->file);
         text_put(&file, options->file);
-        ASSERT(!file.is_cut);
+        ASSERT(!file.is_truncated);
         logger->sink = sink_open(logger->file);
         if (logger->sink < 0) {
             enum pyr_err err = err_set_errno(reterr, errno, "open the log file '%s'", logger->file);

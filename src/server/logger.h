@@ -8,7 +8,7 @@
  *
  * Callers format a line into one of LOGGER_LINES_MAX preallocated buffers, and a logger thread
  * writes it. If a slow sink uses up the buffers, lines are dropped and counted. Each event is
- * limited to LOGGER_LINES_A_SECOND, and a summary line reports how many were suppressed.
+ * limited to LOGGER_LINES_PER_SECOND, and a summary line reports how many were suppressed.
  *
  * Invariants:
  *   LOG-1  logger_write never blocks on the sink or on another thread.
@@ -41,7 +41,7 @@ enum logger_format {
 
 enum logger_kind {
     LOGGER_KIND_END,
-    LOGGER_KIND_WORDS,
+    LOGGER_KIND_STRING,
     LOGGER_KIND_NUMBER,
     LOGGER_KIND_FLAG,
 };
@@ -50,12 +50,12 @@ enum logger_kind {
 struct logger_field {
     const char *name; /* Letters and '_' only. */
     enum logger_kind kind;
-    const char *words;
+    const char *string;
     int64_t number;
 };
 
-#define LOGGER_WORDS(label, value) \
-    ((struct logger_field){.name = (label), .kind = LOGGER_KIND_WORDS, .words = (value)})
+#define LOGGER_STRING(label, value) \
+    ((struct logger_field){.name = (label), .kind = LOGGER_KIND_STRING, .string = (value)})
 #define LOGGER_NUMBER(label, value) \
     ((struct logger_field){.name = (label), .kind = LOGGER_KIND_NUMBER, .number = (int64_t)(value)})
 #define LOGGER_FLAG(label, value) \

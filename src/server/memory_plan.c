@@ -7,10 +7,10 @@
 #include "stats/snapshot.h"
 
 /* Three snapshots plus the live counters. */
-#define BOARD_COPIES 4U
+#define STATS_COPIES 4U
 
 /* Code, stacks and tables. Measured as an idle node's resident memory without its WAL buffers. */
-#define REST_BYTES ((uint64_t)(24 * MIB))
+#define OTHER_BYTES ((uint64_t)(24 * MIB))
 
 static void pool_add(struct memory_plan *plan, const char *name, uint64_t bytes)
 {
@@ -40,11 +40,11 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     /* Logger buffers. */
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);
     /* Statistics snapshots. */
-    pool_add(&plan, "stats", each * BOARD_COPIES * sizeof(struct board_numbers));
+    pool_add(&plan, "stats", each * STATS_COPIES * sizeof(struct stats_counters));
     /* HTTP requests and responses. */
     pool_add(&plan, "http",
              (uint64_t)HTTP_CONNECTIONS_MAX * HTTP_CONNECTION_BYTES_MAX + HTTP_PAGES_BYTES_MAX);
-    pool_add(&plan, "other", REST_BYTES);
+    pool_add(&plan, "other", OTHER_BYTES);
     return plan;
 }
 
@@ -72,8 +72,8 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
     if (plan->total <= host->memory_bytes) {
         return PYR_OK;
     }
-    char room[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(room, sizeof room);
+    char buffer[PYR_ERROR_MESSAGE_MAX];
+    struct text text = text_of(buffer, sizeof buffer);
     text_put(&text, "the node may use ");
     put_amount(plan->total, &text);
     text_put(&text, " of memory, above the ");
@@ -82,5 +82,5 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
                 host_source_name(host->memory_source));
     memory_plan_put(plan, &text);
     text_put(&text, ")");
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "%s", room);
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "%s", buffer);
 }

@@ -20,22 +20,22 @@ struct shard_metric {
     const char *name;
     const char *type;
     const char *help;
-    size_t offset; /* Offset of its value in struct board_numbers. */
+    size_t offset; /* Offset of its value in struct stats_counters. */
 };
 
-#define JOURNAL(field) offsetof(struct board_numbers, journal.field)
-#define PRODUCE(field) offsetof(struct board_numbers, requests[BOARD_REQUEST_PRODUCE].field)
-#define FETCH(field)   offsetof(struct board_numbers, requests[BOARD_REQUEST_FETCH].field)
-#define NUMBER(field)  offsetof(struct board_numbers, field)
+#define WAL(field)     offsetof(struct stats_counters, wal.field)
+#define PRODUCE(field) offsetof(struct stats_counters, requests[STATS_REQUEST_PRODUCE].field)
+#define FETCH(field)   offsetof(struct stats_counters, requests[STATS_REQUEST_FETCH].field)
+#define NUMBER(field)  offsetof(struct stats_counters, field)
 
 static const struct shard_metric shard_metrics[] = {
-    {"wal_append_total", "counter", "Batches made durable in the WAL.", JOURNAL(append_count)},
+    {"wal_append_total", "counter", "Batches made durable in the WAL.", WAL(append_count)},
     {"wal_append_bytes_total", "counter", "Bytes of batches made durable in the WAL.",
-     JOURNAL(append_bytes)},
-    {"wal_flush_total", "counter", "WAL flushes (write and fsync).", JOURNAL(flush_count)},
-    {"wal_flush_bytes_total", "counter", "Bytes written by WAL flushes.", JOURNAL(flush_bytes)},
-    {"wal_segment_rotations_total", "counter", "WAL files started.", JOURNAL(roll_count)},
-    {"wal_active_segment_bytes", "gauge", "Size of the active WAL file.", JOURNAL(active_bytes)},
+     WAL(append_bytes)},
+    {"wal_flush_total", "counter", "WAL flushes (write and fsync).", WAL(flush_count)},
+    {"wal_flush_bytes_total", "counter", "Bytes written by WAL flushes.", WAL(flush_bytes)},
+    {"wal_segment_rotations_total", "counter", "WAL files started.", WAL(roll_count)},
+    {"wal_active_segment_bytes", "gauge", "Size of the active WAL file.", WAL(active_bytes)},
     {"pyralog_writes_total", "counter", "Produce requests that were acknowledged.",
      PRODUCE(done_count)},
     {"pyralog_write_errors_total", "counter", "Produce requests that failed.",
@@ -46,26 +46,26 @@ static const struct shard_metric shard_metrics[] = {
     {"pyralog_reads_total", "counter", "Fetch requests served.", FETCH(done_count)},
     {"pyralog_read_bytes_total", "counter", "Bytes returned by fetches.", FETCH(bytes)},
     {"pyralog_elections_total", "counter", "Leader elections started by local replicas.",
-     NUMBER(elections_begun)},
+     NUMBER(elections_started)},
     {"pyralog_elections_won_total", "counter", "Leader elections won by local replicas.",
      NUMBER(elections_won)},
     {"pyralog_repairs_total", "counter",
-     "Corrupt log ranges repaired from other replicas; indicates a failing disk.", NUMBER(mends)},
+     "Corrupt log ranges repaired from other replicas; indicates a failing disk.", NUMBER(repairs)},
     {"pyralog_quarantine_files", "gauge", "Unexpected files in the data directory's quarantine.",
-     NUMBER(aside)},
+     NUMBER(quarantined)},
     {"pyralog_mailbox_messages_total", "counter",
-     "Frames and inter-shard messages received by the shard.", NUMBER(letters_received)},
+     "Frames and inter-shard messages received by the shard.", NUMBER(messages_received)},
     {"pyralog_mailbox_refused_total", "counter",
-     "Messages rejected because the shard's mailbox was full.", NUMBER(letters_refused)},
+     "Messages rejected because the shard's mailbox was full.", NUMBER(messages_rejected)},
     {"pyralog_cache_bytes", "gauge", "Bytes in the write cache.", NUMBER(cache_bytes)},
 };
 
 /* Per-shard histograms. */
 static const struct shard_metric shard_times[] = {
     {"wal_append_duration_seconds", "histogram", "Time from an append until it is durable.",
-     JOURNAL(append_ns)},
+     WAL(append_ns)},
     {"wal_fsync_duration_seconds", "histogram", "Duration of one WAL write and fsync.",
-     JOURNAL(flush_ns)},
+     WAL(flush_ns)},
     {"pyralog_write_duration_seconds", "histogram", "Produce request latency.",
      PRODUCE(latency_ns)},
     {"pyralog_read_duration_seconds", "histogram",
@@ -74,66 +74,66 @@ static const struct shard_metric shard_times[] = {
 
 /* -- Partitions -- */
 
-static int64_t epoch_of(const struct board_partition *row)
+static int64_t epoch_of(const struct stats_partition *row)
 {
     return row->epoch;
 }
 
 /* Return the number of in-sync replicas, or 0 on a follower. */
-static int64_t level_count(const struct board_partition *row)
+static int64_t in_sync_count(const struct stats_partition *row)
 {
-    int64_t count = row->role == BOARD_ROLE_LEADER ? 1 : 0;
+    int64_t count = row->role == STATS_ROLE_LEADER ? 1 : 0;
     ASSERT(row->follower_count <= QUORUM_MEMBERS_MAX);
     for (uint32_t index = 0; index < row->follower_count; index++) {
-        const struct board_follower *follower = &row->followers[index];
+        const struct stats_follower *follower = &row->followers[index];
         count += follower->is_live && !follower->is_learner && follower->lag_ns == 0 ? 1 : 0;
     }
     return count;
 }
 
-static int64_t is_leader(const struct board_partition *row)
+static int64_t is_leader(const struct stats_partition *row)
 {
-    ASSERT(row->role < BOARD_ROLE_COUNT);
-    return row->role == BOARD_ROLE_LEADER ? 1 : 0;
+    ASSERT(row->role < STATS_ROLE_COUNT);
+    return row->role == STATS_ROLE_LEADER ? 1 : 0;
 }
 
-static int64_t start_of(const struct board_partition *row)
+static int64_t start_of(const struct stats_partition *row)
 {
     ASSERT(row->start <= row->end);
     return row->start;
 }
 
-static int64_t commit_of(const struct board_partition *row)
+static int64_t commit_of(const struct stats_partition *row)
 {
     ASSERT(row->commit <= row->end);
     return row->commit;
 }
 
-static int64_t end_of(const struct board_partition *row)
+static int64_t end_of(const struct stats_partition *row)
 {
     return row->end;
 }
 
-static int64_t aside_of(const struct board_partition *row)
+static int64_t quarantined_of(const struct stats_partition *row)
 {
-    ASSERT(row->aside <= INT64_MAX);
-    return (int64_t)row->aside;
+    ASSERT(row->quarantined <= INT64_MAX);
+    return (int64_t)row->quarantined;
 }
 
 static const struct {
     const char *name;
     const char *help;
-    int64_t (*value)(const struct board_partition *row);
+    int64_t (*value)(const struct stats_partition *row);
 } partition_metrics[] = {
     {"epoch_number", "Current leader epoch of the partition.", epoch_of},
-    {"isr_count", "In-sync replicas, including the leader; 0 on followers.", level_count},
+    {"isr_count", "In-sync replicas, including the leader; 0 on followers.", in_sync_count},
     {"pyralog_partition_is_leader", "1 if this node is the partition's leader.", is_leader},
     {"pyralog_partition_start_offset", "Log start offset.", start_of},
     {"pyralog_partition_commit_offset", "High watermark: consumers see records below this offset.",
      commit_of},
     {"pyralog_partition_end_offset", "Log end offset.", end_of},
     {"pyralog_partition_quarantine_files",
-     "Quarantined files of the partition: truncated records or unexpected files.", aside_of},
+     "Quarantined files of the partition: truncated records or unexpected files.", quarantined_of},
 };
 
 /* -- Writing -- */
@@ -149,10 +149,10 @@ static void put_one(const char *name, const char *help, uint64_t value, struct t
     text_format(text, "%s %" PRIu64 "\n", name, value);
 }
 
-static void put_times(const char *name,
-                      size_t shard,
-                      const struct histogram *times,
-                      struct text *text)
+static void put_histogram(const char *name,
+                          size_t shard,
+                          const struct histogram *times,
+                          struct text *text)
 {
     struct histogram_bucket bucket = {0};
     size_t cursor = 0;
@@ -173,13 +173,13 @@ static void put_times(const char *name,
                 times->count);
 }
 
-static void put_shards(const struct pages_look *look, struct text *text)
+static void put_shards(const struct endpoint_snapshot *snapshot, struct text *text)
 {
     for (size_t index = 0; index < sizeof shard_metrics / sizeof *shard_metrics; index++) {
         const struct shard_metric *metric = &shard_metrics[index];
         put_head(metric->name, metric->type, metric->help, text);
-        for (size_t shard = 0; shard < look->count; shard++) {
-            const char *numbers = (const char *)&look->views[shard]->numbers;
+        for (size_t shard = 0; shard < snapshot->count; shard++) {
+            const char *numbers = (const char *)&snapshot->views[shard]->counters;
             uint64_t value = 0;
             memcpy(&value, numbers + metric->offset, sizeof value);
             text_format(text, "%s{shard=\"%zu\"} %" PRIu64 "\n", metric->name, shard, value);
@@ -188,27 +188,27 @@ static void put_shards(const struct pages_look *look, struct text *text)
     for (size_t index = 0; index < sizeof shard_times / sizeof *shard_times; index++) {
         const struct shard_metric *metric = &shard_times[index];
         put_head(metric->name, metric->type, metric->help, text);
-        for (size_t shard = 0; shard < look->count; shard++) {
-            const char *numbers = (const char *)&look->views[shard]->numbers;
-            put_times(metric->name, shard, (const void *)(numbers + metric->offset), text);
+        for (size_t shard = 0; shard < snapshot->count; shard++) {
+            const char *numbers = (const char *)&snapshot->views[shard]->counters;
+            put_histogram(metric->name, shard, (const void *)(numbers + metric->offset), text);
         }
     }
 }
 
 /* Write the labels of @row. Topic names never need escaping. */
-static void put_labels(const struct board_partition *row, struct text *text)
+static void put_labels(const struct stats_partition *row, struct text *text)
 {
     ASSERT(row->topic[TOPIC_NAME_BYTES_MAX] == '\0');
     text_format(text, "{topic=\"%s\",partition=\"%" PRIu32 "\"", row->topic, row->number);
 }
 
-static void put_lags(const struct board_view *view, struct text *text)
+static void put_lags(const struct stats_snapshot *view, struct text *text)
 {
     for (size_t index = 0; index < view->partition_count; index++) {
-        const struct board_partition *row = &view->partitions[index];
+        const struct stats_partition *row = &view->partitions[index];
         ASSERT(row->follower_count <= QUORUM_MEMBERS_MAX);
         for (uint32_t number = 0; number < row->follower_count; number++) {
-            const struct board_follower *follower = &row->followers[number];
+            const struct stats_follower *follower = &row->followers[number];
             text_put(text, "pyralog_replication_lag_seconds");
             put_labels(row, text);
             text_format(text, ",node=\"%" PRIu32 "\"} %.9g\n", follower->node,
@@ -217,7 +217,7 @@ static void put_lags(const struct board_view *view, struct text *text)
     }
 }
 
-static void put_rows(const struct board_view *view, size_t index, struct text *text)
+static void put_rows(const struct stats_snapshot *view, size_t index, struct text *text)
 {
     ASSERT(index < sizeof partition_metrics / sizeof *partition_metrics);
     for (size_t row = 0; row < view->partition_count; row++) {
@@ -228,52 +228,51 @@ static void put_rows(const struct board_view *view, size_t index, struct text *t
     }
 }
 
-static void put_partitions(const struct pages_look *look, struct text *text)
+static void put_partitions(const struct endpoint_snapshot *snapshot, struct text *text)
 {
     for (size_t index = 0; index < sizeof partition_metrics / sizeof *partition_metrics; index++) {
         put_head(partition_metrics[index].name, "gauge", partition_metrics[index].help, text);
-        for (size_t shard = 0; shard < look->count; shard++) {
-            put_rows(look->views[shard], index, text);
+        for (size_t shard = 0; shard < snapshot->count; shard++) {
+            put_rows(snapshot->views[shard], index, text);
         }
     }
     put_head("pyralog_replication_lag_seconds", "gauge",
              "How long a follower has been lagging, as seen by the leader.", text);
-    for (size_t shard = 0; shard < look->count; shard++) {
-        put_lags(look->views[shard], text);
+    for (size_t shard = 0; shard < snapshot->count; shard++) {
+        put_lags(snapshot->views[shard], text);
     }
 }
 
-static void put_peers(const struct pages_facts *facts, struct text *text)
+static void put_peers(const struct server_info *info, struct text *text)
 {
-    ASSERT(facts->peer_count <= CONFIG_NODES_MAX);
+    ASSERT(info->peer_count <= CONFIG_NODES_MAX);
     put_head("pyralog_peer_up", "gauge", "1 if the connection to the peer is up.", text);
-    for (size_t index = 0; index < facts->peer_count; index++) {
-        text_format(text, "pyralog_peer_up{node=\"%" PRIu32 "\"} %d\n", facts->peers[index].node,
-                    facts->peers[index].is_up ? 1 : 0);
+    for (size_t index = 0; index < info->peer_count; index++) {
+        text_format(text, "pyralog_peer_up{node=\"%" PRIu32 "\"} %d\n", info->peers[index].node,
+                    info->peers[index].is_up ? 1 : 0);
     }
     put_head("pyralog_peer_sent_bytes_total", "counter", "Bytes sent to the peer.", text);
-    for (size_t index = 0; index < facts->peer_count; index++) {
+    for (size_t index = 0; index < info->peer_count; index++) {
         text_format(text, "pyralog_peer_sent_bytes_total{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
-                    facts->peers[index].node, facts->peers[index].bytes_sent);
+                    info->peers[index].node, info->peers[index].bytes_sent);
     }
 }
 
-void pages_put_metrics(const struct pages_look *look,
-                       const struct pages_facts *facts,
-                       struct text *text)
+void endpoint_put_metrics(const struct endpoint_snapshot *snapshot,
+                          const struct server_info *info,
+                          struct text *text)
 {
     put_head("pyralog_info", "gauge", "Node id, version and cluster name.", text);
-    text_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", facts->node,
-                facts->version);
-    text_put_json_string(text, bytes_of_text(facts->cluster));
+    text_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", info->node,
+                info->version);
+    text_put_json_string(text, bytes_of_text(info->cluster));
     text_put(text, "} 1\n");
     put_one("pyralog_ready", "1 if the node is ready to serve clients.",
-            pages_unready(look, facts) ? 0 : 1, text);
-    put_one("pyralog_uptime_seconds", "Time since the node started.", facts->uptime_ms / 1000,
-            text);
-    put_one("pyralog_resident_bytes", "Resident memory of the process.", facts->memory_bytes, text);
-    put_one("pyralog_clients", "Open client connections.", facts->clients, text);
-    put_peers(facts, text);
-    put_shards(look, text);
-    put_partitions(look, text);
+            endpoint_unready_reason(snapshot, info) ? 0 : 1, text);
+    put_one("pyralog_uptime_seconds", "Time since the node started.", info->uptime_ms / 1000, text);
+    put_one("pyralog_resident_bytes", "Resident memory of the process.", info->memory_bytes, text);
+    put_one("pyralog_clients", "Open client connections.", info->clients, text);
+    put_peers(info, text);
+    put_shards(snapshot, text);
+    put_partitions(snapshot, text);
 }

@@ -21,8 +21,8 @@ enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
 
 /* A cgroup controller. */
 struct controller {
-    const char *line;   /* Prefix of the path in /proc/self/cgroup. */
-    const char *folder; /* Mount point. */
+    const char *line; /* Prefix of the path in /proc/self/cgroup. */
+    const char *dir;  /* Mount point. */
     const char *file;
     const char *period_file; /* File with the CPU period; NULL if it follows the quota. */
 };
@@ -40,11 +40,11 @@ static bool file_read(const char *path, struct text *text)
     if (file < 0) {
         return false;
     }
-    ssize_t count = read(file, text->data, text->bytes_room - 1);
+    ssize_t count = read(file, text->data, text->capacity - 1);
     (void)close(file); /* Read-only, so errors do not matter. */
     text->count = count > 0 ? (size_t)count : 0;
     text->data[text->count] = '\0';
-    ASSERT(text->count < text->bytes_room);
+    ASSERT(text->count < text->capacity);
     return count > 0;
 }
 
@@ -55,12 +55,12 @@ static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
         line += strcspn(line, " \n");
         line += strspn(line, " ");
     }
-    char room[NUMBER_BYTES];
-    struct text word = text_of(room, sizeof room);
+    char buffer[NUMBER_BYTES];
+    struct text word = text_of(buffer, sizeof buffer);
     int64_t number = 0;
     text_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
     struct parse_range range = {.min = 1, .max = INT64_MAX};
-    if (parse_number(room, range, &number, NULL) != PYR_OK) {
+    if (parse_number(buffer, range, &number, NULL) != PYR_OK) {
         return false;
     }
     *ret_number = (uint64_t)number;
@@ -73,16 +73,16 @@ static uint64_t least_of(uint64_t left, uint64_t right)
 }
 
 /* Return the cgroup's own limit, in bytes or millionths of a core. */
-static uint64_t group_bound(const struct controller *controller, const char *folder)
+static uint64_t group_bound(const struct controller *controller, const char *dir)
 {
     char path[PATH_BYTES_MAX];
-    char room[SMALL_FILE_BYTES];
+    char buffer[SMALL_FILE_BYTES];
     struct text name = text_of(path, sizeof path);
-    struct text text = text_of(room, sizeof room);
+    struct text text = text_of(buffer, sizeof buffer);
     uint64_t bound = 0;
     uint64_t period = 0;
-    text_format(&name, "%s/%s", folder, controller->file);
-    if (!file_read(path, &text) || !number_at(room, 0, &bound)) {
+    text_format(&name, "%s/%s", dir, controller->file);
+    if (!file_read(path, &text) || !number_at(buffer, 0, &bound)) {
         return UNBOUNDED;
     }
     if (controller == &memory_v1 || controller == &memory_v2) {
@@ -90,11 +90,11 @@ static uint64_t group_bound(const struct controller *controller, const char *fol
     }
     if (controller->period_file) {
         text_clear(&name);
-        text_format(&name, "%s/%s", folder, controller->period_file);
-        if (!file_read(path, &text) || !number_at(room, 0, &period)) {
+        text_format(&name, "%s/%s", dir, controller->period_file);
+        if (!file_read(path, &text) || !number_at(buffer, 0, &period)) {
             return UNBOUNDED;
         }
-    } else if (!number_at(room, 1, &period)) {
+    } else if (!number_at(buffer, 1, &period)) {
         return UNBOUNDED;
     }
     ASSERT(period > 0);
@@ -120,7 +120,7 @@ static uint64_t controller_bound(const struct controller *controller, const char
     ASSERT(line < groups + text.count);
     const char *group = line + strlen(controller->line);
     text_clear(&name);
-    text_format(&name, "%s%s", root, controller->folder);
+    text_format(&name, "%s%s", root, controller->dir);
     size_t mounted_bytes = name.count;
     text_put_bytes(&name, (struct bytes){(const uint8_t *)group, strcspn(group, "\n")});
 
@@ -135,7 +135,7 @@ static uint64_t controller_bound(const struct controller *controller, const char
     return least;
 }
 
-static void host_bound(struct host *host, uint64_t bytes, enum host_source source)
+static void apply_memory_limit(struct host *host, uint64_t bytes, enum host_source source)
 {
     if (bytes < host->memory_bytes) {
         host->memory_bytes = bytes;
@@ -144,20 +144,20 @@ static void host_bound(struct host *host, uint64_t bytes, enum host_source sourc
     ASSERT(host->memory_bytes <= bytes);
 }
 
-struct host host_look(const char *root)
+struct host host_detect(const char *root)
 {
     struct host host = {.memory_bytes = UNBOUNDED, .cores = 1};
     long pages = sysconf(_SC_PHYS_PAGES);
     long page_bytes = sysconf(_SC_PAGESIZE);
     if (pages > 0 && page_bytes > 0) {
-        host_bound(&host, (uint64_t)pages * (uint64_t)page_bytes, HOST_PHYSICAL);
+        apply_memory_limit(&host, (uint64_t)pages * (uint64_t)page_bytes, HOST_PHYSICAL);
     }
-    host_bound(&host,
-               least_of(controller_bound(&memory_v2, root), controller_bound(&memory_v1, root)),
-               HOST_CGROUP);
+    apply_memory_limit(
+        &host, least_of(controller_bound(&memory_v2, root), controller_bound(&memory_v1, root)),
+        HOST_CGROUP);
     struct rlimit limit;
     if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
-        host_bound(&host, limit.rlim_cur, HOST_ADDRESS_SPACE);
+        apply_memory_limit(&host, limit.rlim_cur, HOST_ADDRESS_SPACE);
     }
 
     cpu_set_t mask;

@@ -28,7 +28,7 @@ struct host {
 
 /** Detect the limits from the file system at @root ("" for the real one). Unreadable limits are
  * ignored. Blocks briefly. */
-struct host host_look(const char *root);
+struct host host_detect(const char *root);
 
 /** Raise the soft limit on open files to the hard limit, and return the resulting limit. */
 uint64_t host_raise_files(void);

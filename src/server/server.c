@@ -27,12 +27,12 @@
 #define END_NS   (2 * NS_PER_S)
 
 /* A shard whose event loop has not run for this long is considered stalled. */
-#define STILL_NS (30 * NS_PER_S)
+#define STALL_NS (30 * NS_PER_S)
 
 /* How far startup got, and so what must be undone. */
 enum progress {
     PROGRESS_NOTHING,
-    PROGRESS_FOLDER,
+    PROGRESS_DIR,
     PROGRESS_NETWORK,
     PROGRESS_WORKERS,
     PROGRESS_HTTP,
@@ -42,11 +42,11 @@ struct server {
     struct server_options options;
     struct io *io;
     struct io_loop *loop; /* Used only during startup. */
-    struct folder folder;
+    struct dir dir;
     struct identity identity;
-    struct station_seat seats[CONFIG_NODES_MAX];
-    struct station_node node;
-    struct board *board;
+    struct seed_node seeds[CONFIG_NODES_MAX];
+    struct broker_node node;
+    struct stats *stats;
     struct port client_port;
     struct network network;
     struct worker *workers;
@@ -67,19 +67,19 @@ const char *server_health(const struct server *server)
         if (atomic_load(&worker->has_failed)) {
             return "a shard has failed; see the log for details";
         }
-        if (atomic_load(&worker->turn_ns) + STILL_NS < now_ns) {
+        if (atomic_load(&worker->iteration_ns) + STALL_NS < now_ns) {
             return "a shard is stalled";
         }
     }
     return NULL;
 }
 
-static const char *give_health(void *ctx)
+static const char *get_health(void *ctx)
 {
     return server_health(ctx);
 }
 
-static uint64_t resident_bytes(void)
+static uint64_t rss_bytes(void)
 {
     uint64_t pages = 0;
     FILE *file = fopen("/proc/self/statm", "re");
@@ -97,45 +97,45 @@ static uint64_t resident_bytes(void)
     return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static void peers_fill(const struct server *server, struct pages_facts *facts)
+static void peers_fill(const struct server *server, struct server_info *info)
 {
     const struct config_nodes *nodes = &server->options.config->node.cluster_nodes;
     ASSERT(nodes->count <= CONFIG_NODES_MAX);
     for (size_t index = 0; index < nodes->count; index++) {
         struct transport_peer_counters counters;
         struct node_id node = {(int32_t)nodes->nodes[index].id};
-        if (!transport_peer_count(server->network.transport, node, &counters)) {
+        if (!transport_read_peer_counters(server->network.transport, node, &counters)) {
             continue;
         }
-        struct pages_peer *peer = &facts->peers[facts->peer_count++];
-        *peer = (struct pages_peer){.node = (uint32_t)node.value,
-                                    .is_up = counters.is_open,
-                                    .connects = counters.opens,
-                                    .frames_sent = counters.frames_sent,
-                                    .bytes_sent = counters.bytes_sent,
-                                    .frames_lost = counters.frames_lost,
-                                    .bytes_queued = counters.bytes_queued};
+        struct endpoint_peer *peer = &info->peers[info->peer_count++];
+        *peer = (struct endpoint_peer){.node = (uint32_t)node.value,
+                                       .is_up = counters.is_open,
+                                       .connects = counters.opens,
+                                       .frames_sent = counters.frames_sent,
+                                       .bytes_sent = counters.bytes_sent,
+                                       .frames_lost = counters.frames_lost,
+                                       .bytes_queued = counters.bytes_queued};
         memcpy(peer->address, nodes->nodes[index].address, sizeof peer->address);
     }
 }
 
-static void give_facts(void *ctx, struct pages_facts *ret_facts)
+static void get_info(void *ctx, struct server_info *ret_info)
 {
     const struct server *server = ctx;
     const struct config_node *config = &server->options.config->node;
-    struct transport_counters counters = transport_count(server->network.transport);
-    ret_facts->node = (uint32_t)config->node_id;
-    ret_facts->cluster = config->cluster_name;
-    ret_facts->version = PYR_VERSION;
-    ret_facts->client_address = server->node.client_address;
-    ret_facts->uptime_ms = (io_now_mono_ns(server->io) - server->start_ns) / NS_PER_MS;
-    ret_facts->time_ms = io_now_wall_ms(server->io);
-    ret_facts->is_stopping = atomic_load(&server->is_stopping);
-    ret_facts->memory_bytes = resident_bytes();
-    ret_facts->clients = counters.clients_open;
-    ret_facts->bytes_received = counters.bytes_received;
-    ret_facts->bytes_sent = counters.bytes_sent;
-    peers_fill(server, ret_facts);
+    struct transport_counters counters = transport_read_counters(server->network.transport);
+    ret_info->node = (uint32_t)config->node_id;
+    ret_info->cluster = config->cluster_name;
+    ret_info->version = PYR_VERSION;
+    ret_info->client_address = server->node.client_address;
+    ret_info->uptime_ms = (io_now_mono_ns(server->io) - server->start_ns) / NS_PER_MS;
+    ret_info->time_ms = io_now_wall_ms(server->io);
+    ret_info->is_stopping = atomic_load(&server->is_stopping);
+    ret_info->memory_bytes = rss_bytes();
+    ret_info->clients = counters.clients_open;
+    ret_info->bytes_received = counters.bytes_received;
+    ret_info->bytes_sent = counters.bytes_sent;
+    peers_fill(server, ret_info);
 }
 
 static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *error)
@@ -143,21 +143,21 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
     struct server *server = ctx;
     ASSERT(index < server->worker_count);
     LOG(server->options.logger, LOGGER_ERROR, "shard_failed", LOGGER_NUMBER("shard", index),
-        LOGGER_WORDS("reason", error->message),
-        LOGGER_WORDS("action", "the node exits immediately; restart it to recover from disk"));
+        LOGGER_STRING("reason", error->message),
+        LOGGER_STRING("action", "the node exits immediately; restart it to recover from disk"));
     server->options.failed(server->options.ctx);
 }
 
 /* -- Starting -- */
 
 /* Create the parent directories of @path. */
-static enum pyr_err folders_make(struct io *io, const char *path, struct pyr_error *reterr)
+static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char part[PATH_BYTES_MAX];
     for (const char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
         struct text text = text_of(part, sizeof part);
         text_put_bytes(&text, (struct bytes){(const uint8_t *)path, (size_t)(slash - path)});
-        int error = text.is_cut ? ENAMETOOLONG : io_make_folder(io, part);
+        int error = text.is_truncated ? ENAMETOOLONG : io_create_dir(io, part);
         if (error != 0 && error != EEXIST) {
             return err_set_errno(reterr, error, "node.data_dir: create directory '%s'", part);
         }
@@ -174,7 +174,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     uint64_t scrub_bytes = (uint64_t)node->scrub_bytes_per_s;
     ASSERT(shards > 0);
     return (struct shard_options){
-        .folder = &server->folder,
+        .dir = &server->dir,
         .cache_bytes_max = cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN,
         .buffer_time_ns = node->cache_enabled ? (uint64_t)node->max_buffer_time_ms * NS_PER_MS : 0,
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
@@ -200,36 +200,36 @@ static uint32_t shards_wanted(const struct server *server)
 }
 
 /* Open the data directory, reshard it if needed, and increment the incarnation. */
-static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr)
+static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
 {
     const struct config_node *config = &server->options.config->node;
     const struct io_loop_options loop_options = {.ops_max = STORE_OPS_MAX,
                                                  .helps_while_waiting = true};
-    const struct folder_options folder_options = {.path = config->data_dir,
-                                                  .must_exist = config->must_exist,
-                                                  .shards = shards_wanted(server)};
+    const struct dir_options dir_options = {.path = config->data_dir,
+                                            .must_exist = config->must_exist,
+                                            .shards = shards_wanted(server)};
     int error = io_loop_create(server->io, &loop_options, &server->loop);
     if (error != 0) {
         return err_set_errno(reterr, error, "create an event loop");
     }
-    enum pyr_err err = folders_make(server->io, config->data_dir, reterr);
+    enum pyr_err err = create_parent_dirs(server->io, config->data_dir, reterr);
     if (err == PYR_OK) {
-        err = folder_open(server->loop, &folder_options, &server->folder, reterr);
+        err = dir_open(server->loop, &dir_options, &server->dir, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    server->progress = PROGRESS_FOLDER;
+    server->progress = PROGRESS_DIR;
     struct shard_report report = {.was_clean = true};
-    struct shard_options options = shard_options_of(server, server->folder.shards);
+    struct shard_options options = shard_options_of(server, server->dir.shards);
     err = reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&server->folder, (uint32_t)config->cluster_nodes.count,
-                             &server->identity, reterr);
+        err = identity_start(&server->dir, (uint32_t)config->cluster_nodes.count, &server->identity,
+                             reterr);
     }
     if (err == PYR_OK) {
-        struct quorum_member self = {.node = {(int32_t)config->node_id}};
-        memcpy(self.storage.value, server->folder.storage_id, STORAGE_ID_BYTES);
+        struct replica_id self = {.node = {(int32_t)config->node_id}};
+        memcpy(self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
         err = identity_check(&server->identity, &self, reterr);
     }
     return err;
@@ -238,7 +238,7 @@ static enum pyr_err start_folder(struct server *server, struct pyr_error *reterr
 /* Log the memory plan, and fail if it does not fit. */
 static enum pyr_err start_plan(const struct server *server, struct pyr_error *reterr)
 {
-    struct memory_plan plan = memory_plan(server->options.config, server->folder.shards);
+    struct memory_plan plan = memory_plan(server->options.config, server->dir.shards);
     char words[PYR_ERROR_MESSAGE_MAX];
     struct text text = text_of(words, sizeof words);
     memory_plan_put(&plan, &text);
@@ -246,7 +246,7 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
     LOG(server->options.logger, LOGGER_INFO, "memory_plan",
         LOGGER_NUMBER("mib_max", plan.total / (uint64_t)MIB),
         LOGGER_NUMBER("mib_available", server->options.host.memory_bytes / (uint64_t)MIB),
-        LOGGER_WORDS("parts", words));
+        LOGGER_STRING("parts", words));
     return memory_plan_check(&plan, &server->options.host, reterr);
 }
 
@@ -256,20 +256,20 @@ static void node_fill(struct server *server)
     const struct config_node *config = &server->options.config->node;
     const struct config_topic *topic = &server->options.config->topic;
     const struct config_nodes *nodes = &config->cluster_nodes;
-    server->node = (struct station_node){
-        .folder = &server->folder,
+    server->node = (struct broker_node){
+        .dir = &server->dir,
         .self = {.node = {(int32_t)config->node_id}},
         .identity = &server->identity,
-        .run = io_random_seed(server->io),
+        .boot_id = io_random_seed(server->io),
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
-        .beat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
+        .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
         .delete_grace_ns = (uint64_t)config->delete_grace_ms * NS_PER_MS,
         .replace_after_ns = (uint64_t)config->replace_after_ms * NS_PER_MS,
         .cluster_name = config->cluster_name,
         .client_address = config->advertised_address[0] ? config->advertised_address
                                                         : server->client_port.address,
         .rack = config->rack,
-        .seats = server->seats,
+        .seeds = server->seeds,
         .topic_rules = {.voter_count = (int32_t)topic->replication_factor,
                         .write_quorum = (int32_t)topic->write_quorum,
                         .read_quorum = (int32_t)topic->read_quorum,
@@ -282,21 +282,21 @@ static void node_fill(struct server *server)
                            .retention_ms = (uint64_t)topic->retention_ms,
                            .retention_bytes = (uint64_t)topic->retention_bytes},
     };
-    memcpy(server->node.self.storage.value, server->folder.storage_id, STORAGE_ID_BYTES);
+    memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
     /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {
         size_t index = config_nodes_find(nodes, id);
         if (index < nodes->count) {
-            struct station_seat *seat = &server->seats[server->node.seat_count++];
-            seat->node.value = (int32_t)id;
-            (void)snprintf(seat->address, sizeof seat->address, "%s", nodes->nodes[index].address);
+            struct seed_node *seed = &server->seeds[server->node.seed_count++];
+            seed->node.value = (int32_t)id;
+            (void)snprintf(seed->address, sizeof seed->address, "%s", nodes->nodes[index].address);
         }
     }
 }
 
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
-    uint32_t shards = server->folder.shards;
+    uint32_t shards = server->dir.shards;
     enum pyr_err err =
         port_hold(server->options.config->node.client_address, &server->client_port, reterr);
     if (err != PYR_OK) {
@@ -309,7 +309,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     if (!server->workers) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " shards", shards);
     }
-    err = board_create(server->io, shards, &server->board, reterr);
+    err = stats_create(server->io, shards, &server->stats, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -327,7 +327,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     return err;
 }
 
-static void recovery_tell(const struct server *server, uint64_t start_ns)
+static void log_recovery(const struct server *server, uint64_t start_ns)
 {
     struct shard_report all = {.was_clean = true};
     for (uint32_t index = 0; index < server->worker_count; index++) {
@@ -337,16 +337,16 @@ static void recovery_tell(const struct server *server, uint64_t start_ns)
         LOGGER_NUMBER("records_replayed", all.records), LOGGER_FLAG("was_stopped", all.was_clean),
         LOGGER_NUMBER("bytes_cut", all.bytes_cut),
         LOGGER_NUMBER("ms", (io_now_mono_ns(server->io) - start_ns) / NS_PER_MS),
-        LOGGER_WORDS("backend", io_describe(server->io)));
+        LOGGER_STRING("backend", io_describe(server->io)));
 }
 
 /* Move all shard threads to @state. Return false if that takes longer than @span_ns. */
-static bool workers_bring(struct server *server, enum worker_state state, uint64_t span_ns)
+static bool workers_set_state(struct server *server, enum worker_state state, uint64_t span_ns)
 {
     uint64_t deadline_ns = io_now_mono_ns(server->io) + span_ns;
     ASSERT(state > WORKER_OPEN);
     for (uint32_t index = 0; index < server->worker_count; index++) {
-        worker_ask(&server->workers[index], state);
+        worker_request_state(&server->workers[index], state);
     }
     bool is_reached = true;
     for (uint32_t index = 0; index < server->worker_count; index++) {
@@ -355,7 +355,7 @@ static bool workers_bring(struct server *server, enum worker_state state, uint64
     return is_reached;
 }
 
-static void worker_turned(void *ctx)
+static void on_loop_iteration(void *ctx)
 {
     struct server *server = ctx;
     network_flush(&server->network);
@@ -365,14 +365,14 @@ static void worker_turned(void *ctx)
 static int worker_receive_begin(void *ctx)
 {
     struct server *server = ctx;
-    return server->worker_count == 1 ? transport_borrow(server->network.transport) : -1;
+    return server->worker_count == 1 ? transport_enable_inline_poll(server->network.transport) : -1;
 }
 
 static bool worker_receive(void *ctx)
 {
     struct server *server = ctx;
     ASSERT(server->worker_count == 1);
-    return transport_turn(server->network.transport);
+    return transport_poll(server->network.transport);
 }
 
 /* Start the shards one at a time, so that only one modifies the data directory. */
@@ -381,36 +381,36 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     uint64_t start_ns = io_now_mono_ns(server->io);
     struct worker_options options = {
         .io = server->io,
-        .station = {.node = &server->node,
-                    .world = network_world(&server->network),
-                    .shard = shard_options_of(server, server->folder.shards)},
+        .broker = {.node = &server->node,
+                   .env = network_broker_env(&server->network),
+                   .shard = shard_options_of(server, server->dir.shards)},
         .ctx = server,
-        .turned = worker_turned,
+        .after_iteration = on_loop_iteration,
         .receive_begin = worker_receive_begin,
         .receive = worker_receive,
         .failed = worker_failed};
     enum pyr_err err = PYR_OK;
     server->progress = PROGRESS_WORKERS;
-    for (uint32_t index = 0; index < server->folder.shards && err == PYR_OK; index++) {
-        options.station.shard.index = index;
-        options.station.seed = io_random_seed(server->io);
-        options.slot = board_slot(server->board, index);
+    for (uint32_t index = 0; index < server->dir.shards && err == PYR_OK; index++) {
+        options.broker.shard.index = index;
+        options.broker.seed = io_random_seed(server->io);
+        options.slot = stats_slot(server->stats, index);
         err = worker_start(&server->workers[index], &options, reterr);
         server->worker_count += err == PYR_OK ? 1 : 0;
     }
     if (err == PYR_OK) { /* Must precede any promise that relies on a shard's WAL. */
-        err = folder_set_ready(&server->folder, reterr);
+        err = dir_set_ready(&server->dir, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(server->worker_count == server->folder.shards);
-    bool is_running = workers_bring(server, WORKER_RUNNING, START_NS);
+    ASSERT(server->worker_count == server->dir.shards);
+    bool is_running = workers_set_state(server, WORKER_RUNNING, START_NS);
     if (!is_running) {
         return err_set(reterr, PYR_ERR_FAILED, "a shard failed to start; see the log for details");
     }
-    reshard_sweep(&server->folder);
-    recovery_tell(server, start_ns);
+    reshard_remove_old_wals(&server->dir);
+    log_recovery(server, start_ns);
     return PYR_OK;
 }
 
@@ -418,10 +418,10 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 {
     const struct http_options options = {.io = server->io,
                                          .address = server->options.config->node.http_address,
-                                         .board = server->board,
+                                         .stats = server->stats,
                                          .ctx = server,
-                                         .facts = give_facts,
-                                         .health = give_health};
+                                         .get_info = get_info,
+                                         .health = get_health};
     enum pyr_err err = http_open(&options, &server->http, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.http_address");
@@ -436,14 +436,14 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
 /* Stop the shard threads and close the connections. */
 static bool workers_stop(struct server *server)
 {
-    bool is_quiet = workers_bring(server, WORKER_QUIET, QUIET_NS);
+    bool is_quiet = workers_set_state(server, WORKER_QUIET, QUIET_NS);
     if (!is_quiet) {
         LOG(server->options.logger, LOGGER_WARNING, "stop_is_slow",
-            LOGGER_WORDS("text", "timed out transferring leaderships"));
+            LOGGER_STRING("text", "timed out transferring leaderships"));
     }
     network_stop(&server->network);
-    if (!workers_bring(server, WORKER_HALTED, HALT_NS) ||
-        !workers_bring(server, WORKER_ENDED, END_NS)) {
+    if (!workers_set_state(server, WORKER_HALTED, HALT_NS) ||
+        !workers_set_state(server, WORKER_ENDED, END_NS)) {
         return false;
     }
     for (uint32_t index = 0; index < server->worker_count; index++) {
@@ -453,7 +453,7 @@ static bool workers_stop(struct server *server)
 }
 
 /* Tear down whatever was started. Return false on timeout. */
-static bool server_undo(struct server *server)
+static bool server_teardown(struct server *server)
 {
     ASSERT(server->progress <= PROGRESS_HTTP);
     http_close(server->http);
@@ -462,10 +462,10 @@ static bool server_undo(struct server *server)
         return false;
     }
     network_close(&server->network);
-    board_destroy(server->board);
+    stats_destroy(server->stats);
     io_free(server->io, server->workers);
-    if (server->progress >= PROGRESS_FOLDER) {
-        folder_close(&server->folder);
+    if (server->progress >= PROGRESS_DIR) {
+        dir_close(&server->dir);
     }
     io_loop_destroy(server->loop);
     struct io *io = server->io;
@@ -476,7 +476,7 @@ static bool server_undo(struct server *server)
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
-    enum pyr_err err = start_folder(server, reterr);
+    enum pyr_err err = start_dir(server, reterr);
     if (err == PYR_OK) {
         err = start_plan(server, reterr);
     }
@@ -504,7 +504,8 @@ enum pyr_err server_start(const struct server_options *options,
     const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
                                           .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
-    kernel_turns_ask(true); /* Set before any thread starts, so that nng's threads inherit it. */
+    kernel_set_time_slice(
+        true); /* Set before any thread starts, so that nng's threads inherit it. */
     enum pyr_err err = io_create(&io_options, &io, reterr);
     if (err != PYR_OK) {
         return err;
@@ -520,13 +521,13 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);
     if (err != PYR_OK) {
-        (void)server_undo(server); /* On failure the process exits anyway. */
+        (void)server_teardown(server); /* On failure the process exits anyway. */
         return err;
     }
     LOG(options->logger, LOGGER_INFO, "node_started",
-        LOGGER_WORDS("clients", server_client_address(server)),
-        LOGGER_WORDS("peers", transport_address(server->network.transport, TRANSPORT_PEER_IN)),
-        LOGGER_WORDS("http", server_http_address(server)));
+        LOGGER_STRING("clients", server_client_address(server)),
+        LOGGER_STRING("peers", transport_address(server->network.transport, TRANSPORT_PEER_IN)),
+        LOGGER_STRING("http", server_http_address(server)));
     *ret_server = server;
     return PYR_OK;
 }
@@ -537,8 +538,8 @@ bool server_stop(struct server *server)
     ASSERT(server->progress == PROGRESS_HTTP);
     atomic_store(&server->is_stopping, true);
     LOG(logger, LOGGER_INFO, "node_stopping",
-        LOGGER_WORDS("text", "transferring leaderships; signal again to stop immediately"));
-    bool is_stopped = server_undo(server);
+        LOGGER_STRING("text", "transferring leaderships; signal again to stop immediately"));
+    bool is_stopped = server_teardown(server);
     LOG(logger, is_stopped ? LOGGER_INFO : LOGGER_WARNING,
         is_stopped ? "node_stopped" : "node_not_stopped", LOGGER_FLAG("clean", is_stopped));
     return is_stopped;

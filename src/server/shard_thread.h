@@ -45,11 +45,11 @@ enum worker_state {
 
 struct worker_options {
     struct io *io;
-    struct station_options station;
-    struct board_slot *slot;
+    struct broker_options broker;
+    struct stats_slot *slot;
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
-    void (*turned)(void *ctx);
+    void (*after_iteration)(void *ctx);
     /** Take over socket reads. Return a descriptor whose readiness triggers `receive`, or -1 to
      * leave them to the transport. */
     int (*receive_begin)(void *ctx);
@@ -66,17 +66,17 @@ struct worker {
     _Atomic int wanted;
     _Atomic int state;
     _Atomic bool has_failed;
-    _Atomic uint64_t turn_ns; /* Time of the last event loop iteration. */
-    _Atomic uint64_t refused; /* Messages rejected by a full mailbox. */
+    _Atomic uint64_t iteration_ns; /* Time of the last event loop iteration. */
+    _Atomic uint64_t refused;      /* Messages rejected by a full mailbox. */
 
     /* Owned by the shard thread; other threads only post to the mailboxes. */
     struct io_loop *loop;
     struct io_mailbox peers;
     struct io_mailbox clients;
-    struct io_mailbox notes;
-    struct station *station;
-    uint64_t letters;
-    int lines; /* Descriptor that signals network input, or -1. */
+    struct io_mailbox shard_msgs;
+    struct broker_shard *broker;
+    uint64_t received;
+    int network_fd; /* Descriptor that signals network input, or -1. */
 
     /* Result of opening the shard; valid once OPEN is reached. */
     enum pyr_err err;
@@ -85,13 +85,13 @@ struct worker {
 };
 
 /** Start the thread and block until its shard has recovered. @worker must stay valid until
- * worker_join. Fails like station_open, leaving no thread. */
+ * worker_join. Fails like broker_open, leaving no thread. */
 MUST_CHECK enum pyr_err worker_start(struct worker *worker,
                                      const struct worker_options *options,
                                      struct pyr_error *reterr);
 
 /** Request the next @state. */
-void worker_ask(struct worker *worker, enum worker_state state);
+void worker_request_state(struct worker *worker, enum worker_state state);
 
 /** Wait until the requested state is reached. Return false at @deadline_ns or if the shard has
  * failed. */
@@ -101,13 +101,13 @@ bool worker_await(struct worker *worker, uint64_t deadline_ns);
 void worker_join(struct worker *worker);
 
 /** Post a peer @frame, or release it if the mailbox is full. Thread-safe. */
-void worker_peer(struct worker *worker, struct transport_buffer *frame);
+void worker_post_peer(struct worker *worker, struct transport_buffer *frame);
 
 /** Post a client @frame, tagged with its connection. If the mailbox is full, return false; the
  * caller keeps the frame. Thread-safe. */
-MUST_CHECK bool worker_client(struct worker *worker, struct transport_buffer *frame);
+MUST_CHECK bool worker_post_client(struct worker *worker, struct transport_buffer *frame);
 
-/** Post @note. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
-MUST_CHECK bool worker_note(struct worker *worker, struct station_note *note);
+/** Post @msg. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
+MUST_CHECK bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);
 
 #endif /* SERVER_SHARD_THREAD_H */

@@ -47,7 +47,7 @@ void signals_close(struct signals *signals)
     *signals = (struct signals){.signals = -1, .wake = -1};
 }
 
-enum signals_news signals_wait(struct signals *signals, int timeout_ms)
+enum signals_event signals_wait(struct signals *signals, int timeout_ms)
 {
     struct pollfd files[] = {{.fd = signals->signals, .events = POLLIN},
                              {.fd = signals->wake, .events = POLLIN}};

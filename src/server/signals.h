@@ -15,7 +15,7 @@
 #include "base/err.h"
 
 /* Result of signals_wait. */
-enum signals_news {
+enum signals_event {
     SIGNALS_NOTHING, /* Timed out. */
     SIGNALS_STOP,
     SIGNALS_RELOAD,
@@ -35,7 +35,7 @@ MUST_CHECK enum pyr_err signals_open(struct signals *ret_signals, struct pyr_err
 void signals_close(struct signals *signals);
 
 /** Wait up to @timeout_ms for a signal or wakeup; a negative value waits forever. */
-enum signals_news signals_wait(struct signals *signals, int timeout_ms);
+enum signals_event signals_wait(struct signals *signals, int timeout_ms);
 
 /** Make signals_wait return. Thread-safe. */
 void signals_wake(const struct signals *signals);

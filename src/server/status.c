@@ -32,14 +32,14 @@ static void put_flag(const char *name, bool flag, struct text *text)
     text_put(text, flag ? "true" : "false");
 }
 
-static void put_words(const char *name, const char *words, struct text *text)
+static void put_string(const char *name, const char *words, struct text *text)
 {
     put_name(name, text);
     text_put_json_string(text, bytes_of_text(words));
 }
 
 /* Write the percentiles of @times as an object, in microseconds. */
-static void put_times(const char *name, const struct histogram *times, struct text *text)
+static void put_percentiles(const char *name, const struct histogram *times, struct text *text)
 {
     static const struct {
         const char *name;
@@ -58,50 +58,52 @@ static void put_times(const char *name, const struct histogram *times, struct te
 }
 
 /* Write the totals of all shards for one request category. */
-static void put_requests(struct pages_look *look, enum board_request kind, struct text *text)
+static void put_requests(struct endpoint_snapshot *snapshot,
+                         enum stats_request kind,
+                         struct text *text)
 {
-    struct board_requests all = {.done_count = 0};
-    histogram_clear(&look->sum);
-    for (size_t shard = 0; shard < look->count; shard++) {
-        const struct board_requests *one = &look->views[shard]->numbers.requests[kind];
+    struct stats_requests all = {.done_count = 0};
+    histogram_clear(&snapshot->sum);
+    for (size_t shard = 0; shard < snapshot->count; shard++) {
+        const struct stats_requests *one = &snapshot->views[shard]->counters.requests[kind];
         all.done_count += one->done_count;
         all.failed_count += one->failed_count;
         all.records += one->records;
         all.bytes += one->bytes;
-        histogram_merge(&look->sum, &one->latency_ns);
+        histogram_merge(&snapshot->sum, &one->latency_ns);
     }
-    put_name(board_request_name(kind), text);
+    put_name(stats_request_name(kind), text);
     text_put(text, "{");
     put_number("done", all.done_count, text);
     put_number("failed", all.failed_count, text);
     put_number("records", all.records, text);
     put_number("bytes", all.bytes, text);
-    put_times("latency_us", &look->sum, text);
+    put_percentiles("latency_us", &snapshot->sum, text);
     text_put(text, "}");
 }
 
-static void put_shard(const struct board_view *view, struct text *text)
+static void put_shard(const struct stats_snapshot *view, struct text *text)
 {
-    const struct board_journal *journal = &view->numbers.journal;
+    const struct stats_wal *wal = &view->counters.wal;
     text_put(text, "{");
     put_number("partitions", view->partition_count + view->partitions_hidden, text);
-    put_number("appends", journal->append_count, text);
-    put_number("append_bytes", journal->append_bytes, text);
-    put_number("flushes", journal->flush_count, text);
-    put_number("flush_bytes", journal->flush_bytes, text);
-    put_number("wal_files_started", journal->roll_count, text);
-    put_times("append_us", &journal->append_ns, text);
-    put_times("flush_us", &journal->flush_ns, text);
-    put_number("messages", view->numbers.letters_received, text);
-    put_number("messages_rejected", view->numbers.letters_refused, text);
-    put_number("elections", view->numbers.elections_begun, text);
-    put_number("elections_won", view->numbers.elections_won, text);
-    put_number("cache_bytes", view->numbers.cache_bytes, text);
-    put_number("cache_bytes_max", view->numbers.cache_bytes_max, text);
+    put_number("appends", wal->append_count, text);
+    put_number("append_bytes", wal->append_bytes, text);
+    put_number("flushes", wal->flush_count, text);
+    put_number("flush_bytes", wal->flush_bytes, text);
+    put_number("wal_files_started", wal->roll_count, text);
+    put_percentiles("append_us", &wal->append_ns, text);
+    put_percentiles("flush_us", &wal->flush_ns, text);
+    put_number("messages", view->counters.messages_received, text);
+    put_number("messages_rejected", view->counters.messages_rejected, text);
+    put_number("elections", view->counters.elections_started, text);
+    put_number("elections_won", view->counters.elections_won, text);
+    put_number("cache_bytes", view->counters.cache_bytes, text);
+    put_number("cache_bytes_max", view->counters.cache_bytes_max, text);
     text_put(text, "}");
 }
 
-static void put_follower(const struct board_follower *follower, struct text *text)
+static void put_follower(const struct stats_follower *follower, struct text *text)
 {
     text_put(text, "{");
     put_number("node", follower->node, text);
@@ -112,13 +114,13 @@ static void put_follower(const struct board_follower *follower, struct text *tex
     text_format(text, "%.1f}", (double)follower->lag_ns / NS_PER_MS);
 }
 
-static void put_partition(const struct board_partition *row, struct text *text)
+static void put_partition(const struct stats_partition *row, struct text *text)
 {
     ASSERT(row->follower_count <= QUORUM_MEMBERS_MAX);
     text_put(text, "{");
-    put_words("topic", row->topic, text);
+    put_string("topic", row->topic, text);
     put_number("partition", row->number, text);
-    put_words("role", board_role_name(row->role), text);
+    put_string("role", stats_role_name(row->role), text);
     put_name("epoch", text);
     text_format(text, "\"%d.%d\"", row->epoch / EPOCH_NODES, row->epoch % EPOCH_NODES);
     put_number("leader", row->leader, text);
@@ -126,7 +128,7 @@ static void put_partition(const struct board_partition *row, struct text *text)
     put_offset("commit", row->commit, text);
     put_offset("end", row->end, text);
     put_number("bytes", row->bytes, text);
-    put_flag("is_recovering", row->is_suspect, text);
+    put_flag("is_recovering", row->is_recovering, text);
     if (row->has_digest) {
         put_offset("digest_offset", row->digest_offset, text);
         put_name("digest", text);
@@ -141,34 +143,34 @@ static void put_partition(const struct board_partition *row, struct text *text)
     text_put(text, "]}");
 }
 
-static const struct board_link *link_in(const struct board_view *view, uint32_t node)
+static const struct stats_peer *link_in(const struct stats_snapshot *view, uint32_t node)
 {
     size_t index = 0;
-    while (index < view->link_count && view->links[index].node != node) {
+    while (index < view->peer_count && view->peers[index].node != node) {
         index++;
     }
-    return index < view->link_count ? &view->links[index] : NULL;
+    return index < view->peer_count ? &view->peers[index] : NULL;
 }
 
 /* Return the first shard's statistics that include peer @node, or NULL. */
-static const struct board_link *link_find(const struct pages_look *look, uint32_t node)
+static const struct stats_peer *link_find(const struct endpoint_snapshot *snapshot, uint32_t node)
 {
-    const struct board_link *link = NULL;
-    for (size_t shard = 0; shard < look->count && !link; shard++) {
-        link = link_in(look->views[shard], node);
+    const struct stats_peer *link = NULL;
+    for (size_t shard = 0; shard < snapshot->count && !link; shard++) {
+        link = link_in(snapshot->views[shard], node);
     }
     return link;
 }
 
-static void put_peer(const struct pages_look *look,
-                     const struct pages_peer *peer,
+static void put_peer(const struct endpoint_snapshot *snapshot,
+                     const struct endpoint_peer *peer,
                      struct text *text)
 {
-    const struct board_link *link = link_find(look, peer->node);
+    const struct stats_peer *link = link_find(snapshot, peer->node);
     ASSERT(peer->address[CONFIG_TEXT_BYTES_MAX - 1] == '\0');
     text_put(text, "{");
     put_number("node", peer->node, text);
-    put_words("address", peer->address, text);
+    put_string("address", peer->address, text);
     put_flag("is_up", peer->is_up, text);
     put_number("connects", peer->connects, text);
     put_number("frames_sent", peer->frames_sent, text);
@@ -183,14 +185,14 @@ static void put_peer(const struct pages_look *look,
     text_put(text, "}");
 }
 
-static void put_partitions(const struct pages_look *look, struct text *text)
+static void put_partitions(const struct endpoint_snapshot *snapshot, struct text *text)
 {
     uint64_t hidden = 0;
     bool is_first = true;
     put_name("partitions", text);
     text_put(text, "[");
-    for (size_t shard = 0; shard < look->count; shard++) {
-        const struct board_view *view = look->views[shard];
+    for (size_t shard = 0; shard < snapshot->count; shard++) {
+        const struct stats_snapshot *view = snapshot->views[shard];
         hidden += view->partitions_hidden;
         for (size_t index = 0; index < view->partition_count; index++) {
             text_put(text, is_first ? "" : ",");
@@ -202,64 +204,67 @@ static void put_partitions(const struct pages_look *look, struct text *text)
     put_number("partitions_hidden", hidden, text);
 }
 
-void pages_put_status(struct pages_look *look, const struct pages_facts *facts, struct text *text)
+void endpoint_put_status(struct endpoint_snapshot *snapshot,
+                         const struct server_info *info,
+                         struct text *text)
 {
-    ASSERT(facts->peer_count <= CONFIG_NODES_MAX);
+    ASSERT(info->peer_count <= CONFIG_NODES_MAX);
     text_put(text, "{");
-    put_number("node", facts->node, text);
-    put_words("cluster", facts->cluster, text);
-    put_words("version", facts->version, text);
-    put_offset("time_ms", facts->time_ms, text);
-    put_number("uptime_ms", facts->uptime_ms, text);
-    const char *unready = pages_unready(look, facts);
+    put_number("node", info->node, text);
+    put_string("cluster", info->cluster, text);
+    put_string("version", info->version, text);
+    put_offset("time_ms", info->time_ms, text);
+    put_number("uptime_ms", info->uptime_ms, text);
+    const char *unready = endpoint_unready_reason(snapshot, info);
     put_flag("is_ready", !unready, text);
-    put_words("unready", unready ? unready : "", text);
-    put_words("client_address", facts->client_address, text);
-    put_number("clients", facts->clients, text);
-    put_number("memory_bytes", facts->memory_bytes, text);
-    put_number("bytes_received", facts->bytes_received, text);
-    put_number("bytes_sent", facts->bytes_sent, text);
+    put_string("unready", unready ? unready : "", text);
+    put_string("client_address", info->client_address, text);
+    put_number("clients", info->clients, text);
+    put_number("memory_bytes", info->memory_bytes, text);
+    put_number("bytes_received", info->bytes_received, text);
+    put_number("bytes_sent", info->bytes_sent, text);
     put_name("requests", text);
     text_put(text, "{");
-    for (int kind = 0; kind < BOARD_REQUEST_COUNT; kind++) {
-        put_requests(look, (enum board_request)kind, text);
+    for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
+        put_requests(snapshot, (enum stats_request)kind, text);
     }
     text_put(text, "}");
     put_name("shards", text);
-    for (size_t shard = 0; shard < look->count; shard++) {
+    for (size_t shard = 0; shard < snapshot->count; shard++) {
         text_put(text, shard == 0 ? "[" : ",");
-        put_shard(look->views[shard], text);
+        put_shard(snapshot->views[shard], text);
     }
     text_put(text, "]");
     put_name("peers", text);
     text_put(text, "[");
-    for (size_t index = 0; index < facts->peer_count; index++) {
+    for (size_t index = 0; index < info->peer_count; index++) {
         text_put(text, index > 0 ? "," : "");
-        put_peer(look, &facts->peers[index], text);
+        put_peer(snapshot, &info->peers[index], text);
     }
     text_put(text, "]");
-    put_partitions(look, text);
+    put_partitions(snapshot, text);
     text_put(text, "}\n");
 }
 
-const char *pages_unready(const struct pages_look *look, const struct pages_facts *facts)
+const char *endpoint_unready_reason(const struct endpoint_snapshot *snapshot,
+                                    const struct server_info *info)
 {
-    if (facts->is_stopping) {
+    if (info->is_stopping) {
         return "the node is stopping";
     }
-    for (size_t index = 0; index < look->count; index++) {
-        if (look->views[index]->waiting[0] != '\0') {
-            return look->views[index]->waiting;
+    for (size_t index = 0; index < snapshot->count; index++) {
+        if (snapshot->views[index]->unready_reason[0] != '\0') {
+            return snapshot->views[index]->unready_reason;
         }
     }
-    return look->views[0]->time_ns > 0 ? NULL : "the node is starting";
+    return snapshot->views[0]->time_ns > 0 ? NULL : "the node is starting";
 }
 
-void pages_look(struct board *board, struct pages_look *ret_look)
+void endpoint_snapshot(struct stats *stats, struct endpoint_snapshot *ret_snapshot)
 {
-    ret_look->count = board_slot_count(board);
-    ASSERT(ret_look->count <= FOLDER_SHARDS_MAX);
-    for (size_t index = 0; index < ret_look->count; index++) {
-        ret_look->views[index] = board_look(board, index);
+    ret_snapshot->count = stats_slot_count(stats);
+    ASSERT(ret_snapshot->count <= DIR_SHARDS_MAX);
+    for (size_t index = 0; index < ret_snapshot->count; index++) {
+        ret_snapshot->views[index] = stats_read(stats, index);
     }
 }

@@ -23,104 +23,104 @@
 #define CACHE_LINE  64U
 
 /* A snapshot and the capacity of its arrays. */
-struct board_page {
-    struct board_view view;
-    size_t partition_room;
-    size_t link_room;
+struct stats_page {
+    struct stats_snapshot view;
+    size_t partition_capacity;
+    size_t peer_capacity;
 };
 
-struct board_slot {
+struct stats_slot {
     struct io *io;
-    struct board_numbers numbers; /* Owned by the writer. */
-    struct board_page pages[VIEW_COUNT];
+    struct stats_counters numbers; /* Owned by the writer. */
+    struct stats_page pages[VIEW_COUNT];
     uint32_t draft; /* The writer's buffer. */
     uint64_t due_ns;
     alignas(CACHE_LINE) _Atomic uint32_t ready;
     alignas(CACHE_LINE) uint32_t shown; /* The reader's buffer. */
 };
 
-struct board {
+struct stats {
     struct io *io;
-    struct board_slot *slots;
+    struct stats_slot *slots;
     size_t slot_count;
 };
 
-enum pyr_err board_create(struct io *io,
+enum pyr_err stats_create(struct io *io,
                           size_t slot_count,
-                          struct board **ret_board,
+                          struct stats **ret_stats,
                           struct pyr_error *reterr)
 {
-    struct board *board = io_alloc(io, sizeof *board, alignof(struct board));
-    if (!board) {
+    struct stats *stats = io_alloc(io, sizeof *stats, alignof(struct stats));
+    if (!stats) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for statistics");
     }
-    *board = (struct board){.io = io, .slot_count = slot_count};
-    board->slots = io_alloc(io, slot_count * sizeof *board->slots, alignof(struct board_slot));
-    if (!board->slots) {
-        board_destroy(board);
+    *stats = (struct stats){.io = io, .slot_count = slot_count};
+    stats->slots = io_alloc(io, slot_count * sizeof *stats->slots, alignof(struct stats_slot));
+    if (!stats->slots) {
+        stats_destroy(stats);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the statistics of %zu shards",
                        slot_count);
     }
     for (size_t index = 0; index < slot_count; index++) {
-        struct board_slot *slot = &board->slots[index];
+        struct stats_slot *slot = &stats->slots[index];
         slot->io = io;
         slot->draft = 0;
         slot->shown = 2;
         atomic_init(&slot->ready, 1);
     }
-    *ret_board = board;
+    *ret_stats = stats;
     return PYR_OK;
 }
 
-void board_destroy(struct board *board)
+void stats_destroy(struct stats *stats)
 {
-    if (!board) {
+    if (!stats) {
         return;
     }
-    for (size_t index = 0; board->slots && index < board->slot_count; index++) {
+    for (size_t index = 0; stats->slots && index < stats->slot_count; index++) {
         for (size_t page = 0; page < VIEW_COUNT; page++) {
-            io_free(board->io, board->slots[index].pages[page].view.partitions);
-            io_free(board->io, board->slots[index].pages[page].view.links);
+            io_free(stats->io, stats->slots[index].pages[page].view.partitions);
+            io_free(stats->io, stats->slots[index].pages[page].view.peers);
         }
     }
-    io_free(board->io, board->slots);
-    io_free(board->io, board);
+    io_free(stats->io, stats->slots);
+    io_free(stats->io, stats);
 }
 
-size_t board_slot_count(const struct board *board)
+size_t stats_slot_count(const struct stats *stats)
 {
-    return board->slot_count;
+    return stats->slot_count;
 }
 
-struct board_slot *board_slot(struct board *board, size_t index)
+struct stats_slot *stats_slot(struct stats *stats, size_t index)
 {
-    ASSERT(index < board->slot_count);
-    return &board->slots[index];
+    ASSERT(index < stats->slot_count);
+    return &stats->slots[index];
 }
 
-struct board_numbers *board_numbers(struct board_slot *slot)
+struct stats_counters *stats_counters(struct stats_slot *slot)
 {
     return &slot->numbers;
 }
 
-void board_count(struct board_numbers *numbers,
-                 enum board_request kind,
-                 const struct board_answer *answer)
+void stats_count(struct stats_counters *counters,
+                 enum stats_request kind,
+                 const struct stats_response *response)
 {
-    ASSERT(kind < BOARD_REQUEST_COUNT);
+    ASSERT(kind < STATS_REQUEST_COUNT);
 
-    struct board_requests *requests = &numbers->requests[kind];
-    if (answer->is_failed) {
+    struct stats_requests *requests = &counters->requests[kind];
+    if (response->is_failed) {
         requests->failed_count++;
         return;
     }
     requests->done_count++;
-    requests->records += answer->records;
-    requests->bytes += answer->bytes;
-    histogram_record(&requests->latency_ns, answer->latency_ns, 1);
+    requests->records += response->records;
+    requests->bytes += response->bytes;
+    histogram_record(&requests->latency_ns, response->latency_ns, 1);
 }
 
-bool board_is_due(const struct board_slot *slot, uint64_t now_ns)
+bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns)
 {
     return now_ns >= slot->due_ns;
 }
@@ -134,41 +134,45 @@ static void copy_histogram(struct histogram *to, const struct histogram *from)
     }
 }
 
-static void copy_numbers(struct board_numbers *to, const struct board_numbers *from)
+static void copy_numbers(struct stats_counters *to, const struct stats_counters *from)
 {
     ASSERT(to != from);
-    for (size_t kind = 0; kind < BOARD_REQUEST_COUNT; kind++) {
-        struct board_requests *requests = &to->requests[kind];
-        memcpy(requests, &from->requests[kind], offsetof(struct board_requests, latency_ns));
+    for (size_t kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
+        struct stats_requests *requests = &to->requests[kind];
+        memcpy(requests, &from->requests[kind], offsetof(struct stats_requests, latency_ns));
         copy_histogram(&requests->latency_ns, &from->requests[kind].latency_ns);
     }
-    memcpy(&to->journal, &from->journal, offsetof(struct board_journal, append_ns));
-    copy_histogram(&to->journal.append_ns, &from->journal.append_ns);
-    copy_histogram(&to->journal.flush_ns, &from->journal.flush_ns);
-    size_t rest = offsetof(struct board_numbers, letters_received);
+    memcpy(&to->wal, &from->wal, offsetof(struct stats_wal, append_ns));
+    copy_histogram(&to->wal.append_ns, &from->wal.append_ns);
+    copy_histogram(&to->wal.flush_ns, &from->wal.flush_ns);
+    size_t rest = offsetof(struct stats_counters, messages_received);
     memcpy((char *)to + rest, (const char *)from + rest, sizeof *to - rest);
 }
 
-void board_begin(struct board_slot *slot, uint64_t now_ns)
+void stats_begin(struct stats_slot *slot, uint64_t now_ns)
 {
-    struct board_view *view = &slot->pages[slot->draft].view;
+    struct stats_snapshot *view = &slot->pages[slot->draft].view;
     ASSERT(slot->draft < VIEW_COUNT);
 
     view->time_ns = now_ns > 0 ? now_ns : 1;
     view->partition_count = 0;
     view->partitions_hidden = 0;
-    view->link_count = 0;
-    view->waiting[0] = '\0';
+    view->peer_count = 0;
+    view->unready_reason[0] = '\0';
 }
 
 /* Grow @rows to hold one more row. Return false if out of memory. */
-static bool rows_reserve(struct io *io, void **rows, size_t row_bytes, size_t count, size_t *room)
+static bool rows_reserve(struct io *io,
+                         void **rows,
+                         size_t row_bytes,
+                         size_t count,
+                         size_t *capacity)
 {
-    ASSERT(count <= *room);
-    if (count < *room) {
+    ASSERT(count <= *capacity);
+    if (count < *capacity) {
         return true;
     }
-    size_t wanted = *room > 0 ? *room * 2 : ROWS_FIRST;
+    size_t wanted = *capacity > 0 ? *capacity * 2 : ROWS_FIRST;
     void *larger = io_alloc(io, wanted * row_bytes, CACHE_LINE);
     if (!larger) {
         return false;
@@ -178,87 +182,87 @@ static bool rows_reserve(struct io *io, void **rows, size_t row_bytes, size_t co
     }
     io_free(io, *rows);
     *rows = larger;
-    *room = wanted;
+    *capacity = wanted;
     return true;
 }
 
-struct board_partition *board_add_partition(struct board_slot *slot)
+struct stats_partition *stats_add_partition(struct stats_slot *slot)
 {
-    struct board_page *page = &slot->pages[slot->draft];
-    struct board_view *view = &page->view;
+    struct stats_page *page = &slot->pages[slot->draft];
+    struct stats_snapshot *view = &page->view;
 
     void *rows = view->partitions;
-    bool has_room = rows_reserve(slot->io, &rows, sizeof *view->partitions, view->partition_count,
-                                 &page->partition_room);
+    bool has_space = rows_reserve(slot->io, &rows, sizeof *view->partitions, view->partition_count,
+                                  &page->partition_capacity);
     view->partitions = rows;
-    if (!has_room) {
+    if (!has_space) {
         view->partitions_hidden++; /* BRD-2 */
         return NULL;
     }
-    struct board_partition *row = &view->partitions[view->partition_count++];
+    struct stats_partition *row = &view->partitions[view->partition_count++];
     memset(row, 0, sizeof *row);
     return row;
 }
 
-struct board_link *board_add_link(struct board_slot *slot)
+struct stats_peer *stats_add_peer(struct stats_slot *slot)
 {
-    struct board_page *page = &slot->pages[slot->draft];
-    struct board_view *view = &page->view;
+    struct stats_page *page = &slot->pages[slot->draft];
+    struct stats_snapshot *view = &page->view;
 
-    void *rows = view->links;
-    bool has_room =
-        rows_reserve(slot->io, &rows, sizeof *view->links, view->link_count, &page->link_room);
-    view->links = rows;
-    if (!has_room) {
+    void *rows = view->peers;
+    bool has_space =
+        rows_reserve(slot->io, &rows, sizeof *view->peers, view->peer_count, &page->peer_capacity);
+    view->peers = rows;
+    if (!has_space) {
         return NULL;
     }
-    struct board_link *row = &view->links[view->link_count++];
+    struct stats_peer *row = &view->peers[view->peer_count++];
     memset(row, 0, sizeof *row);
     return row;
 }
 
-void board_wait_for(struct board_slot *slot, const char *words)
+void stats_set_unready(struct stats_slot *slot, const char *reason)
 {
-    struct board_view *view = &slot->pages[slot->draft].view;
-    struct text text = text_of(view->waiting, sizeof view->waiting);
-    text_put(&text, words);
+    struct stats_snapshot *view = &slot->pages[slot->draft].view;
+    struct text text = text_of(view->unready_reason, sizeof view->unready_reason);
+    text_put(&text, reason);
 }
 
-void board_publish(struct board_slot *slot)
+void stats_publish(struct stats_slot *slot)
 {
-    struct board_view *view = &slot->pages[slot->draft].view;
+    struct stats_snapshot *view = &slot->pages[slot->draft].view;
 
-    copy_numbers(&view->numbers, &slot->numbers);
-    uint64_t shares = 1 + view->partition_count / BOARD_PARTITIONS_AN_INTERVAL;
-    slot->due_ns = view->time_ns + shares * BOARD_INTERVAL_MS * NS_PER_MS;
+    copy_numbers(&view->counters, &slot->numbers);
+    uint64_t shares = 1 + view->partition_count / STATS_PARTITIONS_PER_INTERVAL;
+    slot->due_ns = view->time_ns + shares * STATS_INTERVAL_MS * NS_PER_MS;
     uint32_t old = atomic_exchange(&slot->ready, slot->draft | VIEW_IS_NEW);
     slot->draft = old & VIEW_NUMBER;
     ASSERT(slot->draft < VIEW_COUNT); /* BRD-1: the reader cannot hold this buffer. */
 }
 
-const struct board_view *board_look(struct board *board, size_t index)
+const struct stats_snapshot *stats_read(struct stats *stats, size_t index)
 {
-    ASSERT(index < board->slot_count);
+    ASSERT(index < stats->slot_count);
 
-    struct board_slot *slot = &board->slots[index];
+    struct stats_slot *slot = &stats->slots[index];
     if (atomic_load(&slot->ready) & VIEW_IS_NEW) {
         slot->shown = atomic_exchange(&slot->ready, slot->shown) & VIEW_NUMBER;
     }
     return &slot->pages[slot->shown].view;
 }
 
-const char *board_role_name(enum board_role role)
+const char *stats_role_name(enum stats_role role)
 {
-    static const char *const names[BOARD_ROLE_COUNT] = {"follower", "candidate", "leader",
+    static const char *const names[STATS_ROLE_COUNT] = {"follower", "candidate", "leader",
                                                         "learner", "failed"};
-    ASSERT(role < BOARD_ROLE_COUNT);
+    ASSERT(role < STATS_ROLE_COUNT);
     return names[role];
 }
 
-const char *board_request_name(enum board_request kind)
+const char *stats_request_name(enum stats_request kind)
 {
-    static const char *const names[BOARD_REQUEST_COUNT] = {"produce", "fetch", "meta",
+    static const char *const names[STATS_REQUEST_COUNT] = {"produce", "fetch", "meta",
                                                            "admin",   "group", "kv"};
-    ASSERT(kind < BOARD_REQUEST_COUNT);
+    ASSERT(kind < STATS_REQUEST_COUNT);
     return names[kind];
 }

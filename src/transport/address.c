@@ -12,19 +12,18 @@
 #define IPC    "ipc://"
 #define INPROC "inproc://"
 
-static bool text_begins(const char *text, const char *beginning)
+static bool starts_with(const char *text, const char *prefix)
 {
-    return strncmp(text, beginning, strlen(beginning)) == 0;
+    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 /* Return whether @host is nonempty and has only letters, digits, and characters from @others. */
 static bool host_is_plain(const char *host, const char *others)
 {
-    for (const char *letter = host; *letter; letter++) {
-        bool is_alphanumeric = (*letter >= 'a' && *letter <= 'z') ||
-                               (*letter >= 'A' && *letter <= 'Z') ||
-                               (*letter >= '0' && *letter <= '9');
-        if (!is_alphanumeric && !strchr(others, *letter)) {
+    for (const char *msg = host; *msg; msg++) {
+        bool is_alphanumeric = (*msg >= 'a' && *msg <= 'z') || (*msg >= 'A' && *msg <= 'Z') ||
+                               (*msg >= '0' && *msg <= '9');
+        if (!is_alphanumeric && !strchr(others, *msg)) {
             return false;
         }
     }
@@ -41,9 +40,9 @@ static void url_add(struct address *address, const char *scheme, const char *res
 }
 
 /* Parse "host:port", whose last colon is at @colon. */
-static enum pyr_err address_read_host(struct address *address,
-                                      const char *colon,
-                                      struct pyr_error *reterr)
+static enum pyr_err address_parse_host_port(struct address *address,
+                                            const char *colon,
+                                            struct pyr_error *reterr)
 {
     char host[TRANSPORT_ADDRESS_BYTES_MAX];
     uint8_t number[sizeof(struct in6_addr)];
@@ -78,7 +77,7 @@ static enum pyr_err address_read_host(struct address *address,
                    address->text);
 }
 
-enum pyr_err address_read(const char *text, struct address *ret_address, struct pyr_error *reterr)
+enum pyr_err address_parse(const char *text, struct address *ret_address, struct pyr_error *reterr)
 {
     struct address address = {.url_count = 0};
     size_t count = strlen(text);
@@ -90,14 +89,14 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
     memcpy(address.text, text, count + 1);
 
     const char *colon = strrchr(address.text, ':');
-    if (text_begins(text, IPC) && text[strlen(IPC)] == '/') {
+    if (starts_with(text, IPC) && text[strlen(IPC)] == '/') {
         url_add(&address, "", text);
-    } else if (text_begins(text, INPROC) && host_is_plain(text + strlen(INPROC), "-._")) {
+    } else if (starts_with(text, INPROC) && host_is_plain(text + strlen(INPROC), "-._")) {
         /* The PID keeps different processes from colliding. */
         char scheme[64];
         (void)snprintf(scheme, sizeof scheme, "abstract://pyralog-%ld-", (long)getpid());
         url_add(&address, scheme, text + strlen(INPROC));
-    } else if (text_begins(text, IPC) || text_begins(text, INPROC)) {
+    } else if (starts_with(text, IPC) || starts_with(text, INPROC)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid address '%s': use ipc:///absolute/path, or inproc://NAME (letters, "
                        "digits, -, . or _)",
@@ -105,7 +104,7 @@ enum pyr_err address_read(const char *text, struct address *ret_address, struct 
     } else if (!colon) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:port", text);
     } else {
-        enum pyr_err err = address_read_host(&address, colon, reterr);
+        enum pyr_err err = address_parse_host_port(&address, colon, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -119,7 +118,7 @@ void address_set_port(struct address *address, uint16_t port)
 {
     ASSERT(address->host_bytes > 0);
 
-    size_t room = sizeof address->text - address->host_bytes;
-    int count = snprintf(address->text + address->host_bytes, room, ":%u", port);
-    ASSERT(count > 0 && (size_t)count < room);
+    size_t space = sizeof address->text - address->host_bytes;
+    int count = snprintf(address->text + address->host_bytes, space, ":%u", port);
+    ASSERT(count > 0 && (size_t)count < space);
 }

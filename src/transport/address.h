@@ -26,9 +26,9 @@ struct address {
 };
 
 /** Parse @text. PYR_ERR_INVALID: the address is malformed. */
-MUST_CHECK enum pyr_err address_read(const char *text,
-                                     struct address *ret_address,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err address_parse(const char *text,
+                                      struct address *ret_address,
+                                      struct pyr_error *reterr);
 
 /** Replace the port in the text of @address with the @port that a listener bound. */
 void address_set_port(struct address *address, uint16_t port);

@@ -12,7 +12,7 @@
 ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0,
               "the data after the struct is aligned");
 
-static uint32_t class_room(uint32_t class)
+static uint32_t class_capacity(uint32_t class)
 {
     ASSERT(class < POOL_CLASSES);
 
@@ -23,7 +23,7 @@ static uint32_t class_room(uint32_t class)
 static uint32_t class_of(size_t count)
 {
     uint32_t class = 0;
-    while (class < POOL_CLASSES && class_room(class) < count) {
+    while (class < POOL_CLASSES && class_capacity(class) < count) {
         class ++;
     }
     return class;
@@ -61,7 +61,7 @@ static void pool_trim(struct pool *pool)
         (void)pthread_mutex_unlock(&class->lock);
         while (buffer) {
             struct pool_buffer *next = buffer->next;
-            (void)atomic_fetch_sub(&pool->kept_bytes, buffer->bytes);
+            (void)atomic_fetch_sub(&pool->cached_bytes, buffer->bytes);
             buffer_free(pool, buffer);
             buffer = next;
         }
@@ -70,7 +70,7 @@ static void pool_trim(struct pool *pool)
 
 void pool_deinit(struct pool *pool)
 {
-    ASSERT(atomic_load(&pool->held) == 0); /* POOL-2 */
+    ASSERT(atomic_load(&pool->in_use_count) == 0); /* POOL-2 */
 
     pool_trim(pool);
     ASSERT(atomic_load(&pool->bytes) == 0);
@@ -80,7 +80,7 @@ void pool_deinit(struct pool *pool)
 }
 
 /* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
-static bool bytes_take(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
+static bool bytes_reserve(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
 {
     uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
 
@@ -103,18 +103,18 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
     }
     (void)pthread_mutex_unlock(&class->lock);
     if (buffer) {
-        (void)atomic_fetch_sub(&pool->kept_bytes, buffer->bytes);
+        (void)atomic_fetch_sub(&pool->cached_bytes, buffer->bytes);
     }
     return buffer;
 }
 
-static struct pool_buffer *buffer_make(struct pool *pool, uint32_t class, uint32_t room)
+static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t capacity)
 {
-    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;
+    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + capacity;
 
-    if (!bytes_take(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
+    if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) { /* POOL-1 */
         pool_trim(pool);
-        if (!bytes_take(&pool->bytes, bytes, pool->bytes_max)) {
+        if (!bytes_reserve(&pool->bytes, bytes, pool->bytes_max)) {
             return NULL;
         }
     }
@@ -127,8 +127,8 @@ static struct pool_buffer *buffer_make(struct pool *pool, uint32_t class, uint32
     *buffer = (struct pool_buffer){.pool = pool, .bytes = bytes, .class = class};
     buffer->shared.data = (uint8_t *)(buffer + 1);
     uint64_t held = atomic_load(&pool->bytes);
-    uint64_t most = atomic_load(&pool->bytes_most);
-    while (held > most && !atomic_compare_exchange_weak(&pool->bytes_most, &most, held)) {
+    uint64_t most = atomic_load(&pool->bytes_peak);
+    while (held > most && !atomic_compare_exchange_weak(&pool->bytes_peak, &most, held)) {
     }
     return buffer;
 }
@@ -141,16 +141,16 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_r
         return NULL;
     }
     uint32_t class = class_of(count);
-    uint32_t room = class < POOL_CLASSES ? class_room(class) : (uint32_t)count;
-    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + room;
-    if (is_received && !bytes_take(&pool->received_bytes, bytes, pool->received_bytes_max)) {
+    uint32_t capacity = class < POOL_CLASSES ? class_capacity(class) : (uint32_t)count;
+    uint32_t bytes = (uint32_t)sizeof(struct pool_buffer) + capacity;
+    if (is_received && !bytes_reserve(&pool->received_bytes, bytes, pool->received_bytes_max)) {
         (void)atomic_fetch_add(&pool->refused, 1);
         return NULL;
     }
     struct pool_buffer *buffer =
         class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
     if (!buffer) {
-        buffer = buffer_make(pool, class, room);
+        buffer = buffer_alloc(pool, class, capacity);
     }
     if (!buffer) {
         if (is_received) {
@@ -165,8 +165,8 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, bool is_r
     buffer->is_received = is_received;
     buffer->next = NULL;
     buffer->shared.count = (uint32_t)count;
-    atomic_store_explicit(&buffer->holders, 1, memory_order_relaxed);
-    (void)atomic_fetch_add_explicit(&pool->held, 1, memory_order_relaxed);
+    atomic_store_explicit(&buffer->ref_count, 1, memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&pool->in_use_count, 1, memory_order_relaxed);
     return &buffer->shared;
 }
 
@@ -174,7 +174,7 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
 {
     struct pool_buffer *own = pool_buffer_of(buffer);
     struct pool *pool = own->pool;
-    uint32_t before = atomic_fetch_sub_explicit(&own->holders, 1, memory_order_acq_rel);
+    uint32_t before = atomic_fetch_sub_explicit(&own->ref_count, 1, memory_order_acq_rel);
     ASSERT(before > 0); /* POOL-2 */
     if (before > 1) {
         return NULL;
@@ -186,7 +186,7 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
         (void)atomic_fetch_sub(&pool->received_bytes, own->bytes);
     }
     if (own->class < POOL_CLASSES &&
-        bytes_take(&pool->kept_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
+        bytes_reserve(&pool->cached_bytes, own->bytes, TRANSPORT_KEPT_BYTES_MAX)) {
         struct pool_class *class = &pool->classes[own->class];
         (void)pthread_mutex_lock(&class->lock);
         own->next = class->first;
@@ -195,6 +195,6 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
     } else {
         buffer_free(pool, own);
     }
-    (void)atomic_fetch_sub_explicit(&pool->held, 1, memory_order_release);
+    (void)atomic_fetch_sub_explicit(&pool->in_use_count, 1, memory_order_release);
     return origin;
 }

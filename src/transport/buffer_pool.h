@@ -37,7 +37,7 @@ struct pool_buffer {
     struct pool *pool;
     struct connection *origin; /* Connection whose receive window it counts against, or NULL. */
     struct pool_buffer *next;  /* Free list link. */
-    _Atomic uint32_t holders;
+    _Atomic uint32_t ref_count;
     uint32_t bytes; /* Size charged to the pool. */
     uint32_t class; /* POOL_CLASSES: oversized and not cached. */
     bool is_received;
@@ -53,11 +53,11 @@ struct pool {
     uint64_t bytes_max;
     uint64_t received_bytes_max;
     _Atomic uint64_t bytes; /* In use plus cached. */
-    _Atomic uint64_t bytes_most;
-    _Atomic uint64_t kept_bytes;
+    _Atomic uint64_t bytes_peak;
+    _Atomic uint64_t cached_bytes;
     _Atomic uint64_t received_bytes; /* Receive buffers in use. */
     _Atomic uint64_t refused;
-    _Atomic uint64_t held; /* Number of buffers in use. */
+    _Atomic uint64_t in_use_count; /* Number of buffers in use. */
     struct pool_class classes[POOL_CLASSES];
 };
 

@@ -47,7 +47,7 @@ static void connection_shut(struct connection *connection, const char *reason)
 
 /* Return whether @connection is closed and idle, under the lock. If so, the caller must finalize it
  * or wake the housekeeper. */
-static bool connection_is_over(const struct connection *connection)
+static bool connection_can_finish(const struct connection *connection)
 {
     return connection->state == CONNECTION_CLOSED && !connection->is_reading &&
            !connection->is_writing && !connection->is_finishing;
@@ -62,17 +62,17 @@ static void connection_finish(struct connection *connection)
     ASSERT(connection->state == CONNECTION_CLOSED);
     ASSERT(!connection->is_reading && !connection->is_writing); /* CON-1 */
 
-    uint64_t lost = outbox_drop(&connection->outbox, &connection->batch);
-    connection->bytes_busy = 0;
-    inbox_deinit(&connection->inbox);
+    uint64_t lost = send_queue_drop(&connection->send_queue, &connection->batch);
+    connection->bytes_in_flight = 0;
+    frame_reader_deinit(&connection->reader);
     if (connection->link) {
         (void)atomic_fetch_add(&connection->link->counters.frames_lost, lost);
     }
-    transport_closed(transport, connection->kind);
-    if (connection->is_known && callbacks->on_closed) {
+    transport_uncount(transport, connection->kind);
+    if (connection->is_established && callbacks->on_closed) {
         callbacks->on_closed(callbacks->ctx, &from, connection->reason);
-    } else if (!connection->is_known && callbacks->on_trouble) {
-        callbacks->on_trouble(callbacks->ctx, &from, connection->reason);
+    } else if (!connection->is_established && callbacks->on_connect_failed) {
+        callbacks->on_connect_failed(callbacks->ctx, &from, connection->reason);
     }
     stream_end(&connection->stream);
     if (connection->link) {
@@ -85,25 +85,25 @@ static void connection_finish(struct connection *connection)
     connection->state = CONNECTION_FREE;
     connection->is_finishing = false;
     connection_unlock(connection);
-    transport_ended(transport, connection);
+    transport_free_slot(transport, connection);
 }
 
 /* Clear *@activity (is_reading or is_writing) and release the lock. If @connection is now closed
  * and idle, finalize it if @may_call allows callbacks, or else wake the housekeeper. */
-static void connection_leave(struct connection *connection, bool *activity, bool may_call)
+static void connection_end_activity(struct connection *connection, bool *activity, bool may_call)
 {
     ASSERT(*activity); /* CON-2 */
 
     *activity = false;
-    bool is_over = connection_is_over(connection);
-    if (is_over && may_call) {
+    bool can_finish = connection_can_finish(connection);
+    if (can_finish && may_call) {
         connection->is_finishing = true;
     }
     connection_unlock(connection);
 
-    if (is_over && may_call) {
+    if (can_finish && may_call) {
         connection_finish(connection);
-    } else if (is_over) {
+    } else if (can_finish) {
         transport_wake(connection->transport);
     }
 }
@@ -118,25 +118,25 @@ static void connection_fail(struct connection *connection,
 
     connection_lock(connection);
     connection_shut(connection, reason);
-    connection_leave(connection, activity, may_call);
+    connection_end_activity(connection, activity, may_call);
 }
 
 void connection_close(struct connection *connection,
                       uint64_t id,
                       const char *reason,
-                      bool is_at_once)
+                      bool is_immediate)
 {
     connection_lock(connection);
-    if (connection->id == id && connection->state == CONNECTION_OPEN && !is_at_once &&
+    if (connection->id == id && connection->state == CONNECTION_OPEN && !is_immediate &&
         connection->is_writing) {
         (void)snprintf(connection->reason, sizeof connection->reason, "%s", reason);
         connection->state = CONNECTION_ENDING;
     } else if (connection->id == id) {
         connection_shut(connection, reason);
     }
-    bool is_over = connection_is_over(connection);
+    bool can_finish = connection_can_finish(connection);
     connection_unlock(connection);
-    if (is_over) {
+    if (can_finish) {
         transport_wake(connection->transport);
     }
 }
@@ -166,15 +166,16 @@ static bool connection_refill(struct connection *connection, bool may_call)
     connection_count_sent(connection);
     connection_lock(connection);
     bool is_closed = connection->state == CONNECTION_CLOSED;
-    connection->bytes_busy = is_closed ? 0 : outbox_fill(&connection->outbox, &connection->batch);
-    if (connection->bytes_busy > 0) {
+    connection->bytes_in_flight =
+        is_closed ? 0 : send_queue_fill(&connection->send_queue, &connection->batch);
+    if (connection->bytes_in_flight > 0) {
         connection_unlock(connection);
         return true;
     }
     if (connection->state == CONNECTION_ENDING) {
         connection_shut(connection, "");
     }
-    connection_leave(connection, &connection->is_writing, may_call);
+    connection_end_activity(connection, &connection->is_writing, may_call);
     return false;
 }
 
@@ -201,7 +202,7 @@ static bool connection_prepare(struct connection *connection, bool may_call)
     if (batch->span_next < batch->span_count) {
         return true;
     }
-    while (!batch_pack(batch, &connection->transport->pool)) {
+    while (!batch_build_spans(batch, &connection->transport->pool)) {
         if (!connection_refill(connection, may_call)) {
             return false;
         }
@@ -258,13 +259,13 @@ static enum pyr_err connection_push(struct connection *connection,
                                     struct transport_buffer *frame)
 {
     uint64_t bytes_max = connection->transport->limits.pending_bytes_max;
-    enum pyr_err err = outbox_push(&connection->outbox, connection->transport->io, priority, frame,
-                                   connection->bytes_busy, bytes_max);
+    enum pyr_err err = send_queue_push(&connection->send_queue, connection->transport->io, priority,
+                                       frame, connection->bytes_in_flight, bytes_max);
     ASSERT(connection->state == CONNECTION_OPEN);
 
     if (err == PYR_ERR_BUSY && connection->kind == TRANSPORT_CLIENT) {
         char reason[CONNECTION_REASON_BYTES];
-        uint64_t bytes = connection->outbox.bytes + connection->bytes_busy;
+        uint64_t bytes = connection->send_queue.bytes + connection->bytes_in_flight;
         (void)snprintf(reason, sizeof reason,
                        "client reads too slowly: %llu bytes of responses are queued",
                        (unsigned long long)bytes);
@@ -277,10 +278,10 @@ enum pyr_err connection_send(struct connection *connection,
                              uint64_t id,
                              enum transport_priority priority,
                              struct transport_buffer *frame,
-                             bool may_wait)
+                             bool may_defer)
 {
-    ASSERT(frame->count > INBOX_LENGTH_BYTES || frame == connection->transport->beat);
-    ASSERT(get_le32(frame->data) == frame->count - INBOX_LENGTH_BYTES);
+    ASSERT(frame->count > FRAME_READER_PREFIX_BYTES || frame == connection->transport->heartbeat);
+    ASSERT(get_le32(frame->data) == frame->count - FRAME_READER_PREFIX_BYTES);
 
     connection_lock(connection);
     if (connection->id != id || connection->state != CONNECTION_OPEN) {
@@ -288,10 +289,10 @@ enum pyr_err connection_send(struct connection *connection,
         return PYR_ERR_CLOSED;
     }
     enum pyr_err err = connection_push(connection, priority, frame);
-    ASSERT(err != PYR_OK || connection->outbox.count > 0);
-    bool is_left = may_wait && !outbox_is_batch(&connection->outbox);
-    bool must_write = err == PYR_OK && !connection->is_writing && !is_left;
-    bool must_list = err == PYR_OK && !connection->is_writing && is_left;
+    ASSERT(err != PYR_OK || connection->send_queue.count > 0);
+    bool is_deferred = may_defer && !send_queue_has_full_write(&connection->send_queue);
+    bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
+    bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;
     if (must_write) {
         connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
     }
@@ -300,7 +301,7 @@ enum pyr_err connection_send(struct connection *connection,
     if (must_write) {
         connection_write(connection, false);
     } else if (must_list) {
-        transport_list(connection->transport, connection);
+        transport_defer_flush(connection->transport, connection);
     }
     return err;
 }
@@ -309,7 +310,7 @@ void connection_flush(struct connection *connection)
 {
     connection_lock(connection);
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
-                      connection->outbox.count > 0;
+                      connection->send_queue.count > 0;
     if (must_write) {
         connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
     }
@@ -323,7 +324,8 @@ void connection_flush(struct connection *connection)
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id)
 {
     connection_lock(connection);
-    uint64_t bytes = connection->id == id ? connection->outbox.bytes + connection->bytes_busy : 0;
+    uint64_t bytes =
+        connection->id == id ? connection->send_queue.bytes + connection->bytes_in_flight : 0;
     connection_unlock(connection);
     return bytes;
 }
@@ -331,13 +333,13 @@ uint64_t connection_bytes_queued(struct connection *connection, uint64_t id)
 /* -- Reading -- */
 
 /* Handle a peer's first frame, which identifies it, and accept or reject the peer. */
-static void connection_greeted(struct connection *connection, struct transport_buffer *frame)
+static void connection_on_handshake(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;
     struct transport_from from = connection_from(connection);
     struct pyr_error error = {.code = PYR_OK};
     struct node_id node = {0};
-    enum pyr_err err = callbacks->on_greeting(callbacks->ctx, &from, frame, &node, &error);
+    enum pyr_err err = callbacks->on_handshake(callbacks->ctx, &from, frame, &node, &error);
     ASSERT(connection->kind == TRANSPORT_PEER_IN);
 
     if (err != PYR_OK) {
@@ -347,8 +349,8 @@ static void connection_greeted(struct connection *connection, struct transport_b
         return;
     }
     connection->node = node;
-    connection->is_known = true;
-    link_greeted(connection->transport, node);
+    connection->is_established = true;
+    link_on_peer_connected(connection->transport, node);
     if (callbacks->on_open) {
         from.node = node;
         callbacks->on_open(callbacks->ctx, &from);
@@ -356,7 +358,7 @@ static void connection_greeted(struct connection *connection, struct transport_b
 }
 
 /* Deliver @frame to the handshake handler or to on_frame. */
-static void connection_hand_out(struct connection *connection, struct transport_buffer *frame)
+static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;
     ASSERT(connection->is_reading); /* TRP-1 */
@@ -367,8 +369,8 @@ static void connection_hand_out(struct connection *connection, struct transport_
                                     memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.frames_received, 1,
                                     memory_order_relaxed);
-    if (!connection->is_known) {
-        connection_greeted(connection, frame);
+    if (!connection->is_established) {
+        connection_on_handshake(connection, frame);
         transport_buffer_release(frame);
         return;
     }
@@ -379,7 +381,7 @@ static void connection_hand_out(struct connection *connection, struct transport_
 /* Resume reading, unless a read is already active. */
 static void connection_resume(struct connection *connection)
 {
-    struct bytes_mut spans[INBOX_SPANS_MAX];
+    struct bytes_mut spans[FRAME_READER_SPANS_MAX];
 
     connection_lock(connection);
     bool must_read = connection->state == CONNECTION_OPEN && !connection->is_reading;
@@ -388,12 +390,12 @@ static void connection_resume(struct connection *connection)
     }
     connection_unlock(connection);
     if (must_read) {
-        uint32_t span_count = inbox_spans(&connection->inbox, spans);
+        uint32_t span_count = frame_reader_spans(&connection->reader, spans);
         stream_read(&connection->stream, spans, span_count);
     }
 }
 
-void connection_worked_off(struct connection *connection, uint32_t bytes)
+void connection_on_buffer_released(struct connection *connection, uint32_t bytes)
 {
     uint64_t low = connection->transport->limits.window_bytes / 2;
     uint64_t before = atomic_fetch_sub(&connection->window_used, bytes);
@@ -409,20 +411,20 @@ static void connection_read(struct connection *connection)
 {
     ASSERT(connection->is_reading); /* CON-2 */
 
-    struct bytes_mut spans[INBOX_SPANS_MAX];
+    struct bytes_mut spans[FRAME_READER_SPANS_MAX];
     uint64_t window = connection->transport->limits.window_bytes;
 
     connection_lock(connection);
     bool is_open = connection->state == CONNECTION_OPEN;
     if (!is_open || atomic_load(&connection->window_used) >= window) {
-        connection_leave(connection, &connection->is_reading, true);
+        connection_end_activity(connection, &connection->is_reading, true);
         if (is_open && atomic_load(&connection->window_used) <= window / 2) {
             connection_resume(connection); /* The window was freed in the meantime. */
         }
         return;
     }
     connection_unlock(connection);
-    uint32_t span_count = inbox_spans(&connection->inbox, spans);
+    uint32_t span_count = frame_reader_spans(&connection->reader, spans);
     stream_read(&connection->stream, spans, span_count);
 }
 
@@ -432,25 +434,25 @@ static void connection_receive(struct connection *connection)
     const struct transport_limits *limits = &connection->transport->limits;
     struct transport_buffer *frame = NULL;
     uint64_t bytes = 0;
-    enum inbox_outcome outcome = INBOX_EMPTY;
+    enum frame_reader_result outcome = FRAME_READER_EMPTY;
     ASSERT(connection->is_reading); /* CON-2 */
 
     while (connection->state == CONNECTION_OPEN) {
         uint32_t bytes_max =
-            connection->is_known ? limits->frame_bytes_max : TRANSPORT_GREETING_BYTES_MAX;
-        outcome = inbox_next(&connection->inbox, bytes_max, &frame, &bytes);
-        if (outcome != INBOX_FRAME) {
+            connection->is_established ? limits->frame_bytes_max : TRANSPORT_HANDSHAKE_BYTES_MAX;
+        outcome = frame_reader_next(&connection->reader, bytes_max, &frame, &bytes);
+        if (outcome != FRAME_READER_FRAME) {
             break;
         }
-        connection_hand_out(connection, frame);
+        connection_deliver(connection, frame);
     }
 
-    if (outcome == INBOX_NO_MEMORY) {
+    if (outcome == FRAME_READER_NO_MEMORY) {
         connection_lock(connection);
         connection->is_starved = true;
         connection_unlock(connection);
         atomic_store(&connection->transport->is_starved, true);
-    } else if (outcome == INBOX_BAD) {
+    } else if (outcome == FRAME_READER_TOO_LONG) {
         char reason[CONNECTION_REASON_BYTES];
         (void)snprintf(reason, sizeof reason, "announced a frame of %llu bytes, which is too long",
                        (unsigned long long)bytes);
@@ -474,7 +476,7 @@ static void connection_on_read(void *ctx, int error, size_t count)
     (void)atomic_fetch_add_explicit(&connection->reads, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_received, count,
                                     memory_order_relaxed);
-    inbox_arrived(&connection->inbox, count);
+    frame_reader_advance(&connection->reader, count);
     connection_receive(connection);
 }
 
@@ -496,13 +498,13 @@ void connection_deinit(struct connection *connection)
     ASSERT(connection->state == CONNECTION_FREE);
 
     stream_deinit(&connection->stream);
-    outbox_deinit(&connection->outbox, connection->transport->io);
+    send_queue_deinit(&connection->send_queue, connection->transport->io);
     (void)pthread_mutex_destroy(&connection->lock);
 }
 
-void connection_begin(struct connection *connection,
-                      uint64_t id,
-                      const struct connection_options *options)
+void connection_open(struct connection *connection,
+                     uint64_t id,
+                     const struct connection_options *options)
 {
     struct transport *transport = connection->transport;
     const struct transport_callbacks *callbacks = &transport->callbacks;
@@ -512,11 +514,11 @@ void connection_begin(struct connection *connection,
     connection->kind = options->kind;
     connection->node = options->node;
     connection->link = options->link;
-    connection->is_known = options->kind != TRANSPORT_PEER_IN;
+    connection->is_established = options->kind != TRANSPORT_PEER_IN;
     connection->reason[0] = 0;
-    connection->bytes_busy = 0;
+    connection->bytes_in_flight = 0;
     stream_address(&connection->stream, connection->address, sizeof connection->address);
-    inbox_init(&connection->inbox, &transport->pool);
+    frame_reader_init(&connection->reader, &transport->pool);
     connection->opened_ns = 0;
 
     connection_lock(connection);
@@ -525,10 +527,10 @@ void connection_begin(struct connection *connection,
     connection->state = CONNECTION_OPEN;
     connection_unlock(connection);
 
-    if (options->greeting) {
+    if (options->handshake) {
         /* No other thread knows the ID yet, so this frame goes first. */
         enum pyr_err err =
-            connection_send(connection, id, TRANSPORT_URGENT, options->greeting, false);
+            connection_send(connection, id, TRANSPORT_URGENT, options->handshake, false);
         if (err != PYR_OK) {
             connection_close(connection, id, "out of memory for the handshake", true);
         }
@@ -536,7 +538,7 @@ void connection_begin(struct connection *connection,
     if (options->link) {
         atomic_store(&options->link->connection, id);
     }
-    if (connection->is_known && callbacks->on_open) {
+    if (connection->is_established && callbacks->on_open) {
         struct transport_from from = connection_from(connection);
         callbacks->on_open(callbacks->ctx, &from);
     }
@@ -546,7 +548,7 @@ void connection_begin(struct connection *connection,
 void connection_check(struct connection *connection, uint64_t now_ns)
 {
     struct transport *transport = connection->transport;
-    uint64_t beat_ns = transport->limits.idle_ms * NS_PER_MS / TRANSPORT_BEATS;
+    uint64_t heartbeat_ns = transport->limits.idle_ms * NS_PER_MS / TRANSPORT_HEARTBEATS;
 
     connection_lock(connection);
     uint64_t id = connection->id;
@@ -560,25 +562,26 @@ void connection_check(struct connection *connection, uint64_t now_ns)
         connection_receive(connection);
         return;
     }
-    const char *reason =
-        connection->state != CONNECTION_CLOSED ? connection_judge(connection, now_ns) : NULL;
+    const char *reason = connection->state != CONNECTION_CLOSED
+                             ? connection_check_timeouts(connection, now_ns)
+                             : NULL;
     if (reason) {
         connection_shut(connection, reason);
-    } else if (connection->state == CONNECTION_CLOSED && !connection_is_over(connection)) {
+    } else if (connection->state == CONNECTION_CLOSED && !connection_can_finish(connection)) {
         stream_cancel(&connection->stream);
     }
-    bool is_over = connection_is_over(connection);
-    connection->is_finishing = is_over;
-    bool must_beat = connection->state == CONNECTION_OPEN && !connection->is_writing &&
-                     now_ns - connection->written_ns >= beat_ns;
+    bool can_finish = connection_can_finish(connection);
+    connection->is_finishing = can_finish;
+    bool must_heartbeat = connection->state == CONNECTION_OPEN && !connection->is_writing &&
+                          now_ns - connection->written_ns >= heartbeat_ns;
     connection_unlock(connection);
 
-    if (is_over) {
+    if (can_finish) {
         connection_finish(connection);
-    } else if (must_beat) {
+    } else if (must_heartbeat) {
         /* If the connection is closed or its queue is full, no heartbeat is needed. */
         enum pyr_err err =
-            connection_send(connection, id, TRANSPORT_URGENT, transport->beat, false);
+            connection_send(connection, id, TRANSPORT_URGENT, transport->heartbeat, false);
         ASSERT(err == PYR_OK || err == PYR_ERR_CLOSED || err == PYR_ERR_BUSY);
     }
 }

@@ -71,15 +71,15 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved;     /* Reading is waiting for memory; the housekeeper resumes it. */
-    bool is_finishing;   /* A thread is finalizing it. */
-    uint64_t bytes_busy; /* Bytes in `batch`. */
-    struct outbox outbox;
+    bool is_starved;          /* Reading is waiting for memory; the housekeeper resumes it. */
+    bool is_finishing;        /* A thread is finalizing it. */
+    uint64_t bytes_in_flight; /* Bytes in `batch`. */
+    struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
     /* Owned by the reading thread. */
-    _Atomic bool is_known; /* Needs no handshake or has passed it, so on_open is called. */
-    struct inbox inbox;
+    _Atomic bool is_established; /* Needs no handshake or has passed it, so on_open is called. */
+    struct frame_reader reader;
 
     /* Owned by the writing thread. */
     struct batch batch;
@@ -90,8 +90,8 @@ struct connection {
     uint64_t opened_ns;
     uint64_t read_ns;
     uint64_t written_ns;
-    uint64_t moved_ns;  /* Last time that writing made progress or was not needed. */
-    uint64_t ending_ns; /* Approximate start of the ENDING state. */
+    uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
+    uint64_t ending_ns;         /* Approximate start of the ENDING state. */
 };
 
 /* Parameters of a new connection. */
@@ -99,9 +99,9 @@ struct connection_options {
     enum transport_kind kind;
     struct node_id node;
     struct link *link;
-    struct line line; /* Ownership passes to the connection. */
+    struct stream_socket socket; /* Ownership passes to the connection. */
     /* First frame to send, or NULL. The connection takes its own reference. */
-    struct transport_buffer *greeting;
+    struct transport_buffer *handshake;
 };
 
 /** Initialize the zeroed @connection as slot @index of @transport. */
@@ -112,37 +112,37 @@ void connection_deinit(struct connection *connection);
 
 /** Open the free @connection, whose stream is already attached, as @id: send the handshake, call
  * on_open unless a handshake is expected, and start reading. */
-void connection_begin(struct connection *connection,
-                      uint64_t id,
-                      const struct connection_options *options);
+void connection_open(struct connection *connection,
+                     uint64_t id,
+                     const struct connection_options *options);
 
-/** Send @frame if @connection still has @id. If @may_wait, defer the write to connection_flush
- * unless enough is queued for a full write. Errors are those of transport_answer. */
+/** Send @frame if @connection still has @id. If @may_defer, defer the write to connection_flush
+ * unless enough is queued for a full write. Errors are those of transport_send_on. */
 MUST_CHECK enum pyr_err connection_send(struct connection *connection,
                                         uint64_t id,
                                         enum transport_priority priority,
                                         struct transport_buffer *frame,
-                                        bool may_wait);
+                                        bool may_defer);
 
 /** Write any deferred frames of @connection. */
 void connection_flush(struct connection *connection);
 
-/** Close @connection for @reason if it still has @id: immediately if @is_at_once, or else after
+/** Close @connection for @reason if it still has @id: immediately if @is_immediate, or else after
  * draining its send queue. */
 void connection_close(struct connection *connection,
                       uint64_t id,
                       const char *reason,
-                      bool is_at_once);
+                      bool is_immediate);
 
 /** Return the unsent bytes of @connection, or 0 if it no longer has @id. */
 uint64_t connection_bytes_queued(struct connection *connection, uint64_t id);
 
 /** Return @bytes to the receive window, and resume reading if enough is free. */
-void connection_worked_off(struct connection *connection, uint32_t bytes);
+void connection_on_buffer_released(struct connection *connection, uint32_t bytes);
 
 /** Update the activity times of @connection, and return why it has timed out, or NULL. The caller
  * must hold its lock. */
-const char *connection_judge(struct connection *connection, uint64_t now_ns);
+const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns);
 
 /** Do the housekeeper's periodic work for @connection: finalize it if closed, resume it if starved,
  * apply timeouts and send heartbeats. May run callbacks. */

@@ -13,28 +13,28 @@
 /* Release the large read buffer after this many consecutive small reads. */
 #define QUIET_READS_MAX 64
 
-void inbox_init(struct inbox *inbox, struct pool *pool)
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool)
 {
-    inbox->pool = pool;
-    inbox->frame = NULL;
-    inbox->frame_filled = 0;
-    inbox->first = 0;
-    inbox->end = 0;
-    inbox->quiet_reads = 0;
-    inbox->large = NULL;
+    frame_reader->pool = pool;
+    frame_reader->frame = NULL;
+    frame_reader->frame_filled = 0;
+    frame_reader->first = 0;
+    frame_reader->end = 0;
+    frame_reader->quiet_reads = 0;
+    frame_reader->large = NULL;
 }
 
-void inbox_deinit(struct inbox *inbox)
+void frame_reader_deinit(struct frame_reader *frame_reader)
 {
-    ASSERT(inbox->end >= inbox->first);
+    ASSERT(frame_reader->end >= frame_reader->first);
 
-    transport_buffer_release(inbox->frame);
-    transport_buffer_release(inbox->large);
-    inbox->frame = NULL;
-    inbox->large = NULL;
+    transport_buffer_release(frame_reader->frame);
+    transport_buffer_release(frame_reader->large);
+    frame_reader->frame = NULL;
+    frame_reader->large = NULL;
 }
 
-static struct bytes_mut inbox_basin(struct inbox *inbox)
+static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
 {
     if (inbox->large) {
         return (struct bytes_mut){inbox->large->data, inbox->large->count};
@@ -43,13 +43,13 @@ static struct bytes_mut inbox_basin(struct inbox *inbox)
 }
 
 /* Switch between the small and large read buffer. At most a partial length prefix is buffered. */
-static void inbox_choose_basin(struct inbox *inbox)
+static void read_buffer_adapt(struct frame_reader *inbox)
 {
     uint32_t count = inbox->end - inbox->first;
-    ASSERT(count < INBOX_LENGTH_BYTES);
+    ASSERT(count < FRAME_READER_PREFIX_BYTES);
 
-    uint8_t rest[INBOX_LENGTH_BYTES];
-    memcpy(rest, inbox_basin(inbox).data + inbox->first, count);
+    uint8_t rest[FRAME_READER_PREFIX_BYTES];
+    memcpy(rest, read_buffer_of(inbox).data + inbox->first, count);
     if (!inbox->large && inbox->end == sizeof inbox->small) {
         inbox->large = pool_acquire(inbox->pool, TRANSPORT_READ_BYTES, true);
         inbox->quiet_reads = 0;
@@ -57,96 +57,99 @@ static void inbox_choose_basin(struct inbox *inbox)
         transport_buffer_release(inbox->large);
         inbox->large = NULL;
     }
-    memcpy(inbox_basin(inbox).data, rest, count);
+    memcpy(read_buffer_of(inbox).data, rest, count);
     inbox->first = 0;
     inbox->end = count;
 }
 
-uint32_t inbox_spans(struct inbox *inbox, struct bytes_mut spans[INBOX_SPANS_MAX])
+uint32_t frame_reader_spans(struct frame_reader *frame_reader,
+                            struct bytes_mut spans[FRAME_READER_SPANS_MAX])
 {
     uint32_t span_count = 0;
-    inbox_choose_basin(inbox);
-    struct bytes_mut basin = inbox_basin(inbox);
-    basin.data += inbox->end;
-    basin.count -= inbox->end;
-    if (inbox->frame) {
-        ASSERT(inbox->end == 0);
-        struct transport_buffer *frame = inbox->frame;
+    read_buffer_adapt(frame_reader);
+    struct bytes_mut read_buffer = read_buffer_of(frame_reader);
+    read_buffer.data += frame_reader->end;
+    read_buffer.count -= frame_reader->end;
+    if (frame_reader->frame) {
+        ASSERT(frame_reader->end == 0);
+        struct transport_buffer *frame = frame_reader->frame;
         spans[span_count++] = (struct bytes_mut){
-            .data = frame->data + inbox->frame_filled,
-            .count = frame->count - inbox->frame_filled,
+            .data = frame->data + frame_reader->frame_filled,
+            .count = frame->count - frame_reader->frame_filled,
         };
-        if (frame->count >= LARGE_FRAME_BYTES && basin.count > TRANSPORT_READ_BYTES_QUIET) {
-            basin.count = TRANSPORT_READ_BYTES_QUIET;
+        if (frame->count >= LARGE_FRAME_BYTES && read_buffer.count > TRANSPORT_READ_BYTES_QUIET) {
+            read_buffer.count = TRANSPORT_READ_BYTES_QUIET;
         }
     }
-    spans[span_count++] = basin;
+    spans[span_count++] = read_buffer;
     return span_count;
 }
 
-void inbox_arrived(struct inbox *inbox, size_t count)
+void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
 {
     ASSERT(count > 0);
 
-    inbox->quiet_reads = count <= TRANSPORT_READ_BYTES_QUIET ? inbox->quiet_reads + 1 : 0;
-    if (inbox->frame) {
-        size_t missing = inbox->frame->count - inbox->frame_filled;
+    frame_reader->quiet_reads =
+        count <= TRANSPORT_READ_BYTES_QUIET ? frame_reader->quiet_reads + 1 : 0;
+    if (frame_reader->frame) {
+        size_t missing = frame_reader->frame->count - frame_reader->frame_filled;
         size_t taken = count < missing ? count : missing;
-        inbox->frame_filled += (uint32_t)taken;
+        frame_reader->frame_filled += (uint32_t)taken;
         count -= taken;
     }
-    inbox->end += (uint32_t)count;
-    ASSERT(inbox->end <= inbox_basin(inbox).count); /* INB-1 */
+    frame_reader->end += (uint32_t)count;
+    ASSERT(frame_reader->end <= read_buffer_of(frame_reader).count); /* INB-1 */
 }
 
 /* Allocate a frame of @bytes and copy its already buffered part. Return false if out of memory. */
-static bool inbox_begin(struct inbox *inbox, uint32_t bytes)
+static bool frame_start(struct frame_reader *inbox, uint32_t bytes)
 {
     struct transport_buffer *frame = pool_acquire(inbox->pool, bytes, true);
     ASSERT(!inbox->frame);
-    ASSERT(bytes > INBOX_LENGTH_BYTES);
+    ASSERT(bytes > FRAME_READER_PREFIX_BYTES);
 
     if (!frame) {
         return false;
     }
     uint32_t count = inbox->end - inbox->first;
     uint32_t taken = count < bytes ? count : bytes;
-    memcpy(frame->data, inbox_basin(inbox).data + inbox->first, taken);
+    memcpy(frame->data, read_buffer_of(inbox).data + inbox->first, taken);
     inbox->first += taken;
     inbox->frame = frame;
     inbox->frame_filled = taken;
     return true;
 }
 
-enum inbox_outcome inbox_next(struct inbox *inbox,
-                              uint32_t bytes_max,
-                              struct transport_buffer **ret_frame,
-                              uint64_t *ret_bytes)
+enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
+                                           uint32_t bytes_max,
+                                           struct transport_buffer **ret_frame,
+                                           uint64_t *ret_bytes)
 {
-    while (!inbox->frame) {
-        if (inbox->end - inbox->first < INBOX_LENGTH_BYTES) {
-            return INBOX_EMPTY;
+    while (!frame_reader->frame) {
+        if (frame_reader->end - frame_reader->first < FRAME_READER_PREFIX_BYTES) {
+            return FRAME_READER_EMPTY;
         }
         uint64_t bytes =
-            (uint64_t)get_le32(inbox_basin(inbox).data + inbox->first) + INBOX_LENGTH_BYTES;
-        if (bytes == INBOX_LENGTH_BYTES) {
-            inbox->first += INBOX_LENGTH_BYTES; /* A heartbeat. */
+            (uint64_t)get_le32(read_buffer_of(frame_reader).data + frame_reader->first) +
+            FRAME_READER_PREFIX_BYTES;
+        if (bytes == FRAME_READER_PREFIX_BYTES) {
+            frame_reader->first += FRAME_READER_PREFIX_BYTES; /* A heartbeat. */
             continue;
         }
         if (bytes > bytes_max) {
             *ret_bytes = bytes;
-            return INBOX_BAD;
+            return FRAME_READER_TOO_LONG;
         }
-        if (!inbox_begin(inbox, (uint32_t)bytes)) { /* INB-2 TRP-2 */
-            return INBOX_NO_MEMORY;
+        if (!frame_start(frame_reader, (uint32_t)bytes)) { /* INB-2 TRP-2 */
+            return FRAME_READER_NO_MEMORY;
         }
     }
 
-    if (inbox->frame_filled < inbox->frame->count) {
-        ASSERT(inbox->first == inbox->end);
-        return INBOX_EMPTY;
+    if (frame_reader->frame_filled < frame_reader->frame->count) {
+        ASSERT(frame_reader->first == frame_reader->end);
+        return FRAME_READER_EMPTY;
     }
-    *ret_frame = inbox->frame;
-    inbox->frame = NULL;
-    return INBOX_FRAME;
+    *ret_frame = frame_reader->frame;
+    frame_reader->frame = NULL;
+    return FRAME_READER_FRAME;
 }

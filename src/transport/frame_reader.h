@@ -25,13 +25,13 @@
 #include "transport/transport.h"
 
 /* Size of a frame's length prefix. */
-#define INBOX_LENGTH_BYTES 4
+#define FRAME_READER_PREFIX_BYTES 4
 
-#define INBOX_SPANS_MAX 2
+#define FRAME_READER_SPANS_MAX 2
 
 struct pool;
 
-struct inbox {
+struct frame_reader {
     struct pool *pool;
     struct transport_buffer *frame; /* The partly received frame, or NULL. */
     uint32_t frame_filled;          /* Bytes of it received so far. */
@@ -42,31 +42,32 @@ struct inbox {
     uint8_t small[TRANSPORT_READ_BYTES_QUIET];
 };
 
-enum inbox_outcome {
-    INBOX_FRAME,     /* A frame was returned. */
-    INBOX_EMPTY,     /* No complete frame; read more. */
-    INBOX_NO_MEMORY, /* No buffer for the next frame; retry later. */
-    INBOX_BAD,       /* The next frame is too long; the stream cannot be recovered. */
+enum frame_reader_result {
+    FRAME_READER_FRAME,     /* A frame was returned. */
+    FRAME_READER_EMPTY,     /* No complete frame; read more. */
+    FRAME_READER_NO_MEMORY, /* No buffer for the next frame; retry later. */
+    FRAME_READER_TOO_LONG,  /* The next frame is too long; the stream cannot be recovered. */
 };
 
-/** Reset @inbox for a new connection. @pool must outlive it. */
-void inbox_init(struct inbox *inbox, struct pool *pool);
+/** Reset @frame_reader for a new connection. @pool must outlive it. */
+void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool);
 
-/** Release the buffers of @inbox. */
-void inbox_deinit(struct inbox *inbox);
+/** Release the buffers of @frame_reader. */
+void frame_reader_deinit(struct frame_reader *frame_reader);
 
 /** Fill @spans with the destination of the next read, and return their count. Call only after
- * INBOX_EMPTY. */
-uint32_t inbox_spans(struct inbox *inbox, struct bytes_mut spans[INBOX_SPANS_MAX]);
+ * FRAME_READER_EMPTY. */
+uint32_t frame_reader_spans(struct frame_reader *frame_reader,
+                            struct bytes_mut spans[FRAME_READER_SPANS_MAX]);
 
 /** Record that @count bytes were read into the spans. */
-void inbox_arrived(struct inbox *inbox, size_t count);
+void frame_reader_advance(struct frame_reader *frame_reader, size_t count);
 
 /** Return the next complete frame in *@ret_frame; the caller must release it. If it exceeds
- * @bytes_max, return INBOX_BAD with its announced size in *@ret_bytes. */
-enum inbox_outcome inbox_next(struct inbox *inbox,
-                              uint32_t bytes_max,
-                              struct transport_buffer **ret_frame,
-                              uint64_t *ret_bytes);
+ * @bytes_max, return FRAME_READER_TOO_LONG with its announced size in *@ret_bytes. */
+enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
+                                           uint32_t bytes_max,
+                                           struct transport_buffer **ret_frame,
+                                           uint64_t *ret_bytes);
 
 #endif /* TRANSPORT_FRAME_READER_H */

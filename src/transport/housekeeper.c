@@ -17,7 +17,7 @@
  * reads the clock. The read timeout does not run while reading is paused, nor the write timeout
  * while nothing is queued. */
 
-const char *connection_judge(struct connection *connection, uint64_t now_ns)
+const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns)
 {
     ASSERT(connection->state != CONNECTION_FREE);
     ASSERT(connection->state != CONNECTION_CLOSED);
@@ -25,13 +25,13 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
     uint64_t reads = atomic_load_explicit(&connection->reads, memory_order_relaxed);
     uint64_t writes = atomic_load_explicit(&connection->writes, memory_order_relaxed);
     ASSERT(now_ns >= connection->read_ns);
-    ASSERT(now_ns >= connection->moved_ns);
+    ASSERT(now_ns >= connection->write_progress_ns);
 
     if (connection->opened_ns == 0) {
         connection->opened_ns = now_ns;
         connection->read_ns = now_ns;
         connection->written_ns = now_ns;
-        connection->moved_ns = now_ns;
+        connection->write_progress_ns = now_ns;
     }
     if (connection->state == CONNECTION_OPEN) {
         connection->ending_ns = now_ns;
@@ -43,21 +43,21 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
     if (writes != connection->writes_seen) {
         connection->writes_seen = writes;
         connection->written_ns = now_ns;
-        connection->moved_ns = now_ns;
+        connection->write_progress_ns = now_ns;
     } else if (!connection->is_writing) {
-        connection->moved_ns = now_ns;
+        connection->write_progress_ns = now_ns;
     }
 
     if (now_ns - connection->read_ns > idle_ns) {
         return "idle timeout: nothing was received";
     }
-    if (now_ns - connection->moved_ns > idle_ns) {
+    if (now_ns - connection->write_progress_ns > idle_ns) {
         return "write timeout: the other end is not reading";
     }
-    if (!connection->is_known && now_ns - connection->opened_ns > idle_ns) {
+    if (!connection->is_established && now_ns - connection->opened_ns > idle_ns) {
         return "handshake timeout";
     }
-    if (now_ns - connection->ending_ns > TRANSPORT_ENDING_MS * NS_PER_MS) {
+    if (now_ns - connection->ending_ns > TRANSPORT_DRAIN_MS * NS_PER_MS) {
         return "";
     }
     return NULL;
@@ -71,7 +71,7 @@ const char *connection_judge(struct connection *connection, uint64_t now_ns)
 /* Retry interval for blocked work. */
 #define RETRY_NS (20 * NS_PER_MS)
 
-void keeper_check(struct transport *transport, uint64_t now_ns)
+void transport_check_connections(struct transport *transport, uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&transport->lock);
     uint32_t slot_count = transport->slot_count;
@@ -83,20 +83,20 @@ void keeper_check(struct transport *transport, uint64_t now_ns)
     }
 }
 
-void *keeper_run(void *arg)
+void *transport_housekeeper_run(void *arg)
 {
     struct transport *transport = arg;
     uint64_t round_ns = transport->limits.idle_ms * NS_PER_MS / ROUNDS_PER_IDLE;
     uint64_t before_ns = io_now_mono_ns(transport->io);
-    uint64_t silence_ns = before_ns; /* The clock used for timeouts. */
+    uint64_t timeout_clock_ns = before_ns; /* The clock used for timeouts. */
     ASSERT(round_ns > 0);
 
     while (!transport->is_stopping) {
         uint64_t now_ns = io_now_mono_ns(transport->io);
         uint64_t passed_ns = now_ns - before_ns;
-        silence_ns += passed_ns < 2 * round_ns ? passed_ns : 2 * round_ns;
+        timeout_clock_ns += passed_ns < 2 * round_ns ? passed_ns : 2 * round_ns;
         before_ns = now_ns;
-        keeper_check(transport, silence_ns);
+        transport_check_connections(transport, timeout_clock_ns);
         uint64_t due_ns = links_step(transport, now_ns);
         listeners_resume(transport);
         if (due_ns > now_ns + round_ns) {
@@ -104,11 +104,11 @@ void *keeper_run(void *arg)
         }
 
         (void)pthread_mutex_lock(&transport->lock);
-        while (!transport->has_news && !transport->is_stopping &&
+        while (!transport->has_work && !transport->is_stopping &&
                io_now_mono_ns(transport->io) < due_ns) {
             transport_wait(transport, due_ns);
         }
-        transport->has_news = false;
+        transport->has_work = false;
         (void)pthread_mutex_unlock(&transport->lock);
     }
     return NULL;

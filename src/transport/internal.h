@@ -29,7 +29,7 @@ struct dial {
     struct stream_dialer dialer;
     bool is_done; /* This and the following fields are guarded by the transport's lock. */
     int error;
-    struct line line;
+    struct stream_socket socket;
 };
 
 enum link_state {
@@ -43,24 +43,25 @@ enum link_state {
 struct link {
     struct node_id node;
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
-    _Atomic bool is_gone;        /* The last attempt was refused. */
-    _Atomic bool has_greeted;    /* The peer has connected to us since this link was last open. */
+    _Atomic bool is_refused;     /* The last attempt was refused. */
+    _Atomic bool
+        has_peer_connected; /* The peer has connected to us since this link was last open. */
 
     /* Desired state. Written under the transport's lock. */
     _Atomic bool is_wanted;
     uint32_t generation; /* Incremented on each change. */
     struct address address_wanted;
-    struct transport_buffer *greeting;
+    struct transport_buffer *handshake;
 
     /* Actual state, owned by the housekeeper. */
     uint32_t generation_used;
     struct address address;
-    struct transport_buffer *greeting_used;
+    struct transport_buffer *handshake_used;
     enum link_state state;
     uint32_t url_next; /* Index of the next URL to try. */
     uint32_t failures; /* Consecutive failures. */
-    bool is_told;      /* on_trouble has reported these failures. */
-    bool is_late;      /* The attempt timed out. */
+    bool is_reported;  /* on_connect_failed has reported these failures. */
+    bool is_timed_out; /* The attempt timed out. */
     uint64_t due_ns;   /* Time of the next attempt, or the current one's deadline. */
     uint64_t opened_ns;
     struct dial dial;
@@ -95,18 +96,18 @@ struct transport {
     struct transport_limits limits;
     struct transport_callbacks callbacks;
     struct pool pool;
-    struct transport_buffer *beat;
+    struct transport_buffer *heartbeat;
     struct listener listeners[2]; /* For peers, for clients. */
     _Atomic(struct link *) links[EPOCH_NODES];
 
-    const struct stream_ops *carriers[2]; /* For peer connections, for client connections. */
+    const struct stream_ops *backends[2]; /* For peer connections, for client connections. */
     struct poller *poller;                /* NULL if only nng is used. */
-    pthread_t keeper;
+    pthread_t housekeeper;
     struct prng prng; /* Used only by the housekeeper. */
 
     pthread_mutex_t lock;
-    pthread_cond_t news; /* Wakes the housekeeper, transport_connect and transport_stop. */
-    bool has_news;       /* The housekeeper has work to do. */
+    pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
+    bool has_work;         /* The housekeeper has work to do. */
     _Atomic bool is_stopping;
     _Atomic bool
         is_starved;      /* A connection needs memory, so a buffer release wakes the housekeeper. */
@@ -133,7 +134,7 @@ struct transport {
 };
 
 /** Return the backend for connections of @kind. */
-const struct stream_ops *transport_carrier(const struct transport *transport,
+const struct stream_ops *transport_backend(const struct transport *transport,
                                            enum transport_kind kind);
 
 /** Wake the housekeeper. */
@@ -148,32 +149,32 @@ uint64_t transport_open(struct transport *transport, const struct connection_opt
 
 /** Decrement the count of connections of @kind. Called before on_closed, so that the callback sees
  * the freed capacity. */
-void transport_closed(struct transport *transport, enum transport_kind kind);
+void transport_uncount(struct transport *transport, enum transport_kind kind);
 
 /** Add @connection to the list for the next transport_flush. */
-void transport_list(struct transport *transport, struct connection *connection);
+void transport_defer_flush(struct transport *transport, struct connection *connection);
 
 /** Return the slot of the finalized @connection to the free list. */
-void transport_ended(struct transport *transport, struct connection *connection);
+void transport_free_slot(struct transport *transport, struct connection *connection);
 
 /** Wait for a wakeup or until @until_ns. The caller must hold the transport's lock. */
 void transport_wait(struct transport *transport, uint64_t until_ns);
 
 /** Start connecting to @url. The caller must call dial_end, even after an error. */
-MUST_CHECK enum pyr_err dial_begin(struct dial *dial,
+MUST_CHECK enum pyr_err dial_start(struct dial *dial,
                                    struct transport *transport,
                                    enum transport_kind kind,
                                    const char *url);
 
 /** Finish or abandon @dial and return its socket, whose ops is NULL on failure. Blocks; must not be
  * called on a backend thread. */
-struct line dial_end(struct dial *dial);
+struct stream_socket dial_end(struct dial *dial);
 
 /** Advance every peer link and return the next due time. Housekeeper only. */
 uint64_t links_step(struct transport *transport, uint64_t now_ns);
 
 /** Record that @node has connected to us, so that its link retries immediately. Thread-safe. */
-void link_greeted(struct transport *transport, struct node_id node);
+void link_on_peer_connected(struct transport *transport, struct node_id node);
 
 /** Abandon all connection attempts. The housekeeper must have exited. */
 void links_stop(struct transport *transport);
@@ -182,10 +183,10 @@ void links_stop(struct transport *transport);
 void links_free(struct transport *transport);
 
 /** Run the housekeeper thread. */
-void *keeper_run(void *arg);
+void *transport_housekeeper_run(void *arg);
 
 /** Call connection_check on every connection. */
-void keeper_check(struct transport *transport, uint64_t now_ns);
+void transport_check_connections(struct transport *transport, uint64_t now_ns);
 
 /** Close both listeners and wait for their callbacks to finish. */
 void listeners_close(struct transport *transport);

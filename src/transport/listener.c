@@ -17,11 +17,11 @@ static struct listener *listener_of(struct transport *transport, enum transport_
 }
 
 /* Backend callback: an accept has completed. */
-static void listener_on_accept(void *ctx, int error, struct line line)
+static void listener_on_accept(void *ctx, int error, struct stream_socket socket)
 {
     struct listener *listener = ctx;
     struct transport *transport = listener->transport;
-    ASSERT((error == 0) == (line.ops != NULL));
+    ASSERT((error == 0) == (socket.ops != NULL));
 
     if (error != 0) {
         atomic_store(&listener->is_stuck, true);
@@ -29,16 +29,16 @@ static void listener_on_accept(void *ctx, int error, struct line line)
     }
     stream_accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
-    struct connection_options options = {.kind = listener->kind, .line = line};
+    struct connection_options options = {.kind = listener->kind, .socket = socket};
     (void)transport_open(transport, &options);
 }
 
 /* Listen on the first of the address's URLs that works. */
-static enum pyr_err listener_begin(struct listener *listener, struct pyr_error *reterr)
+static enum pyr_err listener_start(struct listener *listener, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_ERR_IO;
 
-    listener->stream.ops = transport_carrier(listener->transport, listener->kind);
+    listener->stream.ops = transport_backend(listener->transport, listener->kind);
     listener->stream.poller = listener->transport->poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
@@ -66,14 +66,14 @@ enum pyr_err transport_listen(struct transport *transport,
                               struct pyr_error *reterr)
 {
     struct listener *listener = listener_of(transport, kind);
-    ASSERT(kind != TRANSPORT_PEER_IN || transport->callbacks.on_greeting);
+    ASSERT(kind != TRANSPORT_PEER_IN || transport->callbacks.on_handshake);
     ASSERT(!listener->is_open);
 
     listener->transport = transport;
     listener->kind = kind;
-    enum pyr_err err = address_read(address, &listener->address, reterr);
+    enum pyr_err err = address_parse(address, &listener->address, reterr);
     if (err == PYR_OK) {
-        err = listener_begin(listener, reterr);
+        err = listener_start(listener, reterr);
     }
     if (err == PYR_OK) {
         atomic_store(&listener->is_open, true);

@@ -50,7 +50,7 @@ static void deinit(struct stream *stream)
     stream->write_now = NULL;
 }
 
-static enum pyr_err open_line(struct stream *stream)
+static enum pyr_err open_socket(struct stream *stream)
 {
     if (stream->read) {
         return PYR_OK; /* Reused from an earlier connection. */
@@ -64,13 +64,13 @@ static enum pyr_err open_line(struct stream *stream)
     return PYR_OK;
 }
 
-static void address_text(const struct line *line, char *text, size_t text_bytes)
+static void address_text(const struct stream_socket *socket, char *text, size_t text_bytes)
 {
     char host[INET6_ADDRSTRLEN] = "";
     nng_sockaddr address = {.s_family = NNG_AF_UNSPEC};
 
     (void)snprintf(text, text_bytes, "local");
-    if (nng_stream_get_addr(line->nng, NNG_OPT_REMADDR, &address) != 0) {
+    if (nng_stream_get_addr(socket->nng, NNG_OPT_REMADDR, &address) != 0) {
         return;
     }
     if (address.s_family == NNG_AF_INET) {
@@ -103,13 +103,13 @@ static void read_some(struct stream *stream, const struct bytes_mut *spans, uint
         views[i] = (struct bytes){spans[i].data, spans[i].count};
     }
     spans_set(stream->read, views, span_count);
-    nng_stream_recv(stream->line.nng, stream->read);
+    nng_stream_recv(stream->stream_socket.nng, stream->read);
 }
 
 static void write_some(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
     spans_set(stream->write, spans, span_count);
-    nng_stream_send(stream->line.nng, stream->write);
+    nng_stream_send(stream->stream_socket.nng, stream->write);
 }
 
 static int write_now(struct stream *stream,
@@ -119,7 +119,7 @@ static int write_now(struct stream *stream,
 {
     nng_aio *aio = stream->write_now;
     spans_set(aio, spans, span_count);
-    nng_stream_send(stream->line.nng, aio);
+    nng_stream_send(stream->stream_socket.nng, aio);
     if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
         /* Nothing was written, since a partial write also completes. If the write completes
          * concurrently, canceling may change its result but not its byte count. */
@@ -131,9 +131,9 @@ static int write_now(struct stream *stream,
     return *ret_count > 0 || error == NNG_ECANCELED ? 0 : error;
 }
 
-static void close_line(struct stream *stream)
+static void close_socket(struct stream *stream)
 {
-    nng_stream_close(stream->line.nng);
+    nng_stream_close(stream->stream_socket.nng);
 }
 
 static void cancel(struct stream *stream)
@@ -142,19 +142,19 @@ static void cancel(struct stream *stream)
     nng_aio_cancel(stream->write);
 }
 
-static void free_line(const struct line *line)
+static void free_socket(const struct stream_socket *socket)
 {
-    ASSERT(line->nng);
+    ASSERT(socket->nng);
 
-    nng_stream_close(line->nng);
-    nng_stream_free(line->nng);
+    nng_stream_close(socket->nng);
+    nng_stream_free(socket->nng);
 }
 
 static void end(struct stream *stream)
 {
-    ASSERT(stream->line.ops == &nng_stream_ops);
+    ASSERT(stream->stream_socket.ops == &nng_stream_ops);
 
-    free_line(&stream->line);
+    free_socket(&stream->stream_socket);
 }
 
 static const char *error_text(int error)
@@ -177,21 +177,21 @@ static bool error_is_refusal(int error)
 /* -- Listening -- */
 
 /* Return the socket that @aio produced; its ops is NULL on failure. */
-static struct line line_of(nng_aio *aio)
+static struct stream_socket socket_of(nng_aio *aio)
 {
     if (nng_aio_result(aio) != 0) {
-        return (struct line){.ops = NULL};
+        return (struct stream_socket){.ops = NULL};
     }
     struct nng_stream *nng = nng_aio_get_output(aio, 0);
     ASSERT(nng);
-    return (struct line){.ops = &nng_stream_ops, .nng = nng};
+    return (struct stream_socket){.ops = &nng_stream_ops, .nng = nng};
 }
 
 static void listener_accepted(void *arg)
 {
     struct stream_listener *listener = arg;
     int error = nng_aio_result(listener->accept);
-    listener->on_accept(listener->ctx, error, line_of(listener->accept));
+    listener->on_accept(listener->ctx, error, socket_of(listener->accept));
 }
 
 static void listener_close(struct stream_listener *listener)
@@ -254,7 +254,7 @@ static void dialer_dialed(void *arg)
 {
     struct stream_dialer *dialer = arg;
     int error = nng_aio_result(dialer->dial);
-    dialer->on_dialed(dialer->ctx, error, line_of(dialer->dial));
+    dialer->on_dialed(dialer->ctx, error, socket_of(dialer->dial));
 }
 
 static void dialer_abort(struct stream_dialer *dialer)
@@ -292,16 +292,16 @@ static enum pyr_err dial(struct stream_dialer *dialer, const char *url)
 }
 
 const struct stream_ops nng_stream_ops = {
-    .open = open_line,
+    .open = open_socket,
     .deinit = deinit,
     .address = address_text,
     .read = read_some,
     .write = write_some,
     .write_now = write_now,
-    .close = close_line,
+    .close = close_socket,
     .cancel = cancel,
     .end = end,
-    .free = free_line,
+    .free = free_socket,
     .error_text = error_text,
     .error_is_refusal = error_is_refusal,
     .listen = listen_at,

@@ -22,7 +22,7 @@
 #include "transport/internal.h"
 
 /* Polling interval when nothing is due. */
-#define LINK_LOOK_NS (1000 * NS_PER_MS)
+#define LINK_POLL_NS (1000 * NS_PER_MS)
 
 #define RETRY_DOUBLINGS_MAX 16
 
@@ -37,43 +37,43 @@ static struct link *link_of(struct transport *transport, struct node_id node)
 /* -- One attempt -- */
 
 /* Backend callback: the attempt has completed. */
-static void dial_on_dialed(void *ctx, int error, struct line line)
+static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
 {
     struct dial *dial = ctx;
     struct transport *transport = dial->transport;
-    ASSERT((error == 0) == (line.ops != NULL));
+    ASSERT((error == 0) == (socket.ops != NULL));
     ASSERT(!dial->is_done);
 
     (void)pthread_mutex_lock(&transport->lock);
     dial->is_done = true;
     dial->error = error;
-    dial->line = line;
-    transport->has_news = true;
-    (void)pthread_cond_broadcast(&transport->news);
+    dial->socket = socket;
+    transport->has_work = true;
+    (void)pthread_cond_broadcast(&transport->wakeup);
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
-enum pyr_err dial_begin(struct dial *dial,
+enum pyr_err dial_start(struct dial *dial,
                         struct transport *transport,
                         enum transport_kind kind,
                         const char *url)
 {
     *dial = (struct dial){
         .transport = transport,
-        .dialer = {.ops = transport_carrier(transport, kind),
+        .dialer = {.ops = transport_backend(transport, kind),
                    .on_dialed = dial_on_dialed,
                    .ctx = dial},
     };
     return stream_dial(&dial->dialer, url);
 }
 
-struct line dial_end(struct dial *dial)
+struct stream_socket dial_end(struct dial *dial)
 {
     stream_dialer_close(&dial->dialer);
-    struct line line = dial->line;
-    ASSERT(!line.ops || dial->is_done);
-    dial->line.ops = NULL;
-    return line;
+    struct stream_socket socket = dial->socket;
+    ASSERT(!socket.ops || dial->is_done);
+    dial->socket.ops = NULL;
+    return socket;
 }
 
 /* -- Housekeeper work -- */
@@ -94,7 +94,7 @@ static void link_back_off(struct transport *transport, struct link *link, uint64
 }
 
 /* Report a connection failure, once per outage. */
-static void link_tell(struct transport *transport, struct link *link, const char *reason)
+static void link_report_failure(struct transport *transport, struct link *link, const char *reason)
 {
     const struct transport_callbacks *callbacks = &transport->callbacks;
     struct transport_from from = {
@@ -103,10 +103,10 @@ static void link_tell(struct transport *transport, struct link *link, const char
         .address = link->address.text,
     };
 
-    if (!link->is_told && callbacks->on_trouble) {
-        callbacks->on_trouble(callbacks->ctx, &from, reason);
+    if (!link->is_reported && callbacks->on_connect_failed) {
+        callbacks->on_connect_failed(callbacks->ctx, &from, reason);
     }
-    link->is_told = true;
+    link->is_reported = true;
 }
 
 /* Handle a failed attempt: try the next URL, or back off. */
@@ -125,7 +125,7 @@ static void link_failed(struct transport *transport,
     }
     link->url_next = 0;
     (void)atomic_fetch_add(&link->counters.failures, 1);
-    link_tell(transport, link, reason);
+    link_report_failure(transport, link, reason);
     link_back_off(transport, link, now_ns);
 }
 
@@ -134,10 +134,10 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
     ASSERT(link->state == LINK_WAITING); /* KEEP-1 */
 
     link->state = LINK_DIALING;
-    link->is_late = false;
+    link->is_timed_out = false;
     link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
     enum pyr_err err =
-        dial_begin(&link->dial, transport, TRANSPORT_PEER_OUT, link->address.urls[link->url_next]);
+        dial_start(&link->dial, transport, TRANSPORT_PEER_OUT, link->address.urls[link->url_next]);
     if (err != PYR_OK) {
         (void)dial_end(&link->dial);
         link_failed(transport, link, err_text(err), now_ns);
@@ -150,11 +150,12 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     ASSERT(link->dial.is_done);
 
     const struct stream_ops *ops = link->dial.dialer.ops;
-    struct line line = dial_end(&link->dial);
-    if (!line.ops) {
-        atomic_store(&link->is_gone, !link->is_late && ops->error_is_refusal(link->dial.error));
+    struct stream_socket socket = dial_end(&link->dial);
+    if (!socket.ops) {
+        atomic_store(&link->is_refused,
+                     !link->is_timed_out && ops->error_is_refusal(link->dial.error));
         const char *reason =
-            link->is_late ? "connection timed out" : ops->error_text(link->dial.error);
+            link->is_timed_out ? "connection timed out" : ops->error_text(link->dial.error);
         link_failed(transport, link, reason, now_ns);
         return;
     }
@@ -162,14 +163,14 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
         .kind = TRANSPORT_PEER_OUT,
         .node = link->node,
         .link = link,
-        .line = line,
-        .greeting = link->greeting_used,
+        .socket = socket,
+        .handshake = link->handshake_used,
     };
-    atomic_store(&link->is_gone, false);
-    atomic_store(&link->has_greeted, false);
+    atomic_store(&link->is_refused, false);
+    atomic_store(&link->has_peer_connected, false);
     link->state = LINK_OPEN;
     link->opened_ns = now_ns;
-    link->is_told = false;
+    link->is_reported = false;
     (void)atomic_fetch_add(&link->counters.opens, 1);
     if (transport_open(transport, &options) == 0) {
         link_failed(transport, link, "too many connections", now_ns);
@@ -179,18 +180,18 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
 /* Adopt the desired address and handshake. No attempt may be in progress. */
 static void link_refresh(struct transport *transport, struct link *link)
 {
-    struct transport_buffer *before = link->greeting_used;
+    struct transport_buffer *before = link->handshake_used;
     ASSERT(link->state == LINK_WAITING);
 
     (void)pthread_mutex_lock(&transport->lock);
     link->generation_used = link->generation;
     link->address = link->address_wanted;
-    link->greeting_used = link->greeting ? transport_buffer_retain(link->greeting) : NULL;
+    link->handshake_used = link->handshake ? transport_buffer_retain(link->handshake) : NULL;
     (void)pthread_mutex_unlock(&transport->lock);
     transport_buffer_release(before);
     link->url_next = 0;
     link->failures = 0;
-    link->is_told = false;
+    link->is_reported = false;
     link->due_ns = 0;
 }
 
@@ -207,7 +208,7 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
         if (is_changed) {
             link_refresh(transport, link);
         }
-        link->due_ns = atomic_exchange(&link->has_greeted, false) ? now_ns : link->due_ns;
+        link->due_ns = atomic_exchange(&link->has_peer_connected, false) ? now_ns : link->due_ns;
         if (link->is_wanted && now_ns >= link->due_ns) {
             link_dial(transport, link, now_ns);
         }
@@ -216,7 +217,7 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
         if (is_done) {
             link_dialed(transport, link, now_ns);
         } else if (is_changed || now_ns >= link->due_ns) {
-            link->is_late = true;
+            link->is_timed_out = true;
             stream_dialer_abort(&link->dial.dialer);
             link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
         }
@@ -237,7 +238,7 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
 
 uint64_t links_step(struct transport *transport, uint64_t now_ns)
 {
-    uint64_t due_ns = now_ns + LINK_LOOK_NS;
+    uint64_t due_ns = now_ns + LINK_POLL_NS;
 
     for (uint32_t i = 0; i < EPOCH_NODES; i++) {
         struct link *link = atomic_load(&transport->links[i]);
@@ -254,13 +255,13 @@ uint64_t links_step(struct transport *transport, uint64_t now_ns)
     return due_ns;
 }
 
-void link_greeted(struct transport *transport, struct node_id node)
+void link_on_peer_connected(struct transport *transport, struct node_id node)
 {
     struct link *link = link_of(transport, node);
     ASSERT(!link || link->node.value == node.value);
 
     if (link) {
-        atomic_store(&link->has_greeted, true);
+        atomic_store(&link->has_peer_connected, true);
         transport_wake(transport);
     }
 }
@@ -274,9 +275,9 @@ void links_stop(struct transport *transport)
         if (!link || link->state != LINK_DIALING) {
             continue;
         }
-        struct line line = dial_end(&link->dial);
-        if (line.ops) {
-            line_free(line);
+        struct stream_socket socket = dial_end(&link->dial);
+        if (socket.ops) {
+            stream_socket_free(socket);
         }
     }
 }
@@ -287,8 +288,8 @@ void links_free(struct transport *transport)
         struct link *link = transport->links[i];
         if (link) {
             ASSERT(link->connection == 0);
-            transport_buffer_release(link->greeting);
-            transport_buffer_release(link->greeting_used);
+            transport_buffer_release(link->handshake);
+            transport_buffer_release(link->handshake_used);
             io_free(transport->io, link);
         }
     }
@@ -297,7 +298,7 @@ void links_free(struct transport *transport)
 /* -- Peer API -- */
 
 /* Find or create the link of @node, under the lock. Return NULL if out of memory. */
-static struct link *link_make(struct transport *transport, struct node_id node)
+static struct link *link_find_or_create(struct transport *transport, struct node_id node)
 {
     struct link *link = link_of(transport, node);
     if (!link) {
@@ -313,18 +314,18 @@ static struct link *link_make(struct transport *transport, struct node_id node)
 enum pyr_err transport_peer_add(struct transport *transport,
                                 struct node_id node,
                                 const char *address,
-                                struct transport_buffer *greeting,
+                                struct transport_buffer *handshake,
                                 struct pyr_error *reterr)
 {
     struct address wanted;
-    enum pyr_err err = address_read(address, &wanted, reterr);
+    enum pyr_err err = address_parse(address, &wanted, reterr);
 
     if (err != PYR_OK) {
         return err;
     }
 
     (void)pthread_mutex_lock(&transport->lock);
-    struct link *link = link_make(transport, node);
+    struct link *link = link_find_or_create(transport, node);
     if (!link) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
     } else if (link->is_wanted) {
@@ -332,7 +333,7 @@ enum pyr_err transport_peer_add(struct transport *transport,
                       link->address_wanted.text);
     } else {
         link->address_wanted = wanted;
-        link->greeting = transport_buffer_retain(greeting);
+        link->handshake = transport_buffer_retain(handshake);
         link->generation++;
         link->is_wanted = true;
     }
@@ -345,18 +346,18 @@ enum pyr_err transport_peer_add(struct transport *transport,
 
 void transport_peer_remove(struct transport *transport, struct node_id node)
 {
-    struct transport_buffer *greeting = NULL;
+    struct transport_buffer *handshake = NULL;
 
     (void)pthread_mutex_lock(&transport->lock);
     struct link *link = link_of(transport, node);
     if (link && link->is_wanted) {
         link->is_wanted = false;
         link->generation++;
-        greeting = link->greeting;
-        link->greeting = NULL;
+        handshake = link->handshake;
+        link->handshake = NULL;
     }
     (void)pthread_mutex_unlock(&transport->lock);
-    transport_buffer_release(greeting);
+    transport_buffer_release(handshake);
     transport_wake(transport);
 }
 
@@ -364,7 +365,7 @@ static enum pyr_err link_send(struct transport *transport,
                               struct node_id node,
                               enum transport_priority priority,
                               struct transport_buffer *frame,
-                              bool may_wait)
+                              bool may_defer)
 {
     struct link *link = link_of(transport, node);
     if (!link || !link->is_wanted) {
@@ -374,7 +375,7 @@ static enum pyr_err link_send(struct transport *transport,
     uint64_t id = atomic_load(&link->connection);
     enum pyr_err err = PYR_ERR_CLOSED;
     if (id != 0) {
-        err = connection_send(transport_find(transport, id), id, priority, frame, may_wait);
+        err = connection_send(transport_find(transport, id), id, priority, frame, may_defer);
     }
     if (err != PYR_OK) {
         (void)atomic_fetch_add_explicit(&link->counters.refused, 1, memory_order_relaxed);
@@ -390,10 +391,10 @@ enum pyr_err transport_send(struct transport *transport,
     return link_send(transport, node, priority, frame, false);
 }
 
-enum pyr_err transport_send_soon(struct transport *transport,
-                                 struct node_id node,
-                                 enum transport_priority priority,
-                                 struct transport_buffer *frame)
+enum pyr_err transport_send_deferred(struct transport *transport,
+                                     struct node_id node,
+                                     enum transport_priority priority,
+                                     struct transport_buffer *frame)
 {
     return link_send(transport, node, priority, frame, true);
 }
@@ -403,12 +404,12 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node)
     const struct link *link = link_of(transport, node);
     ASSERT(!link || link->node.value == node.value);
 
-    return link && link->is_wanted && atomic_load(&link->is_gone);
+    return link && link->is_wanted && atomic_load(&link->is_refused);
 }
 
-bool transport_peer_count(struct transport *transport,
-                          struct node_id node,
-                          struct transport_peer_counters *ret_counters)
+bool transport_read_peer_counters(struct transport *transport,
+                                  struct node_id node,
+                                  struct transport_peer_counters *ret_counters)
 {
     struct link *link = link_of(transport, node);
 
@@ -439,7 +440,7 @@ static enum pyr_err connect_once(struct transport *transport,
                                  struct pyr_error *reterr)
 {
     struct dial dial;
-    enum pyr_err err = dial_begin(&dial, transport, TRANSPORT_SERVER, url);
+    enum pyr_err err = dial_start(&dial, transport, TRANSPORT_SERVER, url);
 
     if (err != PYR_OK) {
         (void)dial_end(&dial);
@@ -450,15 +451,16 @@ static enum pyr_err connect_once(struct transport *transport,
     while (!dial.is_done && !transport->is_stopping && io_now_mono_ns(transport->io) < until_ns) {
         transport_wait(transport, until_ns);
     }
-    bool is_late = !dial.is_done;
+    bool is_timed_out = !dial.is_done;
     (void)pthread_mutex_unlock(&transport->lock);
 
-    struct line line = dial_end(&dial);
-    if (!line.ops) {
-        return is_late ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
-                       : err_set(reterr, PYR_ERR_IO, "%s", dial.dialer.ops->error_text(dial.error));
+    struct stream_socket socket = dial_end(&dial);
+    if (!socket.ops) {
+        return is_timed_out
+                   ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
+                   : err_set(reterr, PYR_ERR_IO, "%s", dial.dialer.ops->error_text(dial.error));
     }
-    struct connection_options options = {.kind = TRANSPORT_SERVER, .line = line};
+    struct connection_options options = {.kind = TRANSPORT_SERVER, .socket = socket};
     uint64_t id = transport_open(transport, &options);
     if (id == 0) {
         return err_set(reterr, PYR_ERR_BUSY, "too many connections");
@@ -474,7 +476,7 @@ enum pyr_err transport_connect(struct transport *transport,
                                struct pyr_error *reterr)
 {
     struct address server;
-    enum pyr_err err = address_read(address, &server, reterr);
+    enum pyr_err err = address_parse(address, &server, reterr);
 
     if (err != PYR_OK) {
         return err;
@@ -493,7 +495,7 @@ enum pyr_err transport_connect(struct transport *transport,
     }
     (void)pthread_mutex_lock(&transport->lock);
     transport->connecting--;
-    (void)pthread_cond_broadcast(&transport->news);
+    (void)pthread_cond_broadcast(&transport->wakeup);
     (void)pthread_mutex_unlock(&transport->lock);
     return err;
 }

@@ -13,11 +13,11 @@
 #include "io/io.h"
 #include "io/system.h"
 
-/* Bits of watch.state. The ready bits are the values of enum watch_what; the wanted bits are the
+/* Bits of watch.state. The ready bits are the values of enum watch_direction; the wanted bits are the
  * same, shifted left. */
 #define READY_MASK UINT32_C(0x03)
 #define WANT_SHIFT 2
-#define ENDED      UINT32_C(0x10) /* The peer hung up; a read will report it. */
+#define HUNG_UP    UINT32_C(0x10) /* The peer hung up; a read will report it. */
 #define BUSY       UINT32_C(0x20)
 #define STOPPED    UINT32_C(0x40) /* `ready` must no longer be called. */
 
@@ -33,9 +33,9 @@ struct poller {
     _Atomic bool is_asleep; /* Asleep or about to be, so a kick must write the eventfd. */
     _Atomic(struct watch *) kicked;
 
-    pthread_mutex_t lock; /* Held during poller_turn. Guards the fields below. */
+    pthread_mutex_t lock; /* Held during poller_poll_once. Guards the fields below. */
     pthread_cond_t returned;
-    _Atomic bool is_lent;
+    _Atomic bool is_borrowed;
 };
 
 /* -- Kicks -- */
@@ -84,7 +84,7 @@ static uint32_t watch_next(struct watch *watch)
 }
 
 /* Add @edges to the ready bits, and run the operations that are wanted and ready. */
-static void watch_turn(struct watch *watch, uint32_t edges)
+static void watch_dispatch(struct watch *watch, uint32_t edges)
 {
     if ((atomic_fetch_or(&watch->state, edges | BUSY) & BUSY) != 0) {
         return; /* POLL-1: the busy thread sees the edges before it leaves. */
@@ -94,7 +94,7 @@ static void watch_turn(struct watch *watch, uint32_t edges)
         if (due == 0) {
             return;
         }
-        enum watch_what what = (due & WATCH_OUT) != 0 ? WATCH_OUT : WATCH_IN;
+        enum watch_direction what = (due & WATCH_OUT) != 0 ? WATCH_OUT : WATCH_IN;
         (void)atomic_fetch_and(&watch->state, ~((uint32_t)what << WANT_SHIFT));
         watch->ready(watch, what);
     }
@@ -103,29 +103,32 @@ static void watch_turn(struct watch *watch, uint32_t edges)
     watch_kick(watch);
 }
 
-void watch_want(struct watch *watch, enum watch_what what)
+void watch_want(struct watch *watch, enum watch_direction direction)
 {
-    uint32_t before = atomic_fetch_or(&watch->state, (uint32_t)what << WANT_SHIFT);
-    ASSERT((before & ((uint32_t)what << WANT_SHIFT)) == 0);
+    uint32_t before = atomic_fetch_or(&watch->state, (uint32_t)direction << WANT_SHIFT);
+    ASSERT((before & ((uint32_t)direction << WANT_SHIFT)) == 0);
 
-    if ((before & what) != 0 && (before & BUSY) == 0) {
+    if ((before & direction) != 0 && (before & BUSY) == 0) {
         watch_kick(watch);
     }
 }
 
-uint32_t watch_try(struct watch *watch, enum watch_what what)
+uint32_t watch_try(struct watch *watch, enum watch_direction direction)
 {
-    uint32_t gone = what == WATCH_IN ? WATCH_IN | ENDED : WATCH_OUT;
+    uint32_t gone = direction == WATCH_IN ? WATCH_IN | HUNG_UP : WATCH_OUT;
 
     return atomic_fetch_and(&watch->state, ~gone);
 }
 
-void watch_tried(struct watch *watch, enum watch_what what, uint32_t word, bool is_all)
+void watch_tried(struct watch *watch,
+                 enum watch_direction direction,
+                 uint32_t previous_state,
+                 bool is_all)
 {
-    uint32_t ended = what == WATCH_IN ? word & ENDED : 0;
+    uint32_t ended = direction == WATCH_IN ? previous_state & HUNG_UP : 0;
 
     if (is_all || ended != 0) {
-        (void)atomic_fetch_or(&watch->state, (uint32_t)what | ended);
+        (void)atomic_fetch_or(&watch->state, (uint32_t)direction | ended);
     }
 }
 
@@ -179,13 +182,13 @@ static uint32_t edges_of(uint32_t events)
         edges |= WATCH_OUT;
     }
     if ((events & (EPOLLRDHUP | EPOLLHUP | EPOLLERR)) != 0) {
-        edges |= ENDED;
+        edges |= HUNG_UP;
     }
     return edges;
 }
 
 /* Serve the watches queued so far. */
-static void poller_take_kicks(struct poller *poller)
+static void poller_serve_kicks(struct poller *poller)
 {
     struct watch *watch = atomic_exchange(&poller->kicked, NULL);
 
@@ -193,7 +196,7 @@ static void poller_take_kicks(struct poller *poller)
         struct watch *next = watch->kicked_next;
         ASSERT(watch->is_kicked);
         atomic_store(&watch->is_kicked, false);
-        watch_turn(watch, 0);
+        watch_dispatch(watch, 0);
         watch = next;
     }
 }
@@ -203,7 +206,7 @@ static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, b
 {
     atomic_store(&poller->is_asleep, true);
     bool is_awake = !may_sleep || atomic_load(&poller->kicked) ||
-                    atomic_load(&poller->is_stopping) || atomic_load(&poller->is_lent);
+                    atomic_load(&poller->is_stopping) || atomic_load(&poller->is_borrowed);
     int count = epoll_wait(poller->epoll, events, POLLER_EVENTS_MAX, is_awake ? 0 : -1);
     atomic_store(&poller->is_asleep, false);
     ASSERT(count >= 0 || errno == EINTR);
@@ -217,16 +220,16 @@ static void poller_serve(struct poller *poller, bool may_sleep)
     ASSERT(count <= POLLER_EVENTS_MAX);
 
     for (uint32_t i = 0; i < count; i++) {
-        watch_turn(events[i].data.ptr, edges_of(events[i].events));
+        watch_dispatch(events[i].data.ptr, edges_of(events[i].events));
     }
-    poller_take_kicks(poller);
+    poller_serve_kicks(poller);
 }
 
 /* Sleep while another thread does the polling. */
-static void poller_rest(struct poller *poller)
+static void poller_park(struct poller *poller)
 {
     (void)pthread_mutex_lock(&poller->lock);
-    while (poller->is_lent) {
+    while (poller->is_borrowed) {
         (void)pthread_cond_wait(&poller->returned, &poller->lock);
     }
     (void)pthread_mutex_unlock(&poller->lock);
@@ -237,8 +240,8 @@ static void *poller_run(void *arg)
     struct poller *poller = arg;
 
     while (!atomic_load(&poller->is_stopping)) {
-        if (atomic_load(&poller->is_lent)) {
-            poller_rest(poller);
+        if (atomic_load(&poller->is_borrowed)) {
+            poller_park(poller);
         }
         poller_serve(poller, true);
     }
@@ -249,20 +252,20 @@ static void *poller_run(void *arg)
 
 int poller_borrow(struct poller *poller)
 {
-    ASSERT(!poller->is_lent);
+    ASSERT(!poller->is_borrowed);
 
-    atomic_store(&poller->is_lent, true);
+    atomic_store(&poller->is_borrowed, true);
     poller_wake(poller);
     return poller->epoll;
 }
 
-bool poller_turn(struct poller *poller)
+bool poller_poll_once(struct poller *poller)
 {
     ASSERT(poller->epoll >= 0);
 
     (void)pthread_mutex_lock(&poller->lock);
-    bool is_lent = poller->is_lent;
-    if (is_lent) {
+    bool is_borrowed = poller->is_borrowed;
+    if (is_borrowed) {
         poller_serve(poller, false);
         atomic_store(&poller->is_asleep, true); /* From here on, a kick wakes the borrower. */
         if (atomic_load(&poller->kicked)) {
@@ -270,13 +273,13 @@ bool poller_turn(struct poller *poller)
         }
     }
     (void)pthread_mutex_unlock(&poller->lock);
-    return is_lent;
+    return is_borrowed;
 }
 
 void poller_return(struct poller *poller)
 {
     (void)pthread_mutex_lock(&poller->lock);
-    poller->is_lent = false;
+    poller->is_borrowed = false;
     (void)pthread_cond_signal(&poller->returned);
     (void)pthread_mutex_unlock(&poller->lock);
 }

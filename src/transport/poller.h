@@ -14,7 +14,7 @@
  * the watch on a list.
  *
  * Another thread can take over the polling (poller_borrow): it waits for the epoll descriptor to
- * become readable and calls poller_turn. The poller's own thread sleeps until the transport stops.
+ * become readable and calls poller_poll_once. The poller's own thread sleeps until the transport stops.
  *
  * Invariants:
  *   POLL-1  a watch's `ready` callback never runs on two threads at once
@@ -36,7 +36,7 @@ struct io;
 struct poller;
 
 /* The direction of an operation. */
-enum watch_what {
+enum watch_direction {
     WATCH_IN = 1,  /* Reading, or accepting. */
     WATCH_OUT = 2, /* Writing. */
 };
@@ -45,7 +45,7 @@ struct watch {
     struct poller *poller;
     int fd;
     /* Perform the wanted operation. Call watch_want again to continue. */
-    void (*ready)(struct watch *watch, enum watch_what what);
+    void (*ready)(struct watch *watch, enum watch_direction direction);
 
     _Atomic uint32_t state;
     _Atomic bool is_kicked;
@@ -63,15 +63,15 @@ void poller_stop(struct poller *poller);
 /** Free the stopped @poller (NULL does nothing). */
 void poller_destroy(struct poller *poller);
 
-/** Take over polling from the poller's thread. Call poller_turn whenever the returned descriptor is
+/** Take over polling from the poller's thread. Call poller_poll_once whenever the returned descriptor is
  * readable. */
 int poller_borrow(struct poller *poller);
 
 /** Handle pending events without blocking. Return false if the poller's thread has taken over
  * again. Borrower only. */
-bool poller_turn(struct poller *poller);
+bool poller_poll_once(struct poller *poller);
 
-/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running poller_turn,
+/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running poller_poll_once,
  * so it must not be called from `ready`. */
 void poller_return(struct poller *poller);
 
@@ -85,15 +85,18 @@ void watch_close(struct watch *watch);
  * running. Must not be called on the poller's thread. */
 void watch_stop(struct watch *watch);
 
-/** Request one call of `ready` when @what is possible. Thread-safe; does not block. */
-void watch_want(struct watch *watch, enum watch_what what);
+/** Request one call of `ready` when @direction is possible. Thread-safe; does not block. */
+void watch_want(struct watch *watch, enum watch_direction direction);
 
-/** Clear the ready bit before attempting @what, so that a new edge is not lost. Return the previous
+/** Clear the ready bit before attempting @direction, so that a new edge is not lost. Return the previous
  * state for watch_tried. */
-uint32_t watch_try(struct watch *watch, enum watch_what what);
+uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
 /** Restore the ready bit after an attempt that did not block, if it transferred everything
- * (@is_all) or @word shows a hangup. */
-void watch_tried(struct watch *watch, enum watch_what what, uint32_t word, bool is_all);
+ * (@is_all) or @previous_state shows a hangup. */
+void watch_tried(struct watch *watch,
+                 enum watch_direction direction,
+                 uint32_t previous_state,
+                 bool is_all);
 
 #endif /* TRANSPORT_POLLER_H */

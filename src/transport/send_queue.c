@@ -8,86 +8,86 @@
 #include "io/io.h"
 #include "transport/buffer_pool.h"
 
-#define QUEUE_ROOM_FIRST 16
+#define RING_CAPACITY_INITIAL 16
 
-ASSERT_STATIC(TRANSPORT_BULK + 1 == OUTBOX_PRIORITIES, "each priority has its queue");
+ASSERT_STATIC(TRANSPORT_BULK + 1 == SEND_QUEUE_PRIORITIES, "each priority has its queue");
 ASSERT_STATIC(TRANSPORT_SMALL_BYTES < TRANSPORT_GATHER_BYTES, "several small frames are gathered");
 
 /* -- The ring -- */
 
-static struct transport_buffer **queue_place(const struct outbox_queue *queue, uint32_t index)
+static struct transport_buffer **ring_slot(const struct send_ring *queue, uint32_t index)
 {
-    ASSERT(queue->room > 0);
-    return &queue->frames[(queue->head + index) & (queue->room - 1)];
+    ASSERT(queue->capacity > 0);
+    return &queue->frames[(queue->head + index) & (queue->capacity - 1)];
 }
 
 /* Ensure space for one more frame. Return false if out of memory or at the frame limit. */
-static bool queue_grow(struct outbox_queue *queue, struct io *io)
+static bool ring_grow(struct send_ring *queue, struct io *io)
 {
-    ASSERT(queue->count <= queue->room);
+    ASSERT(queue->count <= queue->capacity);
 
-    if (queue->count < queue->room) {
+    if (queue->count < queue->capacity) {
         return true;
     }
-    if (queue->room >= TRANSPORT_PENDING_FRAMES_MAX) {
+    if (queue->capacity >= TRANSPORT_PENDING_FRAMES_MAX) {
         return false;
     }
-    uint32_t room = queue->room == 0 ? QUEUE_ROOM_FIRST : 2 * queue->room;
-    struct transport_buffer **frames = io_alloc(io, room * sizeof(void *), _Alignof(void *));
+    uint32_t capacity = queue->capacity == 0 ? RING_CAPACITY_INITIAL : 2 * queue->capacity;
+    struct transport_buffer **frames = io_alloc(io, capacity * sizeof(void *), _Alignof(void *));
     if (!frames) {
         return false;
     }
     for (uint32_t i = 0; i < queue->count; i++) {
-        frames[i] = *queue_place(queue, i);
+        frames[i] = *ring_slot(queue, i);
     }
     io_free(io, queue->frames);
-    *queue = (struct outbox_queue){.frames = frames, .room = room, .count = queue->count};
+    *queue = (struct send_ring){.frames = frames, .capacity = capacity, .count = queue->count};
     return true;
 }
 
 /* -- Queueing -- */
 
-void outbox_deinit(struct outbox *outbox, struct io *io)
+void send_queue_deinit(struct send_queue *send_queue, struct io *io)
 {
-    ASSERT(outbox->count == 0);
+    ASSERT(send_queue->count == 0);
 
-    for (uint32_t i = 0; i < OUTBOX_PRIORITIES; i++) {
-        io_free(io, outbox->queues[i].frames);
-        outbox->queues[i] = (struct outbox_queue){.frames = NULL};
+    for (uint32_t i = 0; i < SEND_QUEUE_PRIORITIES; i++) {
+        io_free(io, send_queue->queues[i].frames);
+        send_queue->queues[i] = (struct send_ring){.frames = NULL};
     }
 }
 
-enum pyr_err outbox_push(struct outbox *outbox,
-                         struct io *io,
-                         enum transport_priority priority,
-                         struct transport_buffer *frame,
-                         uint64_t bytes_busy,
-                         uint64_t bytes_max)
+enum pyr_err send_queue_push(struct send_queue *send_queue,
+                             struct io *io,
+                             enum transport_priority priority,
+                             struct transport_buffer *frame,
+                             uint64_t bytes_in_flight,
+                             uint64_t bytes_max)
 {
-    ASSERT((uint32_t)priority < OUTBOX_PRIORITIES);
+    ASSERT((uint32_t)priority < SEND_QUEUE_PRIORITIES);
 
     /* OUT-2. The lowest priority has no extra share. */
     uint64_t extra = bytes_max / TRANSPORT_PENDING_SHARE * (TRANSPORT_BULK - (uint32_t)priority);
-    uint64_t waiting = outbox->bytes + bytes_busy;
+    uint64_t waiting = send_queue->bytes + bytes_in_flight;
     if (waiting > 0 && waiting + frame->count > bytes_max + extra) {
         return PYR_ERR_BUSY;
     }
-    struct outbox_queue *queue = &outbox->queues[priority];
-    if (!queue_grow(queue, io)) {
+    struct send_ring *queue = &send_queue->queues[priority];
+    if (!ring_grow(queue, io)) {
         return PYR_ERR_BUSY;
     }
 
-    *queue_place(queue, queue->count) = transport_buffer_retain(frame);
+    *ring_slot(queue, queue->count) = transport_buffer_retain(frame);
     queue->count++;
-    outbox->count++;
-    outbox->bytes += frame->count;
+    send_queue->count++;
+    send_queue->bytes += frame->count;
     return PYR_OK;
 }
 
 /* Return the nonempty queue with the highest priority, or NULL. */
-static struct outbox_queue *outbox_next(struct outbox *outbox)
+static struct send_ring *send_queue_next(struct send_queue *outbox)
 {
-    for (uint32_t i = 0; i < OUTBOX_PRIORITIES; i++) {
+    for (uint32_t i = 0; i < SEND_QUEUE_PRIORITIES; i++) {
         if (outbox->queues[i].count > 0) {
             return &outbox->queues[i];
         }
@@ -95,11 +95,11 @@ static struct outbox_queue *outbox_next(struct outbox *outbox)
     return NULL;
 }
 
-static struct transport_buffer *outbox_pop(struct outbox *outbox, struct outbox_queue *queue)
+static struct transport_buffer *send_queue_pop(struct send_queue *outbox, struct send_ring *queue)
 {
     ASSERT(queue->count > 0);
 
-    struct transport_buffer *frame = *queue_place(queue, 0);
+    struct transport_buffer *frame = *ring_slot(queue, 0);
     queue->head++;
     queue->count--;
     outbox->count--;
@@ -107,14 +107,14 @@ static struct transport_buffer *outbox_pop(struct outbox *outbox, struct outbox_
     return frame;
 }
 
-bool outbox_is_batch(const struct outbox *outbox)
+bool send_queue_has_full_write(const struct send_queue *send_queue)
 {
-    ASSERT(outbox->count > 0 || outbox->bytes == 0);
+    ASSERT(send_queue->count > 0 || send_queue->bytes == 0);
 
-    return outbox->count >= BATCH_FRAMES_MAX || outbox->bytes >= TRANSPORT_GATHER_BYTES;
+    return send_queue->count >= BATCH_FRAMES_MAX || send_queue->bytes >= TRANSPORT_GATHER_BYTES;
 }
 
-uint64_t outbox_fill(struct outbox *outbox, struct batch *batch)
+uint64_t send_queue_fill(struct send_queue *send_queue, struct batch *batch)
 {
     ASSERT(batch->frame_next == batch->frame_count);
     ASSERT(batch->span_next == batch->span_count);
@@ -122,12 +122,12 @@ uint64_t outbox_fill(struct outbox *outbox, struct batch *batch)
     uint64_t bytes = 0;
     batch->frame_next = 0;
     batch->frame_count = 0;
-    struct outbox_queue *queue = outbox_next(outbox);
+    struct send_ring *queue = send_queue_next(send_queue);
     while (queue && batch->frame_count < BATCH_FRAMES_MAX && bytes < TRANSPORT_WRITE_BYTES) {
-        struct transport_buffer *frame = outbox_pop(outbox, queue);
+        struct transport_buffer *frame = send_queue_pop(send_queue, queue);
         batch->frames[batch->frame_count++] = frame;
         bytes += frame->count;
-        queue = outbox_next(outbox);
+        queue = send_queue_next(send_queue);
     }
     return bytes;
 }
@@ -168,7 +168,7 @@ static struct bytes batch_gather(struct batch *batch,
     return (struct bytes){gather->data, bytes};
 }
 
-bool batch_pack(struct batch *batch, struct pool *pool)
+bool batch_build_spans(struct batch *batch, struct pool *pool)
 {
     ASSERT(batch->span_next == batch->span_count);
 
@@ -186,7 +186,7 @@ bool batch_pack(struct batch *batch, struct pool *pool)
             span = (struct bytes){hold->data, hold->count};
         }
         batch->spans[batch->span_count] = span;
-        batch->holds[batch->span_count] = hold;
+        batch->span_buffers[batch->span_count] = hold;
         batch->span_count++;
     }
     return batch->span_count > 0;
@@ -202,27 +202,27 @@ bool batch_written(struct batch *batch, size_t count)
             return false;
         }
         count -= span->count;
-        transport_buffer_release(batch->holds[batch->span_next]);
+        transport_buffer_release(batch->span_buffers[batch->span_next]);
         batch->span_next++;
     }
     ASSERT(count == 0); /* OUT-1 */
     return true;
 }
 
-uint64_t outbox_drop(struct outbox *outbox, struct batch *batch)
+uint64_t send_queue_drop(struct send_queue *send_queue, struct batch *batch)
 {
     uint64_t lost = batch->span_count - batch->span_next;
 
     while (batch->span_next < batch->span_count) {
-        transport_buffer_release(batch->holds[batch->span_next++]);
+        transport_buffer_release(batch->span_buffers[batch->span_next++]);
     }
     do {
         while (batch->frame_next < batch->frame_count) {
             transport_buffer_release(batch->frames[batch->frame_next++]);
             lost++;
         }
-    } while (outbox_fill(outbox, batch) > 0);
-    ASSERT(outbox->bytes == 0);
-    ASSERT(outbox->count == 0);
+    } while (send_queue_fill(send_queue, batch) > 0);
+    ASSERT(send_queue->bytes == 0);
+    ASSERT(send_queue->count == 0);
     return lost;
 }

@@ -24,23 +24,23 @@
 
 #include "transport/transport.h"
 
-#define OUTBOX_PRIORITIES 3
-#define BATCH_SPANS_MAX   8
-#define BATCH_FRAMES_MAX  128
+#define SEND_QUEUE_PRIORITIES 3
+#define BATCH_SPANS_MAX       8
+#define BATCH_FRAMES_MAX      128
 
 struct io;
 struct pool;
 
 /* A ring buffer of frames that doubles when full. */
-struct outbox_queue {
+struct send_ring {
     struct transport_buffer **frames;
-    uint32_t room; /* Capacity: a power of two, or 0. */
-    uint32_t head; /* Index of the first frame, modulo the capacity. */
+    uint32_t capacity; /* Capacity: a power of two, or 0. */
+    uint32_t head;     /* Index of the first frame, modulo the capacity. */
     uint32_t count;
 };
 
-struct outbox {
-    struct outbox_queue queues[OUTBOX_PRIORITIES];
+struct send_queue {
+    struct send_ring queues[SEND_QUEUE_PRIORITIES];
     uint64_t bytes; /* Total queued bytes. */
     uint32_t count; /* Total queued frames. */
 };
@@ -51,44 +51,45 @@ struct batch {
     struct transport_buffer *frames[BATCH_FRAMES_MAX];
     uint32_t frame_count;
     uint32_t frame_next;
-    struct bytes spans[BATCH_SPANS_MAX];             /* Unwritten data. */
-    struct transport_buffer *holds[BATCH_SPANS_MAX]; /* The buffer that each span points into. */
+    struct bytes spans[BATCH_SPANS_MAX]; /* Unwritten data. */
+    struct transport_buffer
+        *span_buffers[BATCH_SPANS_MAX]; /* The buffer that each span points into. */
     uint32_t span_count;
     uint32_t span_next;
 };
 
-/** Free the rings of the empty or zeroed @outbox. */
-void outbox_deinit(struct outbox *outbox, struct io *io);
+/** Free the rings of the empty or zeroed @send_queue. */
+void send_queue_deinit(struct send_queue *send_queue, struct io *io);
 
 /**
- * Queue a reference to @frame. @bytes_busy, which are already being written, count against the
+ * Queue a reference to @frame. @bytes_in_flight, which are already being written, count against the
  * limit.
  *
  * PYR_ERR_BUSY: @bytes_max would be exceeded, or the ring cannot grow.
  */
-MUST_CHECK enum pyr_err outbox_push(struct outbox *outbox,
-                                    struct io *io,
-                                    enum transport_priority priority,
-                                    struct transport_buffer *frame,
-                                    uint64_t bytes_busy,
-                                    uint64_t bytes_max);
+MUST_CHECK enum pyr_err send_queue_push(struct send_queue *send_queue,
+                                        struct io *io,
+                                        enum transport_priority priority,
+                                        struct transport_buffer *frame,
+                                        uint64_t bytes_in_flight,
+                                        uint64_t bytes_max);
 
 /** Return whether enough is queued for a full write. */
-bool outbox_is_batch(const struct outbox *outbox);
+bool send_queue_has_full_write(const struct send_queue *send_queue);
 
-/** Move the next frames from @outbox into the empty @batch. Return their size, or 0 if none are
+/** Move the next frames from @send_queue into the empty @batch. Return their size, or 0 if none are
  * queued. */
-uint64_t outbox_fill(struct outbox *outbox, struct batch *batch);
+uint64_t send_queue_fill(struct send_queue *send_queue, struct batch *batch);
 
 /** Build spans from the next frames of @batch, once all previous spans are written. Small frames
  * are coalesced if @pool has a buffer. Return whether there are any spans. */
-bool batch_pack(struct batch *batch, struct pool *pool);
+bool batch_build_spans(struct batch *batch, struct pool *pool);
 
 /** Advance past @count written bytes and release the finished buffers. Return whether all spans are
  * written. */
 bool batch_written(struct batch *batch, size_t count);
 
-/** Discard everything in @outbox and @batch, and return the number of lost frames. */
-uint64_t outbox_drop(struct outbox *outbox, struct batch *batch);
+/** Discard everything in @send_queue and @batch, and return the number of lost frames. */
+uint64_t send_queue_drop(struct send_queue *send_queue, struct batch *batch);
 
 #endif /* TRANSPORT_SEND_QUEUE_H */

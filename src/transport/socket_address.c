@@ -73,7 +73,7 @@ static int tcp_addresses(const char *text, int family, struct socket_addresses *
     return 0;
 }
 
-int socket_addresses_find(const char *url, struct socket_addresses *ret_addresses)
+int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses)
 {
     ret_addresses->count = 0; /* Stays 0 if resolution fails. */
     bool is_abstract = url_is(url, ABSTRACT);
@@ -86,7 +86,7 @@ int socket_addresses_find(const char *url, struct socket_addresses *ret_addresse
     return tcp_addresses(url + strlen(TCP6), family, ret_addresses);
 }
 
-int socket_make(const struct socket_address *address)
+int socket_create(const struct socket_address *address)
 {
     const int on = 1;
     int family = address->storage.ss_family;

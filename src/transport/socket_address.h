@@ -32,13 +32,13 @@ struct socket_addresses {
 };
 
 /** Resolve @url to at least one address. Return 0, or an error for socket_error_text. */
-MUST_CHECK int socket_addresses_find(const char *url, struct socket_addresses *ret_addresses);
+MUST_CHECK int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses);
 
 /** Return the socket file path inside @url, or NULL if it is not an ipc:// URL. */
 const char *socket_path(const char *url);
 
 /** Create a nonblocking socket with TCP_NODELAY for @address. Return it, or -1 with errno set. */
-int socket_make(const struct socket_address *address);
+int socket_create(const struct socket_address *address);
 
 /** Format @address into @text. */
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes);

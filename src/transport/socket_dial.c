@@ -18,22 +18,22 @@
 #include "transport/socket_address.h"
 
 /* How often an attempt checks whether it was abandoned. */
-#define LOOK_MS 50
+#define CANCEL_CHECK_MS 50
 
 struct socket_attempt {
     char url[sizeof((struct address *)0)->urls[0]];
     pthread_mutex_t lock;         /* Also held during on_dialed. */
     struct stream_dialer *dialer; /* NULL once notified or closed. */
-    uint32_t holders;
+    uint32_t ref_count;
 };
 
 /* Drop a reference to @attempt and release its lock, which the caller holds. */
 static void attempt_release(struct socket_attempt *attempt)
 {
-    ASSERT(attempt->holders > 0);
+    ASSERT(attempt->ref_count > 0);
 
-    attempt->holders--;
-    bool is_last = attempt->holders == 0;
+    attempt->ref_count--;
+    bool is_last = attempt->ref_count == 0;
     (void)pthread_mutex_unlock(&attempt->lock);
     if (is_last) {
         (void)pthread_mutex_destroy(&attempt->lock);
@@ -44,22 +44,22 @@ static void attempt_release(struct socket_attempt *attempt)
 static bool attempt_is_wanted(struct socket_attempt *attempt)
 {
     (void)pthread_mutex_lock(&attempt->lock);
-    ASSERT(attempt->holders > 0);
+    ASSERT(attempt->ref_count > 0);
     bool is_wanted = attempt->dialer != NULL;
     (void)pthread_mutex_unlock(&attempt->lock);
     return is_wanted;
 }
 
 /* Report the result to the dialer, under the lock. Return false if it is no longer waiting. */
-static bool attempt_tell(struct socket_attempt *attempt, int error, int fd)
+static bool attempt_notify(struct socket_attempt *attempt, int error, int fd)
 {
     struct stream_dialer *dialer = attempt->dialer;
-    struct line line = {.ops = error == 0 ? &socket_stream_ops : NULL, .socket = fd};
+    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : NULL, .fd = fd};
     ASSERT((error == 0) == (fd >= 0));
 
     attempt->dialer = NULL;
     if (dialer) {
-        dialer->on_dialed(dialer->ctx, error, line);
+        dialer->on_dialed(dialer->ctx, error, socket);
     }
     return dialer != NULL;
 }
@@ -68,7 +68,7 @@ static bool attempt_tell(struct socket_attempt *attempt, int error, int fd)
 
 /* Return whether @fd connected to itself. This happens when no process listens on the port and the
  * kernel picks it as the source port. */
-static bool socket_is_own(int fd)
+static bool socket_is_self_connected(int fd)
 {
     struct socket_address here = {.bytes = sizeof here.storage};
     struct socket_address there = {.bytes = sizeof there.storage};
@@ -86,7 +86,7 @@ static int socket_await(struct socket_attempt *attempt, int fd)
     int error = 0;
     socklen_t bytes = sizeof error;
 
-    while (poll(&wait, 1, LOOK_MS) <= 0) {
+    while (poll(&wait, 1, CANCEL_CHECK_MS) <= 0) {
         if (!attempt_is_wanted(attempt)) {
             return ECANCELED;
         }
@@ -114,18 +114,18 @@ static int socket_connect(struct socket_attempt *attempt,
         (void)poll(NULL, 0, 1); /* The Unix socket's backlog is full. */
         error = 0;
     }
-    return error == 0 && socket_is_own(fd) ? ECONNREFUSED : error;
+    return error == 0 && socket_is_self_connected(fd) ? ECONNREFUSED : error;
 }
 
 /* Try the resolved addresses in order. Return 0 or the last error. */
 static int attempt_connect(struct socket_attempt *attempt, int *ret_fd)
 {
     struct socket_addresses found;
-    int error = socket_addresses_find(attempt->url, &found);
+    int error = socket_addresses_resolve(attempt->url, &found);
     ASSERT(error != 0 || found.count > 0);
 
     for (uint32_t i = 0; i < found.count; i++) {
-        int fd = socket_make(&found.addresses[i]);
+        int fd = socket_create(&found.addresses[i]);
         error = fd >= 0 ? socket_connect(attempt, fd, &found.addresses[i]) : errno;
         if (error == 0) {
             *ret_fd = fd;
@@ -146,7 +146,7 @@ static void *attempt_run(void *arg)
     ASSERT((error == 0) == (fd >= 0));
 
     (void)pthread_mutex_lock(&attempt->lock);
-    if (!attempt_tell(attempt, error, fd) && fd >= 0) {
+    if (!attempt_notify(attempt, error, fd) && fd >= 0) {
         (void)close(fd);
     }
     attempt_release(attempt);
@@ -166,11 +166,11 @@ enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url)
     (void)snprintf(attempt->url, sizeof attempt->url, "%s", url);
     (void)pthread_mutex_init(&attempt->lock, NULL);
     attempt->dialer = dialer;
-    attempt->holders = 2;
+    attempt->ref_count = 2;
     dialer->attempt = attempt;
     int error = kernel_thread_start(&thread, "pyr-dial", attempt_run, attempt);
     if (error != 0) {
-        attempt->holders = 1;
+        attempt->ref_count = 1;
         return PYR_ERR_NO_MEMORY; /* socket_dial_close frees it. */
     }
     error = pthread_detach(thread);
@@ -184,8 +184,8 @@ void socket_dial_abort(struct stream_dialer *dialer)
 
     if (attempt) {
         (void)pthread_mutex_lock(&attempt->lock);
-        ASSERT(attempt->holders > 0);
-        (void)attempt_tell(attempt, ECANCELED, -1);
+        ASSERT(attempt->ref_count > 0);
+        (void)attempt_notify(attempt, ECANCELED, -1);
         (void)pthread_mutex_unlock(&attempt->lock);
     }
 }

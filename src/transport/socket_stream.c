@@ -36,13 +36,13 @@ static int write_now(struct stream *stream,
     for (uint32_t i = 0; i < span_count; i++) {
         parts[i] = (struct iovec){bytes_unconst(spans[i].data), spans[i].count};
     }
-    uint32_t word = watch_try(&stream->watch, WATCH_OUT);
-    ssize_t count = sendmsg(stream->line.socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    uint32_t previous_state = watch_try(&stream->watch, WATCH_OUT);
+    ssize_t count = sendmsg(stream->stream_socket.fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (count < 0 && errno != EINTR) {
         *ret_count = 0;
         return errno == EAGAIN ? 0 : errno;
     }
-    watch_tried(&stream->watch, WATCH_OUT, word, true);
+    watch_tried(&stream->watch, WATCH_OUT, previous_state, true);
     *ret_count = count > 0 ? (size_t)count : 0;
     return 0;
 }
@@ -51,23 +51,23 @@ static int write_now(struct stream *stream,
 static void stream_ready_in(struct stream *stream)
 {
     struct iovec parts[STREAM_SPANS_MAX];
-    size_t room = 0;
+    size_t capacity = 0;
 
     for (uint32_t i = 0; i < stream->read_span_count; i++) {
         struct bytes_mut span = stream->read_spans[i];
         parts[i] = (struct iovec){span.data, span.count};
-        room += span.count;
+        capacity += span.count;
     }
-    uint32_t word = watch_try(&stream->watch, WATCH_IN);
-    ssize_t count = readv(stream->line.socket, parts, (int)stream->read_span_count);
+    uint32_t previous_state = watch_try(&stream->watch, WATCH_IN);
+    ssize_t count = readv(stream->stream_socket.fd, parts, (int)stream->read_span_count);
     if (count < 0 && (errno == EAGAIN || errno == EINTR)) {
-        watch_tried(&stream->watch, WATCH_IN, word, errno == EINTR);
+        watch_tried(&stream->watch, WATCH_IN, previous_state, errno == EINTR);
         watch_want(&stream->watch, WATCH_IN);
         return;
     }
     int error = count < 0 ? errno : ECONNRESET; /* A count of 0 is end of file. */
     if (count > 0) {
-        watch_tried(&stream->watch, WATCH_IN, word, (size_t)count == room);
+        watch_tried(&stream->watch, WATCH_IN, previous_state, (size_t)count == capacity);
         error = 0;
     }
     stream->on_read(stream->ctx, error, count > 0 ? (size_t)count : 0);
@@ -86,33 +86,33 @@ static void stream_ready_out(struct stream *stream)
     stream->on_write(stream->ctx, error, count);
 }
 
-static void stream_ready(struct watch *watch, enum watch_what what)
+static void stream_ready(struct watch *watch, enum watch_direction direction)
 {
-    ASSERT(stream_of(watch)->line.ops == &socket_stream_ops);
+    ASSERT(stream_of(watch)->stream_socket.ops == &socket_stream_ops);
 
-    if (what == WATCH_IN) {
+    if (direction == WATCH_IN) {
         stream_ready_in(stream_of(watch));
     } else {
         stream_ready_out(stream_of(watch));
     }
 }
 
-static enum pyr_err open_line(struct stream *stream)
+static enum pyr_err open_socket(struct stream *stream)
 {
     stream->watch.ready = stream_ready;
-    int error = watch_open(&stream->watch, stream->line.socket);
+    int error = watch_open(&stream->watch, stream->stream_socket.fd);
     return error == 0 ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
 static void deinit(struct stream *stream)
 {
-    ASSERT(!stream->line.ops); /* Nothing to free: no state outlives the socket. */
+    ASSERT(!stream->stream_socket.ops); /* Nothing to free: no state outlives the socket. */
 }
 
-static void address_text(const struct line *line, char *text, size_t text_bytes)
+static void address_text(const struct stream_socket *socket, char *text, size_t text_bytes)
 {
     struct socket_address address = {.bytes = sizeof address.storage};
-    int result = getpeername(line->socket, (struct sockaddr *)&address.storage, &address.bytes);
+    int result = getpeername(socket->fd, (struct sockaddr *)&address.storage, &address.bytes);
     ASSERT(result == 0 || errno != EBADF);
 
     socket_address_text(&address, text, text_bytes);
@@ -141,29 +141,29 @@ static void write_some(struct stream *stream, const struct bytes *spans, uint32_
 }
 
 /* The resulting epoll events complete any pending operations. */
-static void close_line(struct stream *stream)
+static void close_socket(struct stream *stream)
 {
-    int result = shutdown(stream->line.socket, SHUT_RDWR);
+    int result = shutdown(stream->stream_socket.fd, SHUT_RDWR);
     ASSERT(result == 0 || errno == ENOTCONN);
 }
 
 static void cancel(struct stream *stream)
 {
-    ASSERT(stream->line.ops); /* Nothing to do: shutdown completes all operations. */
+    ASSERT(stream->stream_socket.ops); /* Nothing to do: shutdown completes all operations. */
 }
 
-static void free_line(const struct line *line)
+static void free_socket(const struct stream_socket *socket)
 {
-    int result = close(line->socket);
+    int result = close(socket->fd);
     ASSERT(result == 0 || errno != EBADF);
 }
 
 static void end(struct stream *stream)
 {
-    ASSERT(stream->line.ops == &socket_stream_ops);
+    ASSERT(stream->stream_socket.ops == &socket_stream_ops);
 
     watch_close(&stream->watch);
-    free_line(&stream->line);
+    free_socket(&stream->stream_socket);
 }
 
 static bool error_is_refusal(int error)
@@ -175,29 +175,29 @@ static bool error_is_refusal(int error)
 
 /* -- Listening -- */
 
-static void listener_ready(struct watch *watch, enum watch_what what)
+static void listener_ready(struct watch *watch, enum watch_direction direction)
 {
     struct stream_listener *listener = container_of(watch, struct stream_listener, watch);
-    ASSERT(what == WATCH_IN);
+    ASSERT(direction == WATCH_IN);
 
-    uint32_t word = watch_try(watch, WATCH_IN);
+    uint32_t previous_state = watch_try(watch, WATCH_IN);
     int fd = accept4(watch->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     int error = fd >= 0 ? 0 : errno;
     if (error != EAGAIN) {
-        watch_tried(watch, WATCH_IN, word, true);
+        watch_tried(watch, WATCH_IN, previous_state, true);
     }
     if (error == EAGAIN || error == EINTR || error == ECONNABORTED) {
         watch_want(watch, WATCH_IN);
         return;
     }
-    struct line line = {.ops = error == 0 ? &socket_stream_ops : NULL, .socket = fd};
-    listener->on_accept(listener->ctx, error, line);
+    struct stream_socket socket = {.ops = error == 0 ? &socket_stream_ops : NULL, .fd = fd};
+    listener->on_accept(listener->ctx, error, socket);
 }
 
 /* Return whether the socket file at @address was left behind by a dead process. */
-static bool address_is_dead(const struct socket_address *address)
+static bool socket_file_is_stale(const struct socket_address *address)
 {
-    int fd = socket_make(address);
+    int fd = socket_create(address);
     bool is_dead = fd >= 0 &&
                    connect(fd, (const struct sockaddr *)&address->storage, address->bytes) != 0 &&
                    errno == ECONNREFUSED;
@@ -227,7 +227,7 @@ static int socket_bind(int fd, const struct socket_address *address, const char 
         return 0;
     }
     int error = errno;
-    if (error == EADDRINUSE && path && address_is_dead(address) && unlink(path) == 0) {
+    if (error == EADDRINUSE && path && socket_file_is_stale(address) && unlink(path) == 0) {
         return bind(fd, name, address->bytes) == 0 ? 0 : errno;
     }
     return error;
@@ -238,11 +238,11 @@ static int socket_listen(const char *url, int *ret_error)
 {
     struct socket_addresses found;
     int fd = -1;
-    int error = socket_addresses_find(url, &found);
+    int error = socket_addresses_resolve(url, &found);
     ASSERT(error != 0 || found.count > 0);
 
     if (error == 0) {
-        fd = socket_make(&found.addresses[0]);
+        fd = socket_create(&found.addresses[0]);
         error = fd >= 0 ? socket_bind(fd, &found.addresses[0], socket_path(url)) : errno;
     }
     if (error == 0 && listen(fd, SOMAXCONN) != 0) {
@@ -312,16 +312,16 @@ static void listener_close(struct stream_listener *listener)
 }
 
 const struct stream_ops socket_stream_ops = {
-    .open = open_line,
+    .open = open_socket,
     .deinit = deinit,
     .address = address_text,
     .read = read_some,
     .write = write_some,
     .write_now = write_now,
-    .close = close_line,
+    .close = close_socket,
     .cancel = cancel,
     .end = end,
-    .free = free_line,
+    .free = free_socket,
     .error_text = socket_error_text,
     .error_is_refusal = error_is_refusal,
     .listen = listen_at,

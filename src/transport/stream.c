@@ -15,21 +15,21 @@ void stream_init(struct stream *stream,
 
 void stream_deinit(struct stream *stream)
 {
-    ASSERT(!stream->line.ops);
+    ASSERT(!stream->stream_socket.ops);
 
     if (stream->read) {
         nng_stream_ops.deinit(stream);
     }
 }
 
-enum pyr_err stream_open(struct stream *stream, struct line line)
+enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_socket)
 {
-    ASSERT(!stream->line.ops);
+    ASSERT(!stream->stream_socket.ops);
 
-    stream->line = line;
-    enum pyr_err err = line.ops->open(stream);
+    stream->stream_socket = stream_socket;
+    enum pyr_err err = stream_socket.ops->open(stream);
     if (err != PYR_OK) {
-        stream->line.ops = NULL;
+        stream->stream_socket.ops = NULL;
     }
     return err;
 }
@@ -38,7 +38,7 @@ void stream_address(const struct stream *stream, char *text, size_t text_bytes)
 {
     ASSERT(text_bytes > 0);
 
-    stream->line.ops->address(&stream->line, text, text_bytes);
+    stream->stream_socket.ops->address(&stream->stream_socket, text, text_bytes);
 }
 
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
@@ -46,7 +46,7 @@ void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t 
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    stream->line.ops->read(stream, spans, span_count);
+    stream->stream_socket.ops->read(stream, spans, span_count);
 }
 
 void stream_write(struct stream *stream, const struct bytes *spans, uint32_t span_count)
@@ -54,7 +54,7 @@ void stream_write(struct stream *stream, const struct bytes *spans, uint32_t spa
     ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    stream->line.ops->write(stream, spans, span_count);
+    stream->stream_socket.ops->write(stream, spans, span_count);
 }
 
 int stream_write_now(struct stream *stream,
@@ -64,35 +64,35 @@ int stream_write_now(struct stream *stream,
 {
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
-    return stream->line.ops->write_now(stream, spans, span_count, ret_count);
+    return stream->stream_socket.ops->write_now(stream, spans, span_count, ret_count);
 }
 
 void stream_close(struct stream *stream)
 {
-    stream->line.ops->close(stream);
+    stream->stream_socket.ops->close(stream);
 }
 
 void stream_cancel(struct stream *stream)
 {
-    stream->line.ops->cancel(stream);
+    stream->stream_socket.ops->cancel(stream);
 }
 
 void stream_end(struct stream *stream)
 {
-    stream->line.ops->end(stream);
-    stream->line.ops = NULL;
+    stream->stream_socket.ops->end(stream);
+    stream->stream_socket.ops = NULL;
 }
 
 const char *stream_error_text(const struct stream *stream, int error)
 {
     ASSERT(error != 0);
 
-    return stream->line.ops->error_text(error);
+    return stream->stream_socket.ops->error_text(error);
 }
 
-void line_free(struct line line)
+void stream_socket_free(struct stream_socket stream_socket)
 {
-    line.ops->free(&line);
+    stream_socket.ops->free(&stream_socket);
 }
 
 /* -- Listening -- */

@@ -28,10 +28,10 @@ struct socket_attempt;
 struct stream_ops;
 
 /* A connected socket of either backend. */
-struct line {
+struct stream_socket {
     const struct stream_ops *ops; /* Its backend; NULL: no socket. */
     struct nng_stream *nng;       /* For the nng backend. */
-    int socket;                   /* For the socket backend. */
+    int fd;                       /* For the socket backend. */
 };
 
 /* -- Streams -- */
@@ -41,7 +41,7 @@ typedef void stream_done(void *ctx, int error, size_t count);
 
 /* I/O state that is reused for successive sockets. */
 struct stream {
-    struct line line; /* Its ops is NULL while closed. */
+    struct stream_socket stream_socket; /* Its ops is NULL while closed. */
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;
@@ -62,7 +62,7 @@ struct stream {
 struct stream_listener {
     const struct stream_ops *ops;
     struct poller *poller; /* For sockets. */
-    void (*on_accept)(void *ctx, int error, struct line line);
+    void (*on_accept)(void *ctx, int error, struct stream_socket stream_socket);
     void *ctx;
 
     struct nng_stream_listener *nng;
@@ -73,7 +73,7 @@ struct stream_listener {
 
 struct stream_dialer {
     const struct stream_ops *ops;
-    void (*on_dialed)(void *ctx, int error, struct line line);
+    void (*on_dialed)(void *ctx, int error, struct stream_socket stream_socket);
     void *ctx;
 
     struct nng_stream_dialer *nng; /* NULL between attempts. */
@@ -85,7 +85,7 @@ struct stream_dialer {
 struct stream_ops {
     enum pyr_err (*open)(struct stream *stream);
     void (*deinit)(struct stream *stream);
-    void (*address)(const struct line *line, char *text, size_t text_bytes);
+    void (*address)(const struct stream_socket *stream_socket, char *text, size_t text_bytes);
     void (*read)(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
     void (*write)(struct stream *stream, const struct bytes *spans, uint32_t span_count);
     int (*write_now)(struct stream *stream,
@@ -95,7 +95,7 @@ struct stream_ops {
     void (*close)(struct stream *stream);
     void (*cancel)(struct stream *stream);
     void (*end)(struct stream *stream);
-    void (*free)(const struct line *line);
+    void (*free)(const struct stream_socket *stream_socket);
     const char *(*error_text)(int error);
     bool (*error_is_refusal)(int error);
 
@@ -126,8 +126,8 @@ void stream_init(struct stream *stream,
  * an nng thread. */
 void stream_deinit(struct stream *stream);
 
-/** Attach @line to the closed @stream. On error the caller still owns @line. */
-MUST_CHECK enum pyr_err stream_open(struct stream *stream, struct line line);
+/** Attach @stream_socket to the closed @stream. On error the caller still owns @stream_socket. */
+MUST_CHECK enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_socket);
 
 /** Format the remote address of @stream into @text. */
 void stream_address(const struct stream *stream, char *text, size_t text_bytes);
@@ -158,8 +158,8 @@ void stream_end(struct stream *stream);
 /** Return the message for @error, without a final period. */
 const char *stream_error_text(const struct stream *stream, int error);
 
-/** Close and free @line, which is not attached to a stream. Callable from any thread. */
-void line_free(struct line line);
+/** Close and free @stream_socket, which is not attached to a stream. Callable from any thread. */
+void stream_socket_free(struct stream_socket stream_socket);
 
 /* -- Listening -- */
 

@@ -18,7 +18,7 @@
 #include "transport/internal.h"
 
 /* How often transport_stop rechecks connections that have not closed yet. */
-#define STOP_LOOK_NS (10 * NS_PER_MS)
+#define STOP_POLL_NS (10 * NS_PER_MS)
 
 /* -- Buffers -- */
 
@@ -30,7 +30,7 @@ struct transport_buffer *transport_buffer_acquire(struct transport *transport, s
 struct transport_buffer *transport_buffer_retain(struct transport_buffer *buffer)
 {
     uint32_t before =
-        atomic_fetch_add_explicit(&pool_buffer_of(buffer)->holders, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&pool_buffer_of(buffer)->ref_count, 1, memory_order_relaxed);
     ASSERT(before > 0); /* POOL-2 */
     return buffer;
 }
@@ -44,7 +44,7 @@ void transport_buffer_release(struct transport_buffer *buffer)
     struct pool *pool = pool_buffer_of(buffer)->pool;
     struct connection *origin = pool_release(buffer, &bytes);
     if (origin) {
-        connection_worked_off(origin, bytes);
+        connection_on_buffer_released(origin, bytes);
     }
     struct transport *transport = container_of(pool, struct transport, pool);
     if (atomic_load_explicit(&transport->is_starved, memory_order_relaxed) &&
@@ -58,8 +58,8 @@ void transport_buffer_release(struct transport_buffer *buffer)
 void transport_wake(struct transport *transport)
 {
     (void)pthread_mutex_lock(&transport->lock);
-    transport->has_news = true;
-    (void)pthread_cond_broadcast(&transport->news);
+    transport->has_work = true;
+    (void)pthread_cond_broadcast(&transport->wakeup);
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
@@ -69,7 +69,7 @@ void transport_wait(struct transport *transport, uint64_t until_ns)
         .tv_sec = (time_t)(until_ns / NS_PER_S),
         .tv_nsec = (long)(until_ns % NS_PER_S),
     };
-    int error = pthread_cond_timedwait(&transport->news, &transport->lock, &until);
+    int error = pthread_cond_timedwait(&transport->wakeup, &transport->lock, &until);
     ASSERT(error != EINVAL);
 }
 
@@ -84,7 +84,7 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
 
 /* Allocate a connection in a new slot, under the lock. Return NULL if memory or slots are
  * exhausted. */
-static struct connection *slot_make(struct transport *transport)
+static struct connection *slot_create(struct transport *transport)
 {
     ASSERT(transport->free_count == 0);
 
@@ -102,12 +102,13 @@ static struct connection *slot_make(struct transport *transport)
 }
 
 /* Return a free connection and its new ID, or NULL if @kind is at its limit. */
-static struct connection *slot_take(struct transport *transport,
-                                    enum transport_kind kind,
-                                    uint64_t *ret_id)
+static struct connection *slot_acquire(struct transport *transport,
+                                       enum transport_kind kind,
+                                       uint64_t *ret_id)
 {
-    bool is_own = kind == TRANSPORT_PEER_OUT || kind == TRANSPORT_SERVER;
-    uint32_t count_max = is_own ? TRANSPORT_OWN_MAX / 2 : transport->limits.connections_max;
+    bool is_outgoing = kind == TRANSPORT_PEER_OUT || kind == TRANSPORT_SERVER;
+    uint32_t count_max =
+        is_outgoing ? TRANSPORT_OUTBOUND_MAX / 2 : transport->limits.connections_max;
     struct connection *connection = NULL;
 
     (void)pthread_mutex_lock(&transport->lock);
@@ -115,7 +116,7 @@ static struct connection *slot_take(struct transport *transport,
         connection =
             transport->free_count > 0
                 ? transport->slots[transport->free_slots[--transport->free_count]].connection
-                : slot_make(transport);
+                : slot_create(transport);
     }
     if (connection) {
         transport->open_count++;
@@ -130,23 +131,23 @@ static struct connection *slot_take(struct transport *transport,
 uint64_t transport_open(struct transport *transport, const struct connection_options *options)
 {
     uint64_t id = 0;
-    struct connection *connection = slot_take(transport, options->kind, &id);
+    struct connection *connection = slot_acquire(transport, options->kind, &id);
 
-    if (connection && stream_open(&connection->stream, options->line) != PYR_OK) {
-        transport_closed(transport, options->kind);
-        transport_ended(transport, connection);
+    if (connection && stream_open(&connection->stream, options->socket) != PYR_OK) {
+        transport_uncount(transport, options->kind);
+        transport_free_slot(transport, connection);
         connection = NULL;
     }
     if (!connection) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
-        line_free(options->line);
+        stream_socket_free(options->socket);
         return 0;
     }
-    connection_begin(connection, id, options);
+    connection_open(connection, id, options);
     return id;
 }
 
-void transport_closed(struct transport *transport, enum transport_kind kind)
+void transport_uncount(struct transport *transport, enum transport_kind kind)
 {
     (void)pthread_mutex_lock(&transport->lock);
     ASSERT(transport->open_counts[kind] > 0);
@@ -154,21 +155,21 @@ void transport_closed(struct transport *transport, enum transport_kind kind)
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
-void transport_ended(struct transport *transport, struct connection *connection)
+void transport_free_slot(struct transport *transport, struct connection *connection)
 {
     (void)pthread_mutex_lock(&transport->lock);
     ASSERT(transport->open_count > 0);
     transport->open_count--;
     transport->free_slots[transport->free_count++] = connection->index;
     if (transport->is_stopping) {
-        (void)pthread_cond_broadcast(&transport->news);
+        (void)pthread_cond_broadcast(&transport->wakeup);
     }
     (void)pthread_mutex_unlock(&transport->lock);
 }
 
 /* -- Coalescing writes -- */
 
-void transport_list(struct transport *transport, struct connection *connection)
+void transport_defer_flush(struct transport *transport, struct connection *connection)
 {
     ASSERT(connection->transport == transport);
 
@@ -249,10 +250,10 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
         return err_set(reterr, PYR_ERR_INVALID, "too many connections: %u (maximum %d)",
                        limits->connections_max, TRANSPORT_CONNECTIONS_MAX);
     }
-    if (limits->frame_bytes_max < TRANSPORT_GREETING_BYTES_MAX || limits->frame_bytes_max > GIB) {
+    if (limits->frame_bytes_max < TRANSPORT_HANDSHAKE_BYTES_MAX || limits->frame_bytes_max > GIB) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid frame size limit %u: must be %u bytes to 1 GiB",
-                       limits->frame_bytes_max, TRANSPORT_GREETING_BYTES_MAX);
+                       limits->frame_bytes_max, TRANSPORT_HANDSHAKE_BYTES_MAX);
     }
     uint64_t received_bytes_max = limits->buffer_bytes_max / 4 * TRANSPORT_RECEIVED_QUARTERS;
     if (received_bytes_max / 2 < limits->frame_bytes_max) {
@@ -263,27 +264,27 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
     return PYR_OK;
 }
 
-const struct stream_ops *transport_carrier(const struct transport *transport,
+const struct stream_ops *transport_backend(const struct transport *transport,
                                            enum transport_kind kind)
 {
     bool is_client = kind == TRANSPORT_CLIENT || kind == TRANSPORT_SERVER;
-    ASSERT(transport->carriers[is_client]);
+    ASSERT(transport->backends[is_client]);
 
-    return transport->carriers[is_client];
+    return transport->backends[is_client];
 }
 
 /* Select the backends, and start the poller if one needs it. */
-static enum pyr_err carriers_start(struct transport *transport,
-                                   enum transport_carrier carrier,
+static enum pyr_err backends_start(struct transport *transport,
+                                   enum transport_backend backend,
                                    struct pyr_error *reterr)
 {
-    ASSERT(carrier <= TRANSPORT_CARRIER_SOCKET);
+    ASSERT(backend <= TRANSPORT_BACKEND_SOCKET);
 
-    transport->carriers[0] =
-        carrier == TRANSPORT_CARRIER_SOCKET ? &socket_stream_ops : &nng_stream_ops;
-    transport->carriers[1] =
-        carrier == TRANSPORT_CARRIER_NNG ? &nng_stream_ops : &socket_stream_ops;
-    return carrier == TRANSPORT_CARRIER_NNG
+    transport->backends[0] =
+        backend == TRANSPORT_BACKEND_SOCKET ? &socket_stream_ops : &nng_stream_ops;
+    transport->backends[1] =
+        backend == TRANSPORT_BACKEND_NNG ? &nng_stream_ops : &socket_stream_ops;
+    return backend == TRANSPORT_BACKEND_NNG
                ? PYR_OK
                : poller_start(transport->io, &transport->poller, reterr);
 }
@@ -298,15 +299,15 @@ static enum pyr_err transport_start(struct transport *transport, struct pyr_erro
     (void)pthread_mutex_init(&transport->lock, NULL);
     (void)pthread_condattr_init(&attributes);
     (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&transport->news, &attributes);
+    (void)pthread_cond_init(&transport->wakeup, &attributes);
     (void)pthread_condattr_destroy(&attributes);
 
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int error = pthread_create(&transport->keeper, NULL, keeper_run, transport);
+    int error = pthread_create(&transport->housekeeper, NULL, transport_housekeeper_run, transport);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error != 0) {
-        (void)pthread_cond_destroy(&transport->news);
+        (void)pthread_cond_destroy(&transport->wakeup);
         (void)pthread_mutex_destroy(&transport->lock);
         return err_set_errno(reterr, error, "start the transport's thread");
     }
@@ -319,7 +320,7 @@ static void transport_free(struct transport *transport)
     ASSERT(transport->open_count == 0);
 
     poller_destroy(transport->poller);
-    transport_buffer_release(transport->beat);
+    transport_buffer_release(transport->heartbeat);
     pool_deinit(&transport->pool);
     io_free(io, transport->free_slots);
     io_free(io, transport->slots);
@@ -344,19 +345,19 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->limits = limits;
     transport->callbacks = options->callbacks;
     transport->prng = prng_of(io_random_seed(io), 0);
-    transport->slots_max = 2 * limits.connections_max + TRANSPORT_OWN_MAX;
+    transport->slots_max = 2 * limits.connections_max + TRANSPORT_OUTBOUND_MAX;
     pool_init(&transport->pool, io, limits.buffer_bytes_max);
     transport->slots =
         io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(struct slot));
     transport->free_slots =
         io_alloc(io, transport->slots_max * sizeof *transport->free_slots, _Alignof(uint32_t));
-    transport->beat = pool_acquire(&transport->pool, INBOX_LENGTH_BYTES, false);
-    if (!transport->slots || !transport->free_slots || !transport->beat) {
+    transport->heartbeat = pool_acquire(&transport->pool, FRAME_READER_PREFIX_BYTES, false);
+    if (!transport->slots || !transport->free_slots || !transport->heartbeat) {
         transport_free(transport);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a transport");
     }
-    put_le32(transport->beat->data, 0);
-    err = carriers_start(transport, options->carrier, reterr);
+    put_le32(transport->heartbeat->data, 0);
+    err = backends_start(transport, options->backend, reterr);
     if (err == PYR_OK) {
         err = transport_start(transport, reterr);
     }
@@ -385,10 +386,10 @@ static void connections_stop(struct transport *transport)
             connection_close(connection, connection->id, "shutting down", true);
         }
         uint64_t now_ns = io_now_mono_ns(transport->io);
-        keeper_check(transport, now_ns);
+        transport_check_connections(transport, now_ns);
         (void)pthread_mutex_lock(&transport->lock);
         if (transport->open_count > 0 || transport->connecting > 0) {
-            transport_wait(transport, now_ns + STOP_LOOK_NS);
+            transport_wait(transport, now_ns + STOP_POLL_NS);
         }
     }
     (void)pthread_mutex_unlock(&transport->lock);
@@ -399,7 +400,7 @@ void transport_stop(struct transport *transport)
     (void)pthread_mutex_lock(&transport->lock);
     bool was_stopping = transport->is_stopping;
     transport->is_stopping = true;
-    (void)pthread_cond_broadcast(&transport->news);
+    (void)pthread_cond_broadcast(&transport->wakeup);
     (void)pthread_mutex_unlock(&transport->lock);
     if (was_stopping) {
         return;
@@ -408,7 +409,7 @@ void transport_stop(struct transport *transport)
     if (transport->poller) {
         poller_return(transport->poller); /* Shutdown must not depend on the inline poller. */
     }
-    int error = pthread_join(transport->keeper, NULL);
+    int error = pthread_join(transport->housekeeper, NULL);
     ASSERT(error == 0);
     listeners_close(transport);
     links_stop(transport);
@@ -429,14 +430,14 @@ void transport_destroy(struct transport *transport)
         connection_deinit(transport->slots[i].connection);
         io_free(transport->io, transport->slots[i].connection);
     }
-    (void)pthread_cond_destroy(&transport->news);
+    (void)pthread_cond_destroy(&transport->wakeup);
     (void)pthread_mutex_destroy(&transport->lock);
     transport_free(transport);
 }
 
 /* -- Inline polling -- */
 
-int transport_borrow(struct transport *transport)
+int transport_enable_inline_poll(struct transport *transport)
 {
     /* Under the lock, so that a concurrent stop either comes first or takes polling back. */
     (void)pthread_mutex_lock(&transport->lock);
@@ -445,40 +446,40 @@ int transport_borrow(struct transport *transport)
     return fd;
 }
 
-bool transport_turn(struct transport *transport)
+bool transport_poll(struct transport *transport)
 {
-    return poller_turn(transport->poller);
+    return poller_poll_once(transport->poller);
 }
 
 /* -- Single connections -- */
 
-static enum pyr_err answer(struct transport *transport,
-                           struct connection_id connection,
-                           enum transport_priority priority,
-                           struct transport_buffer *frame,
-                           bool may_wait)
+static enum pyr_err send_on_connection(struct transport *transport,
+                                       struct connection_id connection,
+                                       enum transport_priority priority,
+                                       struct transport_buffer *frame,
+                                       bool may_defer)
 {
     struct connection *found = transport_find(transport, connection.value);
     ASSERT(!found || found->transport == transport);
     return found && connection.value != 0
-               ? connection_send(found, connection.value, priority, frame, may_wait)
+               ? connection_send(found, connection.value, priority, frame, may_defer)
                : PYR_ERR_CLOSED;
 }
 
-enum pyr_err transport_answer(struct transport *transport,
-                              struct connection_id connection,
-                              enum transport_priority priority,
-                              struct transport_buffer *frame)
+enum pyr_err transport_send_on(struct transport *transport,
+                               struct connection_id connection,
+                               enum transport_priority priority,
+                               struct transport_buffer *frame)
 {
-    return answer(transport, connection, priority, frame, false);
+    return send_on_connection(transport, connection, priority, frame, false);
 }
 
-enum pyr_err transport_answer_soon(struct transport *transport,
-                                   struct connection_id connection,
-                                   enum transport_priority priority,
-                                   struct transport_buffer *frame)
+enum pyr_err transport_send_on_deferred(struct transport *transport,
+                                        struct connection_id connection,
+                                        enum transport_priority priority,
+                                        struct transport_buffer *frame)
 {
-    return answer(transport, connection, priority, frame, true);
+    return send_on_connection(transport, connection, priority, frame, true);
 }
 
 void transport_close(struct transport *transport,
@@ -492,7 +493,7 @@ void transport_close(struct transport *transport,
     }
 }
 
-struct transport_counters transport_count(struct transport *transport)
+struct transport_counters transport_read_counters(struct transport *transport)
 {
     (void)pthread_mutex_lock(&transport->lock);
     uint32_t peers_open = transport->open_counts[TRANSPORT_PEER_IN];
@@ -500,7 +501,7 @@ struct transport_counters transport_count(struct transport *transport)
     (void)pthread_mutex_unlock(&transport->lock);
     return (struct transport_counters){
         .buffer_bytes = transport->pool.bytes,
-        .buffer_bytes_most = transport->pool.bytes_most,
+        .buffer_bytes_peak = transport->pool.bytes_peak,
         .acquires_refused = transport->pool.refused,
         .peers_open = peers_open,
         .clients_open = clients_open,

@@ -10,7 +10,7 @@
  *
  * Two nodes have one connection per direction. The sender opens it, starts with a handshake that
  * the receiver validates, and reconnects if it is lost. Responses usually travel on the opposite
- * connection, but every connection is bidirectional (transport_answer).
+ * connection, but every connection is bidirectional (transport_send_on).
  *
  * Frames are reference-counted buffers, so one encoded frame can go to several followers and a
  * received frame needs no copy. This also provides backpressure: a received frame counts against
@@ -38,7 +38,7 @@
  *   TRP-3  no callback runs after transport_stop returns
  *
  * Functions are thread-safe unless noted. Callbacks run on shared backend threads, or on the thread
- * that called transport_borrow, and must not block. They may send, close connections and use
+ * that called transport_enable_inline_poll, and must not block. They may send, close connections and use
  * buffers.
  */
 #ifndef TRANSPORT_TRANSPORT_H
@@ -108,18 +108,18 @@ struct transport_from {
     const char *address; /* The remote address, for messages. */
 };
 
-/* on_frame is required, and so is on_greeting when listening for peers. The others may be NULL. */
+/* on_frame is required, and so is on_handshake when listening for peers. The others may be NULL. */
 struct transport_callbacks {
     void *ctx; /* Passed to every callback. */
 
     /* Validate the first frame of a PEER_IN connection. Set *@ret_node and return PYR_OK, or reject
      * the peer with a reason in @reterr; then neither on_open nor on_closed is called. A response
      * sent from here is delivered before the close. @frame is valid only during the call. */
-    enum pyr_err (*on_greeting)(void *ctx,
-                                const struct transport_from *from,
-                                const struct transport_buffer *frame,
-                                struct node_id *ret_node,
-                                struct pyr_error *reterr);
+    enum pyr_err (*on_handshake)(void *ctx,
+                                 const struct transport_from *from,
+                                 const struct transport_buffer *frame,
+                                 struct node_id *ret_node,
+                                 struct pyr_error *reterr);
 
     /* A connection is established. For PEER_IN this follows the handshake. */
     void (*on_open)(void *ctx, const struct transport_from *from);
@@ -132,7 +132,7 @@ struct transport_callbacks {
 
     /* A connection was not established: a peer is unreachable (reported once per outage) or was
      * rejected. For logging. */
-    void (*on_trouble)(void *ctx, const struct transport_from *from, const char *reason);
+    void (*on_connect_failed)(void *ctx, const struct transport_from *from, const char *reason);
 };
 
 /* -- The transport -- */
@@ -153,15 +153,15 @@ struct transport_limits {
 };
 
 /* The stream backend. The two ends of a connection may use different ones. */
-enum transport_carrier {
-    TRANSPORT_CARRIER_AUTO,   /* Sockets for clients, nng between nodes (decision 0009). */
-    TRANSPORT_CARRIER_NNG,    /* nng's byte streams. */
-    TRANSPORT_CARRIER_SOCKET, /* Plain sockets with our own epoll thread. */
+enum transport_backend {
+    TRANSPORT_BACKEND_AUTO,   /* Sockets for clients, nng between nodes (decision 0009). */
+    TRANSPORT_BACKEND_NNG,    /* nng's byte streams. */
+    TRANSPORT_BACKEND_SOCKET, /* Plain sockets with our own epoll thread. */
 };
 
 struct transport_options {
     struct io *io; /* Allocator, clock and jitter seed. Must outlive the transport. */
-    enum transport_carrier carrier;
+    enum transport_backend backend;
     struct transport_limits limits;
     struct transport_callbacks callbacks;
 };
@@ -200,16 +200,16 @@ const char *transport_address(const struct transport *transport, enum transport_
 /* -- Peers -- */
 
 /**
- * Keep a connection open to @node at @address, sending @greeting first on each new connection.
- * @address is copied; a reference to @greeting is held until the peer is removed.
+ * Keep a connection open to @node at @address, sending @handshake first on each new connection.
+ * @address is copied; a reference to @handshake is held until the peer is removed.
  *
  * PYR_ERR_INVALID: the address is malformed. PYR_ERR_EXISTS: the node was already added. Does not
- * block; connection failures go to on_trouble.
+ * block; connection failures go to on_connect_failed.
  */
 MUST_CHECK enum pyr_err transport_peer_add(struct transport *transport,
                                            struct node_id node,
                                            const char *address,
-                                           struct transport_buffer *greeting,
+                                           struct transport_buffer *handshake,
                                            struct pyr_error *reterr);
 
 /** Remove the peer @node, if present. Its connection is closed and its queued frames are
@@ -249,10 +249,10 @@ MUST_CHECK enum pyr_err transport_connect(struct transport *transport,
  *
  * PYR_ERR_CLOSED: the connection is gone.
  */
-MUST_CHECK enum pyr_err transport_answer(struct transport *transport,
-                                         struct connection_id connection,
-                                         enum transport_priority priority,
-                                         struct transport_buffer *frame);
+MUST_CHECK enum pyr_err transport_send_on(struct transport *transport,
+                                          struct connection_id connection,
+                                          enum transport_priority priority,
+                                          struct transport_buffer *frame);
 
 /** Close @connection once its queued frames are sent, or after one second. @reason is copied and
  * passed to on_closed. Does nothing if it is already closed. */
@@ -264,16 +264,16 @@ void transport_close(struct transport *transport,
 
 /** Send like transport_send, but allow the write to be deferred until transport_flush, so that
  * small frames share a system call. A full write's worth is sent at once. */
-MUST_CHECK enum pyr_err transport_send_soon(struct transport *transport,
-                                            struct node_id node,
-                                            enum transport_priority priority,
-                                            struct transport_buffer *frame);
+MUST_CHECK enum pyr_err transport_send_deferred(struct transport *transport,
+                                                struct node_id node,
+                                                enum transport_priority priority,
+                                                struct transport_buffer *frame);
 
-/** Send like transport_answer, deferring the write like transport_send_soon. */
-MUST_CHECK enum pyr_err transport_answer_soon(struct transport *transport,
-                                              struct connection_id connection,
-                                              enum transport_priority priority,
-                                              struct transport_buffer *frame);
+/** Send like transport_send_on, deferring the write like transport_send_deferred. */
+MUST_CHECK enum pyr_err transport_send_on_deferred(struct transport *transport,
+                                                   struct connection_id connection,
+                                                   enum transport_priority priority,
+                                                   struct transport_buffer *frame);
 
 /** Write the frames deferred by any thread. Call it before waiting for anything. Does not block,
  * and is cheap if nothing was deferred. */
@@ -286,13 +286,13 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 /* -- Inline polling -- */
 
 /** Read plain sockets and run their callbacks on the caller's thread, which saves a thread switch
- * per frame. The caller must call transport_turn whenever the returned descriptor is readable.
+ * per frame. The caller must call transport_poll whenever the returned descriptor is readable.
  * Return -1 if the socket backend is not used or the transport is stopping. */
-int transport_borrow(struct transport *transport);
+int transport_enable_inline_poll(struct transport *transport);
 
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls
- * are needed. Only for the thread that called transport_borrow, outside callbacks. */
-bool transport_turn(struct transport *transport);
+ * are needed. Only for the thread that called transport_enable_inline_poll, outside callbacks. */
+bool transport_poll(struct transport *transport);
 
 /* -- Counters -- */
 
@@ -311,7 +311,7 @@ struct transport_peer_counters {
 /* Totals over all connections. */
 struct transport_counters {
     uint64_t buffer_bytes;      /* Current buffer memory. */
-    uint64_t buffer_bytes_most; /* Peak buffer memory. */
+    uint64_t buffer_bytes_peak; /* Peak buffer memory. */
     uint64_t acquires_refused;  /* Allocations rejected because of buffer_bytes_max. */
     uint64_t peers_open;        /* Current incoming peer connections. */
     uint64_t clients_open;
@@ -324,11 +324,11 @@ struct transport_counters {
 };
 
 /** Read the counters of the peer @node. Return false if it was not added. */
-bool transport_peer_count(struct transport *transport,
-                          struct node_id node,
-                          struct transport_peer_counters *ret_counters);
+bool transport_read_peer_counters(struct transport *transport,
+                                  struct node_id node,
+                                  struct transport_peer_counters *ret_counters);
 
 /** Return the totals over all connections. */
-struct transport_counters transport_count(struct transport *transport);
+struct transport_counters transport_read_counters(struct transport *transport);
 
 #endif /* TRANSPORT_TRANSPORT_H */

@@ -47,7 +47,7 @@ static int handle_get(struct wal *wal, struct wal_file *file)
     return io_open(wal->io, path, IO_OPEN_WRITE, &file->buffered);
 }
 
-void wal_handover_progress(struct wal *wal)
+void wal_buffered_advance(struct wal *wal)
 {
     ASSERT(!wal->open || wal->open->state == WAL_FLUSH_STATE_OPEN);
 
@@ -83,8 +83,7 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
     }
     if (error != 0) {
         struct pyr_error reason = {0};
-        (void)err_set_errno(&reason, error, "write to '%s/%08u.wal'", wal->folder,
-                            flush->file->slot);
+        (void)err_set_errno(&reason, error, "write to '%s/%08u.wal'", wal->dir, flush->file->slot);
         reason.code = PYR_ERR_IO;
         wal_fail(wal, &reason);
         return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", reason.message);
@@ -93,7 +92,7 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
     return PYR_OK;
 }
 
-void wal_handover_close(struct wal *wal)
+void wal_buffered_close(struct wal *wal)
 {
     struct wal_flush *flush = wal->open;
     ASSERT(flush->state == WAL_FLUSH_STATE_OPEN);
@@ -122,7 +121,7 @@ static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct p
     ASSERT(entry_bytes >= WAL_ENTRY_HEADER_BYTES);
 
     if (wal->open) {
-        wal_handover_close(wal);
+        wal_buffered_close(wal);
         uint32_t doubled = 2 * wal->extent_bytes;
         wal->extent_bytes = doubled < EXTENT_BYTES_MAX ? doubled : EXTENT_BYTES_MAX;
     } else {
@@ -147,7 +146,7 @@ static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct p
     return PYR_OK;
 }
 
-enum pyr_err wal_handover_append(struct wal *wal,
+enum pyr_err wal_buffered_append(struct wal *wal,
                                  const struct wal_entry *entry,
                                  uint64_t *ret_position,
                                  struct pyr_error *reterr)
@@ -171,7 +170,7 @@ enum pyr_err wal_handover_append(struct wal *wal,
     if (err != PYR_OK) {
         return err;
     }
-    wal_handover_progress(wal);
+    wal_buffered_advance(wal);
     wal->entries_end = flush->header.position + flush->used;
     *ret_position = wal->entries_end;
     wal->counters.entries++;

@@ -13,7 +13,7 @@
 #include "base/endian.h"
 #include "wal/internal.h"
 
-enum { LANDMARKS_PER_FILE = 64 };
+enum { RESUME_POINTS_PER_FILE = 64 };
 
 void wal_checkpoint_encode(const struct wal_checkpoint *checkpoint,
                            uint8_t data[WAL_CHECKPOINT_HEADER_BYTES])
@@ -51,16 +51,17 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
         .resume.used = get_le32(data + 56),
         .body = {data + WAL_CHECKPOINT_HEADER_BYTES, body.count - WAL_CHECKPOINT_HEADER_BYTES},
     };
-    bool is_file = checkpoint.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
-                   checkpoint.file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
-                   checkpoint.file_bytes % BLOCK_BYTES == 0;
-    if (!is_file) {
+    bool is_file_bytes_valid = checkpoint.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
+                               checkpoint.file_bytes <= (uint64_t)WAL_FILE_BYTES_MAX &&
+                               checkpoint.file_bytes % BLOCK_BYTES == 0;
+    if (!is_file_bytes_valid) {
         return false;
     }
     uint64_t in_file = checkpoint.resume.position % checkpoint.file_bytes;
-    bool is_place = checkpoint.resume.position >= checkpoint.file_bytes &&
-                    in_file % BLOCK_BYTES == 0 && in_file >= (uint64_t)WAL_FILE_DATA_POSITION;
-    if (!is_place) {
+    bool is_position_valid = checkpoint.resume.position >= checkpoint.file_bytes &&
+                             in_file % BLOCK_BYTES == 0 &&
+                             in_file >= (uint64_t)WAL_FILE_DATA_POSITION;
+    if (!is_position_valid) {
         return false;
     }
     *ret_checkpoint = checkpoint;
@@ -70,7 +71,7 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
 /* -- The checkpoint and run files -- */
 
 enum pyr_err wal_checkpoint_write(struct io *io,
-                                  const char *folder,
+                                  const char *dir,
                                   const struct wal_identity *identity,
                                   const struct wal_checkpoint *checkpoint,
                                   struct pyr_error *reterr)
@@ -78,7 +79,7 @@ enum pyr_err wal_checkpoint_write(struct io *io,
     ASSERT(checkpoint->body.data || checkpoint->body.count == 0);
 
     uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + checkpoint->body.count;
-    struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(body_bytes)};
+    struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(body_bytes)};
     ASSERT(image.count >= body_bytes);
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
@@ -86,98 +87,100 @@ enum pyr_err wal_checkpoint_write(struct io *io,
                        "out of memory for a WAL checkpoint of %llu bytes",
                        (unsigned long long)body_bytes);
     }
-    uint8_t *body = image.data + WAL_TWIN_HEADER_BYTES;
+    uint8_t *body = image.data + WAL_DUAL_FILE_HEADER_BYTES;
     wal_checkpoint_encode(checkpoint, body);
     if (checkpoint->body.count > 0) {
         memcpy(body + WAL_CHECKPOINT_HEADER_BYTES, checkpoint->body.data, checkpoint->body.count);
     }
-    wal_twin_seal(image, WAL_TWIN_CHECKPOINT, identity, body_bytes);
-    struct wal_twin_name name = {WAL_TWIN_CHECKPOINT, folder, "checkpoint"};
-    enum pyr_err err = wal_twin_write(io, &name, (struct bytes){image.data, image.count}, reterr);
+    wal_dual_file_seal(image, WAL_DUAL_FILE_CHECKPOINT, identity, body_bytes);
+    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, dir, "checkpoint"};
+    enum pyr_err err =
+        wal_dual_file_write(io, &name, (struct bytes){image.data, image.count}, reterr);
     io_free(io, image.data);
     return err;
 }
 
 enum pyr_err wal_checkpoint_read(struct io *io,
-                                 const char *folder,
+                                 const char *dir,
                                  const struct wal_identity *identity,
                                  struct wal_checkpoint *ret_checkpoint,
-                                 struct wal_twin *ret_twin,
+                                 struct wal_dual_file *ret_file,
                                  struct pyr_error *reterr)
 {
-    struct wal_twin_name name = {WAL_TWIN_CHECKPOINT, folder, "checkpoint"};
-    struct wal_twin twin = {0};
-    enum pyr_err err = wal_twin_read(io, &name, identity, &twin, reterr);
+    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, dir, "checkpoint"};
+    struct wal_dual_file loaded = {0};
+    enum pyr_err err = wal_dual_file_read(io, &name, identity, &loaded, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(twin.memory);
-    if (!wal_checkpoint_decode(twin.body, ret_checkpoint)) {
-        wal_twin_free(io, &twin);
+    ASSERT(loaded.memory);
+    if (!wal_checkpoint_decode(loaded.body, ret_checkpoint)) {
+        wal_dual_file_free(io, &loaded);
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/checkpoint' is corrupt: invalid file size or resume position", folder);
+                       "'%s/checkpoint' is corrupt: invalid file size or resume position", dir);
     }
-    *ret_twin = twin;
+    *ret_file = loaded;
     return PYR_OK;
 }
 
 enum pyr_err wal_run_write(struct io *io,
-                           const char *folder,
+                           const char *dir,
                            const struct wal_identity *identity,
                            const struct wal_run *run,
                            struct pyr_error *reterr)
 {
-    struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(WAL_RUN_BYTES)};
+    struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(WAL_RUN_BYTES)};
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing '%s/run'", folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory writing '%s/run'", dir);
     }
-    put_le64(image.data + WAL_TWIN_HEADER_BYTES, run->run);
-    put_le64(image.data + WAL_TWIN_HEADER_BYTES + 8, run->random);
-    put_le64(image.data + WAL_TWIN_HEADER_BYTES + 16, run->files);
-    wal_twin_seal(image, WAL_TWIN_RUN, identity, WAL_RUN_BYTES);
-    struct wal_twin_name name = {WAL_TWIN_RUN, folder, "run"};
-    enum pyr_err err = wal_twin_write(io, &name, (struct bytes){image.data, image.count}, reterr);
+    put_le64(image.data + WAL_DUAL_FILE_HEADER_BYTES, run->run);
+    put_le64(image.data + WAL_DUAL_FILE_HEADER_BYTES + 8, run->random);
+    put_le64(image.data + WAL_DUAL_FILE_HEADER_BYTES + 16, run->files);
+    wal_dual_file_seal(image, WAL_DUAL_FILE_RUN, identity, WAL_RUN_BYTES);
+    struct wal_dual_file_name name = {WAL_DUAL_FILE_RUN, dir, "run"};
+    enum pyr_err err =
+        wal_dual_file_write(io, &name, (struct bytes){image.data, image.count}, reterr);
     io_free(io, image.data);
     return err;
 }
 
 enum pyr_err wal_run_read(struct io *io,
-                          const char *folder,
+                          const char *dir,
                           const struct wal_identity *identity,
                           struct wal_run *ret_run,
                           struct pyr_error *reterr)
 {
-    struct wal_twin_name name = {WAL_TWIN_RUN, folder, "run"};
-    struct wal_twin twin = {0};
-    enum pyr_err err = wal_twin_read(io, &name, identity, &twin, reterr);
+    struct wal_dual_file_name name = {WAL_DUAL_FILE_RUN, dir, "run"};
+    struct wal_dual_file loaded = {0};
+    enum pyr_err err = wal_dual_file_read(io, &name, identity, &loaded, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (twin.body.count != WAL_RUN_BYTES) {
-        wal_twin_free(io, &twin);
+    if (loaded.body.count != WAL_RUN_BYTES) {
+        wal_dual_file_free(io, &loaded);
         return err_set(reterr, PYR_ERR_CORRUPT,
-                       "'%s/run' is corrupt: its body has the wrong length", folder);
+                       "'%s/run' is corrupt: its body has the wrong length", dir);
     }
     *ret_run = (struct wal_run){
-        .run = get_le64(twin.body.data),
-        .random = get_le64(twin.body.data + 8),
-        .files = get_le64(twin.body.data + 16),
+        .run = get_le64(loaded.body.data),
+        .random = get_le64(loaded.body.data + 8),
+        .files = get_le64(loaded.body.data + 16),
     };
-    wal_twin_free(io, &twin);
+    wal_dual_file_free(io, &loaded);
     return PYR_OK;
 }
 
 /* -- Resume points -- */
 
-void wal_landmark_add(struct wal *wal, const struct wal_link *link)
+void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
 {
-    ASSERT(wal->landmark_count <= wal->landmarks_max);
+    ASSERT(wal->resume_point_count <= wal->resume_points_max);
     ASSERT(link->position % BLOCK_BYTES == 0);
 
-    uint64_t step = wal->identity.file_bytes / LANDMARKS_PER_FILE;
-    if (wal->landmark_count > 0) {
-        const struct wal_link *last = &wal->landmarks[wal->landmark_count - 1];
+    uint64_t step = wal->identity.file_bytes / RESUME_POINTS_PER_FILE;
+    if (wal->resume_point_count > 0) {
+        const struct wal_link *last = &wal->resume_points[wal->resume_point_count - 1];
         ASSERT(link->position >= last->position);
         bool is_same_file = wal_generation_of(&wal->identity, link->position) ==
                             wal_generation_of(&wal->identity, last->position);
@@ -186,13 +189,13 @@ void wal_landmark_add(struct wal *wal, const struct wal_link *link)
         }
     }
     /* The table can fill up only if files_max was lowered. Replay then starts a little earlier. */
-    if (wal->landmark_count < wal->landmarks_max) {
-        wal->landmarks[wal->landmark_count++] = *link;
+    if (wal->resume_point_count < wal->resume_points_max) {
+        wal->resume_points[wal->resume_point_count++] = *link;
     }
 }
 
 /* Return the last link at or below @position (CHK-1, CHK-2). */
-static struct wal_link landmark_find(const struct wal *wal, uint64_t position)
+static struct wal_link find_resume_point(const struct wal *wal, uint64_t position)
 {
     ASSERT(wal->resume.position <= wal->link.position);
 
@@ -200,28 +203,28 @@ static struct wal_link landmark_find(const struct wal *wal, uint64_t position)
         return wal->link;
     }
     struct wal_link found = wal->resume;
-    for (uint32_t index = 0; index < wal->landmark_count; index++) {
-        const struct wal_link *landmark = &wal->landmarks[index];
-        if (landmark->position <= position && landmark->position > found.position) {
-            found = *landmark;
+    for (uint32_t index = 0; index < wal->resume_point_count; index++) {
+        const struct wal_link *point = &wal->resume_points[index];
+        if (point->position <= position && point->position > found.position) {
+            found = *point;
         }
     }
     ASSERT(found.position >= wal->resume.position); /* CHK-2 */
     return found;
 }
 
-static void landmarks_trim(struct wal *wal, uint64_t position)
+static void trim_resume_points(struct wal *wal, uint64_t position)
 {
     ASSERT(position % BLOCK_BYTES == 0);
 
     uint32_t kept = 0;
-    for (uint32_t index = 0; index < wal->landmark_count; index++) {
-        if (wal->landmarks[index].position >= position) {
-            wal->landmarks[kept++] = wal->landmarks[index];
+    for (uint32_t index = 0; index < wal->resume_point_count; index++) {
+        if (wal->resume_points[index].position >= position) {
+            wal->resume_points[kept++] = wal->resume_points[index];
         }
     }
-    ASSERT(kept <= wal->landmark_count);
-    wal->landmark_count = kept;
+    ASSERT(kept <= wal->resume_point_count);
+    wal->resume_point_count = kept;
 }
 
 /* -- Running a checkpoint -- */
@@ -229,12 +232,12 @@ static void landmarks_trim(struct wal *wal, uint64_t position)
 static void work_run(struct io_job *job)
 {
     struct wal_checkpoint_work *work = job->ctx;
-    struct wal_twin_name name = {WAL_TWIN_CHECKPOINT, work->folder, "checkpoint"};
+    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, work->dir, "checkpoint"};
     ASSERT(work->state == WAL_CHECKPOINT_WRITING);
     ASSERT(work->image.data);
 
-    work->err = wal_twin_write(work->io, &name, (struct bytes){work->image.data, work->image.count},
-                               &work->reason);
+    work->err = wal_dual_file_write(
+        work->io, &name, (struct bytes){work->image.data, work->image.count}, &work->reason);
 }
 
 static void work_done(struct io_job *job)
@@ -257,7 +260,7 @@ static void work_done(struct io_job *job)
             wal_fail(wal, &work->reason); /* WAL-4: a failed sync is never retried. */
         }
     }
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct pyr_error *reterr)
@@ -267,7 +270,7 @@ static enum pyr_err begin_check(const struct wal *wal, struct bytes body, struct
     }
     if (wal->state != WAL_STATE_OPEN) {
         return err_set(reterr, PYR_ERR_CLOSED, "cannot checkpoint: the WAL in '%s' is closing",
-                       wal->folder);
+                       wal->dir);
     }
     if (wal->checkpoint.state != WAL_CHECKPOINT_NONE) {
         return err_set(reterr, PYR_ERR_BUSY, "a WAL checkpoint is in progress; retry later");
@@ -290,7 +293,7 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     }
     struct wal_checkpoint_work *work = &wal->checkpoint;
     uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + body.count;
-    struct bytes_mut image = {.count = (size_t)wal_twin_image_bytes(body_bytes)};
+    struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(body_bytes)};
     image.data = io_alloc(wal->io, image.count, BLOCK_BYTES);
     if (!image.data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a WAL checkpoint of %zu bytes",
@@ -300,18 +303,18 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
         .number = work->number + 1, /* CHK-2 */
         .file_bytes = wal->identity.file_bytes,
         .durable_upto = wal->durable_position,
-        .resume = landmark_find(wal, position),
+        .resume = find_resume_point(wal, position),
     };
     ASSERT(checkpoint.resume.position <= position || position >= wal->entries_end ||
            checkpoint.resume.position == wal->resume.position); /* CHK-1 */
-    uint8_t *data = image.data + WAL_TWIN_HEADER_BYTES;
+    uint8_t *data = image.data + WAL_DUAL_FILE_HEADER_BYTES;
     wal_checkpoint_encode(&checkpoint, data);
     if (body.count > 0) {
         memcpy(data + WAL_CHECKPOINT_HEADER_BYTES, body.data, body.count);
     }
-    wal_twin_seal(image, WAL_TWIN_CHECKPOINT, &wal->identity, body_bytes);
+    wal_dual_file_seal(image, WAL_DUAL_FILE_CHECKPOINT, &wal->identity, body_bytes);
     work->io = wal->io;
-    work->folder = wal->folder;
+    work->dir = wal->dir;
     work->image = image;
     work->resume = checkpoint.resume;
     work->state = WAL_CHECKPOINT_WRITING;
@@ -360,7 +363,7 @@ static void files_free(struct wal *wal)
         }
     }
     wal->resume = wal->checkpoint.resume;
-    landmarks_trim(wal, wal->resume.position);
+    trim_resume_points(wal, wal->resume.position);
     wal->is_prepare_due = true;
 }
 

@@ -59,7 +59,7 @@ struct wal_checkpoint_work {
     uint64_t mark_end; /* WAL position of the mark's end. */
     struct io_job job;
     struct io *io;
-    const char *folder;
+    const char *dir;
     struct bytes_mut image;
     enum pyr_err err; /* Result. */
     struct pyr_error reason;
@@ -74,32 +74,32 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
 
 /** Write a checkpoint file synchronously, for a new WAL or a repair. */
 MUST_CHECK enum pyr_err wal_checkpoint_write(struct io *io,
-                                             const char *folder,
+                                             const char *dir,
                                              const struct wal_identity *identity,
                                              const struct wal_checkpoint *checkpoint,
                                              struct pyr_error *reterr);
 
 /** Replace the file `run`. Blocks. */
 MUST_CHECK enum pyr_err wal_run_write(struct io *io,
-                                      const char *folder,
+                                      const char *dir,
                                       const struct wal_identity *identity,
                                       const struct wal_run *run,
                                       struct pyr_error *reterr);
 
-/** Read the file `run`; errors as wal_twin_read(). @identity may be NULL. Blocks. */
+/** Read the file `run`; errors as wal_dual_file_read(). @identity may be NULL. Blocks. */
 MUST_CHECK enum pyr_err wal_run_read(struct io *io,
-                                     const char *folder,
+                                     const char *dir,
                                      const struct wal_identity *identity,
                                      struct wal_run *ret_run,
                                      struct pyr_error *reterr);
 
-/** Read the `checkpoint` file; errors as for wal_twin_read(). The body points into @ret_twin, which
- * the caller must free with wal_twin_free(). Blocks. */
+/** Read the `checkpoint` file; errors as for wal_dual_file_read(). The body points into @ret_file, which
+ * the caller must free with wal_dual_file_free(). Blocks. */
 MUST_CHECK enum pyr_err wal_checkpoint_read(struct io *io,
-                                            const char *folder,
+                                            const char *dir,
                                             const struct wal_identity *identity,
                                             struct wal_checkpoint *ret_checkpoint,
-                                            struct wal_twin *ret_twin,
+                                            struct wal_dual_file *ret_file,
                                             struct pyr_error *reterr);
 
 #endif /* WAL_CHECKPOINT_H */

@@ -12,57 +12,58 @@
 #include "wal/read_exact.h"
 
 enum {
-    TWIN_MAGIC = 0x544c5750, /* "PWLT" */
-    CHECKED_BYTES = 40,      /* Of the header. */
+    DUAL_FILE_MAGIC = 0x544c5750, /* "PWLT" */
+    CHECKED_BYTES = 40,           /* Of the header. */
     COPIES = 2,
 };
 
-#define TWIN_BYTES_MAX (COPIES * (WAL_CHECKPOINT_BYTES_MAX + BLOCK_BYTES))
+#define DUAL_FILE_BYTES_MAX (COPIES * (WAL_CHECKPOINT_BYTES_MAX + BLOCK_BYTES))
 
-enum verdict {
-    VERDICT_GOOD,
-    VERDICT_BAD,
-    VERDICT_VERSION,
-    VERDICT_FOREIGN,
+enum copy_status {
+    COPY_GOOD,
+    COPY_BAD,
+    COPY_NEWER_VERSION,
+    COPY_FOREIGN,
 };
 
-uint64_t wal_twin_image_bytes(uint64_t body_bytes)
+uint64_t wal_dual_file_image_bytes(uint64_t body_bytes)
 {
     ASSERT(body_bytes <= (uint64_t)(WAL_CHECKPOINT_BYTES_MAX + BLOCK_BYTES));
 
-    return align_up(WAL_TWIN_HEADER_BYTES + body_bytes, BLOCK_BYTES);
+    return align_up(WAL_DUAL_FILE_HEADER_BYTES + body_bytes, BLOCK_BYTES);
 }
 
-static uint64_t twin_checksum(const uint8_t *image, uint64_t body_bytes)
+static uint64_t image_checksum(const uint8_t *image, uint64_t body_bytes)
 {
-    ASSERT(body_bytes <= (uint64_t)TWIN_BYTES_MAX);
+    ASSERT(body_bytes <= (uint64_t)DUAL_FILE_BYTES_MAX);
 
-    uint64_t seed = checksum_hash64(TWIN_MAGIC, (struct bytes){image, CHECKED_BYTES});
-    return checksum_hash64(seed, (struct bytes){image + WAL_TWIN_HEADER_BYTES, (size_t)body_bytes});
+    uint64_t seed = checksum_hash64(DUAL_FILE_MAGIC, (struct bytes){image, CHECKED_BYTES});
+    return checksum_hash64(seed,
+                           (struct bytes){image + WAL_DUAL_FILE_HEADER_BYTES, (size_t)body_bytes});
 }
 
-void wal_twin_seal(struct bytes_mut image,
-                   enum wal_twin_kind kind,
-                   const struct wal_identity *identity,
-                   uint64_t body_bytes)
+void wal_dual_file_seal(struct bytes_mut image,
+                        enum wal_dual_file_kind kind,
+                        const struct wal_identity *identity,
+                        uint64_t body_bytes)
 {
-    ASSERT(image.count == wal_twin_image_bytes(body_bytes));
+    ASSERT(image.count == wal_dual_file_image_bytes(body_bytes));
 
     uint8_t *data = image.data;
-    memset(data, 0, WAL_TWIN_HEADER_BYTES);
-    put_le32(data, TWIN_MAGIC);
+    memset(data, 0, WAL_DUAL_FILE_HEADER_BYTES);
+    put_le32(data, DUAL_FILE_MAGIC);
     put_le16(data + 4, WAL_FORMAT_VERSION);
     put_le16(data + 6, (uint16_t)kind);
     memcpy(data + 8, identity->storage_id, WAL_STORAGE_ID_BYTES);
     put_le32(data + 24, identity->shard);
     put_le64(data + 32, body_bytes);
-    put_le64(data + CHECKED_BYTES, twin_checksum(data, body_bytes));
-    size_t used = WAL_TWIN_HEADER_BYTES + (size_t)body_bytes;
+    put_le64(data + CHECKED_BYTES, image_checksum(data, body_bytes));
+    size_t used = WAL_DUAL_FILE_HEADER_BYTES + (size_t)body_bytes;
     memset(data + used, 0, image.count - used);
 }
 
 /* Preallocate @bytes for @file. On failure the file keeps its previous space (TWIN-3). */
-static int room_take(struct io *io, struct io_file *file, int64_t bytes)
+static int reserve_space(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(bytes % BLOCK_BYTES == 0);
 
@@ -81,7 +82,7 @@ static int room_take(struct io *io, struct io_file *file, int64_t bytes)
 }
 
 /* Write both copies of @image to @file and sync it. Return 0 or an errno value. */
-static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
+static int write_copies(struct io *io, struct io_file *file, struct bytes image)
 {
     ASSERT(image.count % BLOCK_BYTES == 0);
 
@@ -96,19 +97,19 @@ static int twin_fill(struct io *io, struct io_file *file, struct bytes image)
     return error != 0 ? error : io_sync(io, file);
 }
 
-static int twin_write_new(struct io *io, const char *path, struct bytes image)
+static int write_new_file(struct io *io, const char *path, struct bytes image)
 {
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error != 0) {
         return error;
     }
-    error = room_take(io, file, (int64_t)(COPIES * image.count));
+    error = reserve_space(io, file, (int64_t)(COPIES * image.count));
     if (error != 0) {
         io_close(io, file);
         return error;
     }
-    error = twin_fill(io, file, image);
+    error = write_copies(io, file, image);
     io_close(io, file);
     if (error != 0) {
         /* A later sync of the same file may not write the pages that a failed sync dropped. */
@@ -120,30 +121,30 @@ static int twin_write_new(struct io *io, const char *path, struct bytes image)
 
 /* Reserve @bytes at @path_new for the next replacement, using the space that the old file freed.
  * Best effort. */
-static void spare_keep(struct io *io, const char *path_new, int64_t bytes)
+static void reserve_next_file(struct io *io, const char *path_new, int64_t bytes)
 {
     struct io_file *file = NULL;
     int error = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error == 0) {
-        error = room_take(io, file, bytes);
+        error = reserve_space(io, file, bytes);
         io_close(io, file);
     }
     (void)error;
 }
 
-enum pyr_err wal_twin_write(struct io *io,
-                            const struct wal_twin_name *name,
-                            struct bytes image,
-                            struct pyr_error *reterr)
+enum pyr_err wal_dual_file_write(struct io *io,
+                                 const struct wal_dual_file_name *name,
+                                 struct bytes image,
+                                 struct pyr_error *reterr)
 {
     ASSERT(name->file);
 
     char path_new[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/%s", name->folder, name->file);
-    (void)snprintf(path_new, sizeof path_new, "%s/%s.new", name->folder, name->file);
+    (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
+    (void)snprintf(path_new, sizeof path_new, "%s/%s.new", name->dir, name->file);
 
-    int error = twin_write_new(io, path_new, image);
+    int error = write_new_file(io, path_new, image);
     if (error != 0) {
         return err_set_errno(reterr, error, "write '%s'", path_new);
     }
@@ -151,117 +152,120 @@ enum pyr_err wal_twin_write(struct io *io,
     if (error != 0) {
         return err_set_errno(reterr, error, "rename '%s'", path_new);
     }
-    if (MUTANT(no_folder_sync)) {
+    if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    error = io_sync_folder(io, name->folder); /* TWIN-1 */
+    error = io_sync_dir(io, name->dir); /* TWIN-1 */
     if (error != 0) {
         /* The rename may or may not be durable, so return a code that is not retried. */
-        (void)err_set_errno(reterr, error, "sync directory '%s'", name->folder);
+        (void)err_set_errno(reterr, error, "sync directory '%s'", name->dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
-    spare_keep(io, path_new, (int64_t)(COPIES * image.count));
+    reserve_next_file(io, path_new, (int64_t)(COPIES * image.count));
     return PYR_OK;
 }
 
-static enum verdict twin_judge(struct bytes copy,
-                               enum wal_twin_kind kind,
-                               const struct wal_identity *identity,
-                               struct wal_twin *twin)
+static enum copy_status validate_copy(struct bytes copy,
+                                      enum wal_dual_file_kind kind,
+                                      const struct wal_identity *identity,
+                                      struct wal_dual_file *loaded)
 {
     ASSERT(copy.count % BLOCK_BYTES == 0);
     ASSERT(copy.count >= BLOCK_BYTES);
 
     const uint8_t *data = copy.data;
     uint64_t body_bytes = get_le64(data + 32);
-    bool is_whole = get_le32(data) == TWIN_MAGIC &&
-                    body_bytes <= copy.count - WAL_TWIN_HEADER_BYTES &&
-                    get_le64(data + CHECKED_BYTES) == twin_checksum(data, body_bytes);
+    bool is_whole = get_le32(data) == DUAL_FILE_MAGIC &&
+                    body_bytes <= copy.count - WAL_DUAL_FILE_HEADER_BYTES &&
+                    get_le64(data + CHECKED_BYTES) == image_checksum(data, body_bytes);
     if (!is_whole) {
-        return VERDICT_BAD;
+        return COPY_BAD;
     }
     if (get_le16(data + 4) != WAL_FORMAT_VERSION) {
-        return VERDICT_VERSION;
+        return COPY_NEWER_VERSION;
     }
     if (get_le16(data + 6) != (uint16_t)kind) {
-        return VERDICT_BAD;
+        return COPY_BAD;
     }
     bool is_ours =
         !identity || (memcmp(data + 8, identity->storage_id, WAL_STORAGE_ID_BYTES) == 0 &&
                       get_le32(data + 24) == identity->shard);
     if (!is_ours) {
-        return VERDICT_FOREIGN;
+        return COPY_FOREIGN;
     }
-    twin->body = (struct bytes){data + WAL_TWIN_HEADER_BYTES, (size_t)body_bytes};
-    memcpy(twin->identity.storage_id, data + 8, WAL_STORAGE_ID_BYTES);
-    twin->identity.shard = get_le32(data + 24);
-    return VERDICT_GOOD;
+    loaded->body = (struct bytes){data + WAL_DUAL_FILE_HEADER_BYTES, (size_t)body_bytes};
+    memcpy(loaded->identity.storage_id, data + 8, WAL_STORAGE_ID_BYTES);
+    loaded->identity.shard = get_le32(data + 24);
+    return COPY_GOOD;
 }
 
-static enum pyr_err verdict_error(enum verdict verdict, const char *path, struct pyr_error *reterr)
+static enum pyr_err status_to_error(enum copy_status copy_status,
+                                    const char *path,
+                                    struct pyr_error *reterr)
 {
-    ASSERT(verdict <= VERDICT_FOREIGN);
+    ASSERT(copy_status <= COPY_FOREIGN);
 
-    switch (verdict) {
-    case VERDICT_GOOD:
+    switch (copy_status) {
+    case COPY_GOOD:
         return PYR_OK;
-    case VERDICT_VERSION:
+    case COPY_NEWER_VERSION:
         return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of Pyralog",
                        path);
-    case VERDICT_FOREIGN:
+    case COPY_FOREIGN:
         return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
                        path);
-    case VERDICT_BAD:
+    case COPY_BAD:
         break;
     }
     return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both copies fail their checksum", path);
 }
 
-/* Validate both copies in @whole, and fill @twin from a good one. */
-static enum verdict twin_choose(struct bytes whole,
-                                enum wal_twin_kind kind,
-                                const struct wal_identity *identity,
-                                struct wal_twin *twin)
+/* Validate both copies in @whole, and fill @loaded from a good one. */
+static enum copy_status choose_copy(struct bytes whole,
+                                    enum wal_dual_file_kind kind,
+                                    const struct wal_identity *identity,
+                                    struct wal_dual_file *loaded)
 {
-    ASSERT(!twin->body.data);
+    ASSERT(!loaded->body.data);
     ASSERT(whole.count % (COPIES * (size_t)BLOCK_BYTES) == 0);
 
     size_t half = whole.count / COPIES;
-    enum verdict worst = VERDICT_BAD;
+    enum copy_status worst = COPY_BAD;
     for (size_t copy = 0; copy < COPIES; copy++) {
         struct bytes half_bytes = {whole.data + copy * half, half};
-        enum verdict verdict = twin_judge(half_bytes, kind, identity, twin);
-        if (verdict != VERDICT_GOOD) {
-            twin->copies_bad++;
-            worst = verdict != VERDICT_BAD ? verdict : worst;
+        enum copy_status copy_status = validate_copy(half_bytes, kind, identity, loaded);
+        if (copy_status != COPY_GOOD) {
+            loaded->copies_bad++;
+            worst = copy_status != COPY_BAD ? copy_status : worst;
         }
     }
-    return twin->body.data ? VERDICT_GOOD : worst; /* TWIN-2 */
+    return loaded->body.data ? COPY_GOOD : worst; /* TWIN-2 */
 }
 
-static enum pyr_err twin_load(struct io *io,
+static enum pyr_err load_file(struct io *io,
                               struct io_file *file,
                               const char *path,
-                              struct wal_twin *twin,
+                              struct wal_dual_file *loaded,
                               size_t *ret_bytes,
                               struct pyr_error *reterr)
 {
-    ASSERT(!twin->memory);
+    ASSERT(!loaded->memory);
 
     int64_t bytes = 0;
     int error = io_bytes(io, file, &bytes);
     if (error != 0) {
         return err_set_errno(reterr, error, "get the length of '%s'", path);
     }
-    if (bytes <= 0 || bytes > TWIN_BYTES_MAX || bytes % (INT64_C(1) * COPIES * BLOCK_BYTES) != 0) {
+    if (bytes <= 0 || bytes > DUAL_FILE_BYTES_MAX ||
+        bytes % (INT64_C(1) * COPIES * BLOCK_BYTES) != 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is corrupt: invalid length of %lld bytes",
                        path, (long long)bytes);
     }
-    twin->memory = io_alloc(io, (size_t)bytes, BLOCK_BYTES);
-    if (!twin->memory) {
+    loaded->memory = io_alloc(io, (size_t)bytes, BLOCK_BYTES);
+    if (!loaded->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }
-    error = wal_disk_read(io, file, (struct bytes_mut){twin->memory, (size_t)bytes}, 0);
+    error = wal_read_exact(io, file, (struct bytes_mut){loaded->memory, (size_t)bytes}, 0);
     if (error != 0) {
         return err_set_errno(reterr, error, "read '%s'", path);
     }
@@ -269,38 +273,38 @@ static enum pyr_err twin_load(struct io *io,
     return PYR_OK;
 }
 
-enum pyr_err wal_twin_read(struct io *io,
-                           const struct wal_twin_name *name,
-                           const struct wal_identity *identity,
-                           struct wal_twin *ret_twin,
-                           struct pyr_error *reterr)
+enum pyr_err wal_dual_file_read(struct io *io,
+                                const struct wal_dual_file_name *name,
+                                const struct wal_identity *identity,
+                                struct wal_dual_file *ret_loaded,
+                                struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/%s", name->folder, name->file);
+    (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_READ, &file);
     if (error != 0) {
         return err_set_errno(reterr, error, "open '%s'", path);
     }
-    struct wal_twin twin = {0};
+    struct wal_dual_file loaded = {0};
     size_t bytes = 0;
-    enum pyr_err err = twin_load(io, file, path, &twin, &bytes, reterr);
+    enum pyr_err err = load_file(io, file, path, &loaded, &bytes, reterr);
     io_close(io, file);
     if (err == PYR_OK) {
-        struct bytes whole = {twin.memory, bytes};
-        err = verdict_error(twin_choose(whole, name->kind, identity, &twin), path, reterr);
+        struct bytes whole = {loaded.memory, bytes};
+        err = status_to_error(choose_copy(whole, name->kind, identity, &loaded), path, reterr);
     }
     if (err != PYR_OK) {
-        io_free(io, twin.memory);
+        io_free(io, loaded.memory);
         return err;
     }
-    ASSERT(twin.body.data);
-    *ret_twin = twin;
+    ASSERT(loaded.body.data);
+    *ret_loaded = loaded;
     return PYR_OK;
 }
 
-void wal_twin_free(struct io *io, struct wal_twin *twin)
+void wal_dual_file_free(struct io *io, struct wal_dual_file *loaded)
 {
-    io_free(io, twin->memory);
-    *twin = (struct wal_twin){0};
+    io_free(io, loaded->memory);
+    *loaded = (struct wal_dual_file){0};
 }

@@ -19,7 +19,7 @@
  * After any other error it is unknown which version is durable.
  *
  * Invariants:
- *   TWIN-1  After wal_twin_write() succeeds, the new contents survive any crash. Before that, a
+ *   TWIN-1  After wal_dual_file_write() succeeds, the new contents survive any crash. Before that, a
  *           crash leaves either the old or the new contents.
  *   TWIN-2  Damage to one copy does not change what is read.
  *   TWIN-3  Space for the next version of the same size is reserved in `<name>.new`, so a full disk
@@ -34,22 +34,22 @@
 
 struct io;
 
-#define WAL_TWIN_HEADER_BYTES 48
+#define WAL_DUAL_FILE_HEADER_BYTES 48
 
-enum wal_twin_kind {
-    WAL_TWIN_CHECKPOINT = 1,
-    WAL_TWIN_RUN = 2,
+enum wal_dual_file_kind {
+    WAL_DUAL_FILE_CHECKPOINT = 1,
+    WAL_DUAL_FILE_RUN = 2,
 };
 
 /* Identifies a dual-copy file. */
-struct wal_twin_name {
-    enum wal_twin_kind kind;
-    const char *folder;
+struct wal_dual_file_name {
+    enum wal_dual_file_kind kind;
+    const char *dir;
     const char *file; /* "checkpoint" or "run". */
 };
 
 /* A dual-copy file loaded into memory. */
-struct wal_twin {
+struct wal_dual_file {
     uint8_t *memory;
     struct wal_identity identity; /* The owning WAL; file_bytes is 0. */
     struct bytes body;            /* Points into `memory`. */
@@ -57,34 +57,34 @@ struct wal_twin {
 };
 
 /** Return the size of one copy (an image) with a body of @body_bytes. */
-uint64_t wal_twin_image_bytes(uint64_t body_bytes);
+uint64_t wal_dual_file_image_bytes(uint64_t body_bytes);
 
 /** Write the header of @image and zero its padding. The body must already be at offset
- * WAL_TWIN_HEADER_BYTES, and image.count must be wal_twin_image_bytes(@body_bytes). */
-void wal_twin_seal(struct bytes_mut image,
-                   enum wal_twin_kind kind,
-                   const struct wal_identity *identity,
-                   uint64_t body_bytes);
+ * WAL_DUAL_FILE_HEADER_BYTES, and image.count must be wal_dual_file_image_bytes(@body_bytes). */
+void wal_dual_file_seal(struct bytes_mut image,
+                        enum wal_dual_file_kind kind,
+                        const struct wal_identity *identity,
+                        uint64_t body_bytes);
 
 /** Replace the file @name with two copies of the sealed @image (TWIN-1). Blocks. */
-MUST_CHECK enum pyr_err wal_twin_write(struct io *io,
-                                       const struct wal_twin_name *name,
-                                       struct bytes image,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
+                                            const struct wal_dual_file_name *name,
+                                            struct bytes image,
+                                            struct pyr_error *reterr);
 
 /**
- * Read the file @name (TWIN-2). The caller must free the result with wal_twin_free(). Blocks.
+ * Read the file @name (TWIN-2). The caller must free the result with wal_dual_file_free(). Blocks.
  *
  * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT if both copies are bad, PYR_ERR_VERSION, and
  * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity, which may be NULL.
  */
-MUST_CHECK enum pyr_err wal_twin_read(struct io *io,
-                                      const struct wal_twin_name *name,
-                                      const struct wal_identity *identity,
-                                      struct wal_twin *ret_twin,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err wal_dual_file_read(struct io *io,
+                                           const struct wal_dual_file_name *name,
+                                           const struct wal_identity *identity,
+                                           struct wal_dual_file *ret_loaded,
+                                           struct pyr_error *reterr);
 
-/** Free the result of wal_twin_read(). Accepts a zeroed @twin. */
-void wal_twin_free(struct io *io, struct wal_twin *twin);
+/** Free the result of wal_dual_file_read(). Accepts a zeroed @loaded. */
+void wal_dual_file_free(struct io *io, struct wal_dual_file *loaded);
 
 #endif /* WAL_DUAL_COPY_FILE_H */

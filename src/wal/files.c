@@ -17,9 +17,9 @@ enum { SLOT_DIGITS = 8 };
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX])
 {
     ASSERT(path);
-    ASSERT(files->folder);
+    ASSERT(files->dir);
 
-    (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u.wal", files->folder, slot);
+    (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u.wal", files->dir, slot);
 }
 
 /* Return whether @name is a slot number followed by @suffix, and parse the number. */
@@ -83,11 +83,11 @@ static enum pyr_err identity_check(const struct wal_files *files,
 }
 
 /* Fill @file from the two headers at @blocks; file->bytes becomes the length that they promise. */
-static enum pyr_err headers_judge(struct wal_files *files,
-                                  struct wal_file *file,
-                                  const uint8_t *blocks,
-                                  const char *path,
-                                  struct pyr_error *reterr)
+static enum pyr_err validate_headers(struct wal_files *files,
+                                     struct wal_file *file,
+                                     const uint8_t *blocks,
+                                     const char *path,
+                                     struct pyr_error *reterr)
 {
     ASSERT(file->generation == 0);
     ASSERT(file->headers_bad == 0);
@@ -97,7 +97,7 @@ static enum pyr_err headers_judge(struct wal_files *files,
     uint64_t bytes_min = UINT64_MAX;
     uint64_t bytes_max = 0;
     for (size_t copy = 0; copy < WAL_FILE_HEADER_COPIES; copy++) {
-        enum wal_header_verdict verdict =
+        enum wal_header_status verdict =
             wal_file_header_decode(blocks + copy * BLOCK_BYTES, &headers[copy]);
         if (verdict == WAL_HEADER_VERSION) {
             return err_set(reterr, PYR_ERR_VERSION,
@@ -129,7 +129,7 @@ static enum pyr_err headers_judge(struct wal_files *files,
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both headers fail their checksum", path);
     }
     ASSERT(file->generation >= 1);
-    file->is_half = generation_min != file->generation || bytes_min != bytes_max;
+    file->has_stale_header = generation_min != file->generation || bytes_min != bytes_max;
     file->bytes = bytes_max;
     return PYR_OK;
 }
@@ -149,7 +149,7 @@ static enum pyr_err length_check(const struct wal_files *files,
                        (unsigned long long)bytes, (unsigned long long)file->bytes);
     }
     uint64_t usable = bytes == full ? full : align_down(bytes, WAL_GROWTH_UNIT_BYTES);
-    file->is_half = file->is_half || usable != file->bytes;
+    file->has_stale_header = file->has_stale_header || usable != file->bytes;
     file->bytes = usable;
     return PYR_OK;
 }
@@ -177,12 +177,12 @@ static enum pyr_err file_examine(struct wal_files *files,
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is truncated to %lld bytes", path,
                        (long long)bytes);
     }
-    error =
-        wal_disk_read(files->io, file->file, (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
+    error = wal_read_exact(files->io, file->file,
+                           (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
     if (error != 0) {
         return err_set_errno(reterr, error, "read the headers of '%s'", path);
     }
-    enum pyr_err err = headers_judge(files, file, blocks, path, reterr);
+    enum pyr_err err = validate_headers(files, file, blocks, path, reterr);
     return err == PYR_OK ? length_check(files, file, (uint64_t)bytes, path, reterr) : err;
 }
 
@@ -212,11 +212,11 @@ static enum pyr_err file_add(struct wal_files *files,
         return err;
     }
     files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
-    bool is_twice = false;
+    bool is_duplicate = false;
     for (uint32_t index = 0; index + 1 < files->count; index++) {
-        is_twice = is_twice || files->rows[index].generation == file->generation;
+        is_duplicate = is_duplicate || files->rows[index].generation == file->generation;
     }
-    if (is_twice && !files->is_read_only) {
+    if (is_duplicate && !files->is_read_only) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' has the same generation (%llu) as another WAL file", path,
                        (unsigned long long)file->generation);
@@ -227,12 +227,12 @@ static enum pyr_err file_add(struct wal_files *files,
 }
 
 /* Remove partly created files that a crash left behind, and count the complete ones. */
-static enum pyr_err entries_sift(struct wal_files *files,
-                                 const struct io_entries *entries,
-                                 uint32_t *ret_count,
-                                 struct pyr_error *reterr)
+static enum pyr_err remove_partial_files(struct wal_files *files,
+                                         const struct io_entries *entries,
+                                         uint32_t *ret_count,
+                                         struct pyr_error *reterr)
 {
-    ASSERT(files->folder);
+    ASSERT(files->dir);
 
     uint32_t count = 0;
     for (size_t index = 0; index < entries->count; index++) {
@@ -245,7 +245,7 @@ static enum pyr_err entries_sift(struct wal_files *files,
             continue;
         }
         char path[PATH_BYTES_MAX];
-        (void)snprintf(path, sizeof path, "%s/%s", files->folder, name);
+        (void)snprintf(path, sizeof path, "%s/%s", files->dir, name);
         int error = io_remove(files->io, path);
         if (error != 0) {
             return err_set_errno(reterr, error, "remove '%s'", path);
@@ -264,7 +264,7 @@ static enum pyr_err entries_add(struct wal_files *files,
 
     uint8_t *blocks = io_alloc(files->io, WAL_FILE_DATA_POSITION, BLOCK_BYTES);
     if (!blocks) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->dir);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries->count && err == PYR_OK; index++) {
@@ -283,7 +283,7 @@ enum pyr_err wal_files_open(struct wal_files *files,
 {
     *files = (struct wal_files){
         .io = options->io,
-        .folder = options->folder,
+        .dir = options->dir,
         .is_direct = !options->without_direct,
         .is_read_only = options->is_read_only,
         .generation_next = 1,
@@ -293,12 +293,12 @@ enum pyr_err wal_files_open(struct wal_files *files,
         files->has_identity = true;
     }
     struct io_entries entries = {0};
-    int error = io_list(files->io, files->folder, &entries);
+    int error = io_list(files->io, files->dir, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", files->folder);
+        return err_set_errno(reterr, error, "list '%s'", files->dir);
     }
     uint32_t count = 0;
-    enum pyr_err err = entries_sift(files, &entries, &count, reterr);
+    enum pyr_err err = remove_partial_files(files, &entries, &count, reterr);
     if (err == PYR_OK) {
         files->rows_max = count > options->rows_max ? count : options->rows_max;
         files->rows = io_alloc(files->io, (files->rows_max + 1) * sizeof files->rows[0],
@@ -413,18 +413,17 @@ static void prepare_path(const struct wal_prepare *prepare,
                          const char *suffix,
                          char path[PATH_BYTES_MAX])
 {
-    ASSERT(prepare->folder);
+    ASSERT(prepare->dir);
     ASSERT(suffix[0] == '.');
 
-    (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u%s", prepare->folder, prepare->header.slot,
-                   suffix);
+    (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u%s", prepare->dir, prepare->header.slot, suffix);
 }
 
 /* Write the headers of the filled file at @path_new, sync it and rename it. */
 static int file_finish(struct wal_prepare *prepare, const char *path_new)
 {
     ASSERT(prepare->file);
-    ASSERT(!wal_prepare_is_halfway(prepare)); /* WALX-1 */
+    ASSERT(!wal_prepare_is_partial(prepare)); /* WALX-1 */
 
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
@@ -435,13 +434,13 @@ static int file_finish(struct wal_prepare *prepare, const char *path_new)
     if (error == 0) {
         error = io_rename(prepare->io, path_new, path);
     }
-    if (error == 0 && !MUTANT(no_folder_sync)) {
-        error = io_sync_folder(prepare->io, prepare->folder); /* WALX-1 */
+    if (error == 0 && !MUTANT(no_dir_sync)) {
+        error = io_sync_dir(prepare->io, prepare->dir); /* WALX-1 */
     }
     return error;
 }
 
-void wal_prepare_give_up(struct wal_prepare *prepare)
+void wal_prepare_abort(struct wal_prepare *prepare)
 {
     ASSERT(prepare->file);
     ASSERT(!prepare->is_recycling);
@@ -455,7 +454,7 @@ void wal_prepare_give_up(struct wal_prepare *prepare)
     (void)ignored;
 }
 
-static void file_make(struct wal_prepare *prepare)
+static void create_file(struct wal_prepare *prepare)
 {
     ASSERT(!prepare->is_recycling);
     ASSERT((prepare->file == NULL) == (prepare->zeros_done == 0));
@@ -472,12 +471,12 @@ static void file_make(struct wal_prepare *prepare)
         return;
     }
     error = zeros_write(prepare);
-    if (error == 0 && !wal_prepare_is_halfway(prepare)) {
+    if (error == 0 && !wal_prepare_is_partial(prepare)) {
         error = file_finish(prepare, path_new);
     }
     if (error != 0) {
         prepare->err = err_set_errno(&prepare->reason, error, "preallocate '%s'", path_new);
-        wal_prepare_give_up(prepare);
+        wal_prepare_abort(prepare);
     }
 }
 
@@ -495,7 +494,7 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
             chosen = file;
         }
     }
-    if (!chosen && (files->is_frugal || files->count >= files->rows_max)) {
+    if (!chosen && (files->is_low_space || files->count >= files->rows_max)) {
         return false;
     }
     ASSERT(!chosen || chosen->generation < files->generation_next); /* WALX-2 */
@@ -503,7 +502,7 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
         chosen->state = WAL_FILE_PREPARING;
     }
     prepare->io = files->io;
-    prepare->folder = files->folder;
+    prepare->dir = files->dir;
     prepare->is_direct = files->is_direct;
     prepare->is_recycling = chosen != NULL;
     prepare->file = chosen ? chosen->file : NULL;
@@ -524,13 +523,13 @@ void wal_prepare_run(struct wal_prepare *prepare)
     ASSERT(prepare->err == PYR_OK);
 
     if (!prepare->is_recycling) {
-        file_make(prepare);
+        create_file(prepare);
         return;
     }
     int error = headers_write(prepare, true);
     if (error != 0) {
-        prepare->err = err_set_errno(&prepare->reason, error, "recycle '%s/%08u.wal'",
-                                     prepare->folder, prepare->header.slot);
+        prepare->err = err_set_errno(&prepare->reason, error, "recycle '%s/%08u.wal'", prepare->dir,
+                                     prepare->header.slot);
     }
 }
 
@@ -617,9 +616,9 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     }
 }
 
-enum pyr_err wal_files_heal(struct wal_files *files,
-                            struct wal_file *file,
-                            struct pyr_error *reterr)
+enum pyr_err wal_files_repair_headers(struct wal_files *files,
+                                      struct wal_file *file,
+                                      struct pyr_error *reterr)
 {
     ASSERT(!files->is_read_only);
     ASSERT(file->generation >= 1);
@@ -637,10 +636,10 @@ enum pyr_err wal_files_heal(struct wal_files *files,
     int error = headers_write(&prepare, true);
     io_free(files->io, block);
     if (error != 0) {
-        return err_set_errno(reterr, error, "repair the header of '%s/%08u.wal'", files->folder,
+        return err_set_errno(reterr, error, "repair the header of '%s/%08u.wal'", files->dir,
                              file->slot);
     }
     file->headers_bad = 0;
-    file->is_half = false;
+    file->has_stale_header = false;
     return PYR_OK;
 }

@@ -53,7 +53,7 @@ struct wal_file {
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
     bool is_sync_due;         /* The running sync round has yet to sync it. */
-    bool is_half;             /* A crash interrupted a header update. */
+    bool has_stale_header;    /* A crash interrupted a header update. */
     uint8_t headers_bad;      /* Header copies that failed validation. */
 };
 
@@ -61,10 +61,10 @@ struct wal_files {
     struct io *io;
     struct wal_identity identity;
     bool has_identity;
-    const char *folder; /* Borrowed from the WAL. */
+    const char *dir; /* Borrowed from the WAL. */
     bool is_direct;
     bool is_read_only;
-    bool is_frugal; /* Recycle files, but do not create or grow any. */
+    bool is_low_space; /* Recycle files, but do not create or grow any. */
     struct wal_file *rows;
     uint32_t count;
     uint32_t short_count; /* Files that are not fully grown. */
@@ -74,7 +74,7 @@ struct wal_files {
 
 struct wal_files_options {
     struct io *io;
-    const char *folder;
+    const char *dir;
     const struct wal_identity
         *identity;     /* file_bytes may be 0 if unknown. NULL accepts any identity. */
     uint32_t rows_max; /* Table capacity; raised if more files exist. */
@@ -105,9 +105,9 @@ uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state stat
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX]);
 
 /** Durably rewrite both headers of @file, after one was found bad or stale. Blocks. */
-MUST_CHECK enum pyr_err wal_files_heal(struct wal_files *files,
-                                       struct wal_file *file,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err wal_files_repair_headers(struct wal_files *files,
+                                                 struct wal_file *file,
+                                                 struct pyr_error *reterr);
 
 /** Return how many bytes of @file are left for flushes from the WAL position @position on. */
 static inline uint64_t wal_files_left(const struct wal_files *files,
@@ -137,7 +137,7 @@ struct wal_prepare {
     struct io_file *file;          /* The file to recycle, or the newly created file. */
     bool is_direct;
     bool is_recycling;
-    const char *folder;
+    const char *dir;
     uint8_t *zeros;          /* wal_zero_bytes() of them, aligned, borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
     int64_t zeros_end;       /* Fill the file up to here in this job. */
@@ -147,7 +147,7 @@ struct wal_prepare {
 };
 
 /** Return whether @prepare has a partly filled new file that needs another job. */
-static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
+static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
 {
     ASSERT(prepare->zeros_done <= prepare->zeros_end);
 
@@ -156,7 +156,7 @@ static inline bool wal_prepare_is_halfway(const struct wal_prepare *prepare)
 }
 
 /** Close and remove the partly created file of @prepare. Blocks. */
-void wal_prepare_give_up(struct wal_prepare *prepare);
+void wal_prepare_abort(struct wal_prepare *prepare);
 
 /** Take a FREE file, or the next slot, for @prepare, and give it the next generation. Return false
  * if there is neither. A new file gets the length @new_bytes; a recycled one keeps its length. */

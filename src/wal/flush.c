@@ -39,7 +39,7 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
     return flush;
 }
 
-static void pool_give(struct wal *wal, struct wal_flush *flush)
+static void pool_release(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(flush->wal == wal);
     ASSERT(flush->state == WAL_FLUSH_STATE_WRITTEN);
@@ -70,7 +70,7 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
 /* -- Placing a flush -- */
 
 /* Return whether an entry of @class may use the active file or, if @is_roll, the next one. */
-static bool class_may(const struct wal *wal, enum wal_class class, bool is_roll)
+static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool is_roll)
 {
     ASSERT(class <= WAL_CLASS_MARK);
 
@@ -102,14 +102,14 @@ static uint64_t space_left(const struct wal *wal,
     return left > WAL_GROWTH_HEADROOM_BYTES ? left - WAL_GROWTH_HEADROOM_BYTES : 0;
 }
 
-/* Make the ready file @next the active one; the caller has asked class_may(). */
+/* Make the ready file @next the active one; the caller has asked class_is_allowed(). */
 static void file_roll(struct wal *wal, struct wal_file *next)
 {
     uint32_t ready = wal_files_count(&wal->files, WAL_FILE_READY);
     ASSERT(next->state == WAL_FILE_READY);
     ASSERT(next->generation > wal->active->generation);
     ASSERT(next->headers_bad == 0); /* WALX-1 */
-    ASSERT(!next->is_half);
+    ASSERT(!next->has_stale_header);
 
     next->state = WAL_FILE_USED;
     wal->active = next;
@@ -128,26 +128,26 @@ static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_
     wal_growth_start(wal);
     if (growth->is_disk_full) {
         return err_set(reterr, PYR_ERR_DISK_FULL, "cannot grow the WAL in '%s': the disk is full",
-                       wal->folder);
+                       wal->dir);
     }
-    return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->folder);
+    return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->dir);
 }
 
 /* Find space for a flush of @bytes, in the active file or the next. */
-static enum pyr_err place_find(struct wal *wal,
+static enum pyr_err find_space(struct wal *wal,
                                uint64_t bytes,
                                enum wal_class class,
                                struct pyr_error *reterr)
 {
     ASSERT(!wal->gathering);
-    ASSERT(bytes <= wal_file_room(&wal->identity));
+    ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
     /* Data waits for a short file to grow. On a full disk it moves on to the next file instead, so
      * that a checkpoint can recycle this one. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
-    bool can_grow = !wal->growth.is_disk_full && !wal->files.is_frugal;
-    bool is_allowed = class_may(wal, class, is_roll);
+    bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
+    bool is_allowed = class_is_allowed(wal, class, is_roll);
     if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {
         return wait_for_growth(wal, bytes, reterr);
     }
@@ -155,9 +155,9 @@ static enum pyr_err place_find(struct wal *wal,
         wal->counters.waits_spare++;
         return wal->is_disk_full
                    ? err_set(reterr, PYR_ERR_DISK_FULL,
-                             "cannot create a WAL file in '%s': the disk is full", wal->folder)
+                             "cannot create a WAL file in '%s': the disk is full", wal->dir)
                    : err_set(reterr, PYR_ERR_BUSY,
-                             "no preallocated WAL file is ready in '%s'; retry", wal->folder);
+                             "no preallocated WAL file is ready in '%s'; retry", wal->dir);
     }
     if (is_roll) {
         struct wal_file *next = wal_files_after(&wal->files, wal->active->generation);
@@ -214,9 +214,9 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
         .previous_checksum = wal->link.checksum,
         .previous_used = wal->link.used,
     };
-    flush->seed =
-        wal_entry_seed(&wal->identity, &(struct wal_place){flush->header.position, wal->run,
-                                                           flush->header.sequence});
+    flush->seed = wal_entry_seed(
+        &wal->identity,
+        &(struct wal_flush_location){flush->header.position, wal->run, flush->header.sequence});
     ASSERT(wal_generation_of(&wal->identity, flush->header.position) == flush->file->generation);
     ASSERT(!wal->order_last ||
            flush->header.sequence > wal->order_last->header.sequence); /* WAL-3 */
@@ -227,7 +227,7 @@ static void flush_place(struct wal *wal, struct wal_flush *flush)
         flush->used += (uint32_t)wal_entry_bytes(&repeats[index].entry);
     }
     ASSERT(flush->used <= flush->capacity);
-    wal_landmark_add(wal, &wal->link);
+    wal_resume_point_add(wal, &wal->link);
     order_push(wal, flush);
 }
 
@@ -268,7 +268,7 @@ void wal_flush_close(struct wal *wal)
 /* -- Appending -- */
 
 /* Return whether @bytes more fit into the gathering flush. */
-static bool gathering_takes(const struct wal *wal, uint64_t bytes, enum wal_class class)
+static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_class class)
 {
     ASSERT(bytes >= WAL_ENTRY_HEADER_BYTES);
     ASSERT(!wal->gathering || wal->gathering == wal->order_last);
@@ -278,9 +278,9 @@ static bool gathering_takes(const struct wal *wal, uint64_t bytes, enum wal_clas
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
-    uint64_t room = flush->capacity < left ? flush->capacity : left;
+    uint64_t space = flush->capacity < left ? flush->capacity : left;
     bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
-    return flush->used + bytes <= room && !is_full;
+    return flush->used + bytes <= space && !is_full;
 }
 
 enum pyr_err wal_flush_begin(struct wal *wal,
@@ -298,7 +298,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
         wal_flush_submit(wal);
     }
     if (wal->open) {
-        wal_handover_close(wal);
+        wal_buffered_close(wal);
     }
     uint64_t wanted = repeats_bytes(wal) + entry_bytes;
     bool is_large = wanted > wal->flushes[0].capacity;
@@ -307,20 +307,20 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     if (!flush) {
         wal->counters.waits_gather++;
         return err_set(reterr, PYR_ERR_BUSY,
-                       "all write buffers of the WAL in '%s' are in use; retry", wal->folder);
+                       "all write buffers of the WAL in '%s' are in use; retry", wal->dir);
     }
     wanted = align_up(wanted, BLOCK_BYTES);
-    enum pyr_err err = place_find(wal, wanted, class, reterr);
+    enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        flush->state = WAL_FLUSH_STATE_WRITTEN; /* The state that pool_give() expects. */
-        pool_give(wal, flush);
+        flush->state = WAL_FLUSH_STATE_WRITTEN; /* The state that pool_release() expects. */
+        pool_release(wal, flush);
         return err;
     }
     uint64_t left = space_left(wal, wal->active, wal->link.position, class);
-    uint64_t room = left < flush->capacity ? left : flush->capacity;
+    uint64_t space = left < flush->capacity ? left : flush->capacity;
     uint64_t bytes = extent_bytes > wanted ? extent_bytes : wanted;
     flush_place(wal, flush);
-    flush->header.bytes = (uint32_t)(bytes < room ? bytes : room);
+    flush->header.bytes = (uint32_t)(bytes < space ? bytes : space);
     *ret_flush = flush;
     return PYR_OK;
 }
@@ -363,7 +363,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
 {
     uint64_t bytes = wal_entry_bytes(entry);
     bool is_repeated = wal_kind_is_state(entry->kind);
-    if (!gathering_takes(wal, bytes, class)) {
+    if (!gathering_has_space(wal, bytes, class)) {
         enum pyr_err err = gathering_open(wal, bytes, class, reterr);
         if (err != PYR_OK) {
             return err;
@@ -440,7 +440,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     } else {
         wal->durable_wanted = end > wal->durable_wanted ? end : wal->durable_wanted;
     }
-    pool_give(wal, flush);
+    pool_release(wal, flush);
 }
 
 void wal_flush_retire(struct wal *wal)
@@ -448,7 +448,7 @@ void wal_flush_retire(struct wal *wal)
     while (wal->order_first && wal->order_first->state == WAL_FLUSH_STATE_WRITTEN) {
         flush_retire(wal, wal->order_first);
     }
-    wal_handover_progress(wal);
+    wal_buffered_advance(wal);
     ASSERT(wal->durable_position <= wal->written_position);
 }
 
@@ -472,7 +472,7 @@ static void flush_complete(struct io_transfer *transfer)
     }
     flush->state = WAL_FLUSH_STATE_WRITTEN;
     wal_flush_retire(wal);
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 /* -- Submitting -- */
@@ -524,7 +524,7 @@ static bool gathering_is_due(struct wal *wal)
 
 /* Return the next queued flush after @flush, or NULL. Open flushes bypass the queue and are
  * skipped. */
-static struct wal_flush *queued_behind(const struct wal_flush *flush)
+static struct wal_flush *next_queued(const struct wal_flush *flush)
 {
     struct wal_flush *next = flush->next;
     while (next && next->state != WAL_FLUSH_STATE_QUEUED) {
@@ -546,7 +546,7 @@ void wal_flush_submit(struct wal *wal)
             break;
         }
         ASSERT(flush->state == WAL_FLUSH_STATE_QUEUED);
-        wal->queue_first = queued_behind(flush);
+        wal->queue_first = next_queued(flush);
         flush_start(wal, flush);
     }
 }

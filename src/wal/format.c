@@ -53,8 +53,8 @@ static bool is_zero(const uint8_t *data, size_t count)
     return data[0] == 0 && memcmp(data, data + 1, count - 1) == 0;
 }
 
-enum wal_header_verdict wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
-                                               struct wal_file_header *ret_header)
+enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
+                                              struct wal_file_header *ret_header)
 {
     ASSERT(block);
 
@@ -171,12 +171,12 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
     return true;
 }
 
-uint64_t wal_entry_seed(const struct wal_identity *identity, const struct wal_place *place)
+uint64_t wal_entry_seed(const struct wal_identity *identity, const struct wal_flush_location *place)
 {
     ASSERT(place->position >= identity->file_bytes);
     ASSERT(place->position % BLOCK_BYTES == 0);
 
-    if (MUTANT(checksum_without_place) || MUTANT(recycled_flush_accepted)) {
+    if (MUTANT(checksum_without_position) || MUTANT(recycled_flush_accepted)) {
         return WAL_FLUSH_MAGIC;
     }
 
@@ -194,7 +194,7 @@ static uint64_t entry_checksum(uint64_t seed, const uint8_t *entry, uint32_t at,
     ASSERT(at >= WAL_FLUSH_HEADER_BYTES || at == 0);
     ASSERT(at % WAL_ENTRY_ALIGNMENT == 0);
 
-    uint64_t place_seed = MUTANT(checksum_without_place) ? seed : seed + at;
+    uint64_t place_seed = MUTANT(checksum_without_position) ? seed : seed + at;
     struct bytes covered = {
         .data = entry + ENTRY_CHECKED_FROM,
         .count = WAL_ENTRY_HEADER_BYTES - ENTRY_CHECKED_FROM + (size_t)checked,

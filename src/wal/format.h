@@ -112,7 +112,7 @@ struct wal_flush_header {
 };
 
 /* The location of a flush, which its entries' checksums cover. */
-struct wal_place {
+struct wal_flush_location {
     uint64_t position; /* Of the flush. */
     uint64_t run;
     uint64_t sequence;
@@ -149,7 +149,7 @@ static inline int64_t wal_file_position_of(const struct wal_identity *identity, 
 
 /** Return the space for flushes in a full-size file. The last block stays unused, so that a flush's
  * end position never belongs to the next file. */
-static inline uint64_t wal_file_room(const struct wal_identity *identity)
+static inline uint64_t wal_file_capacity(const struct wal_identity *identity)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
     ASSERT(identity->file_bytes % BLOCK_BYTES == 0);
@@ -168,7 +168,7 @@ static inline uint64_t wal_file_left(const struct wal_identity *identity, uint64
 /** Write @header as one block at @block. */
 void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[BLOCK_BYTES]);
 
-enum wal_header_verdict {
+enum wal_header_status {
     WAL_HEADER_GOOD,
     WAL_HEADER_ZERO,    /* All zeros: never written. */
     WAL_HEADER_BAD,     /* Fails its checksum. */
@@ -176,8 +176,8 @@ enum wal_header_verdict {
 };
 
 /** Read a file header from @block; *@ret_header is set for WAL_HEADER_GOOD only. */
-enum wal_header_verdict wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
-                                               struct wal_file_header *ret_header);
+enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
+                                              struct wal_file_header *ret_header);
 
 /** Return the seed of the flush headers of @generation. */
 uint64_t wal_flush_seed(const struct wal_identity *identity, uint64_t generation);
@@ -195,7 +195,8 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
                              struct wal_flush_header *ret_header);
 
 /** Return the seed of the entries of the flush at @place. */
-uint64_t wal_entry_seed(const struct wal_identity *identity, const struct wal_place *place);
+uint64_t wal_entry_seed(const struct wal_identity *identity,
+                        const struct wal_flush_location *place);
 
 /** Return the payload bytes of @entry, an indirect append's reference included. */
 uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);

@@ -78,14 +78,14 @@ static void step_done(struct io_job *job)
     } else if (wal->state == WAL_STATE_OPEN) {
         io_timer_start(wal->loop, &growth->retry_timer, io_now_mono_ns(wal->io) + RETRY_NS);
     }
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 void wal_growth_start(struct wal *wal)
 {
     struct wal_growth *growth = &wal->growth;
     if (wal->files.short_count == 0 || wal->is_preparing || wal->state != WAL_STATE_OPEN ||
-        wal->files.is_frugal || growth->retry_timer.is_started) {
+        wal->files.is_low_space || growth->retry_timer.is_started) {
         return;
     }
     uint64_t bytes = 0;
@@ -102,7 +102,7 @@ void wal_growth_start(struct wal *wal)
         .header = {wal->identity, file->slot, file->generation,
                    smaller(file->bytes + step, wal->identity.file_bytes)},
         .is_direct = wal->files.is_direct,
-        .folder = wal->folder,
+        .dir = wal->dir,
         .zeros = wal->zeros,
         .block = wal->zeros + wal_zero_bytes(&wal->identity),
         .zeros_done = (int64_t)file->bytes,
@@ -115,5 +115,5 @@ void wal_growth_start(struct wal *wal)
 
 void wal_growth_retry(struct io_timer *timer)
 {
-    wal_pump(timer->ctx);
+    wal_poll(timer->ctx);
 }

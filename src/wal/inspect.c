@@ -10,10 +10,10 @@
 
 struct wal_inspect {
     struct io *io;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     struct wal_files files;
     struct wal_checkpoint checkpoint;
-    struct wal_twin twin;
+    struct wal_dual_file checkpoint_file;
     struct wal_run run;
     bool is_run_readable;
     uint64_t run_highest; /* Seen in any header so far. */
@@ -24,7 +24,7 @@ struct wal_inspect {
 };
 
 /* The default payload verifier, which accepts everything. */
-static bool believe(void *ctx, const struct wal_replay_entry *entry)
+static bool accept_payload(void *ctx, const struct wal_replay_entry *entry)
 {
     (void)ctx;
     return entry != NULL;
@@ -50,27 +50,27 @@ static void files_classify(struct wal_inspect *inspect)
 static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->io);
-    ASSERT(!inspect->twin.memory);
+    ASSERT(!inspect->checkpoint_file.memory);
 
-    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->folder, NULL, &inspect->checkpoint,
-                                           &inspect->twin, reterr);
+    enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->dir, NULL, &inspect->checkpoint,
+                                           &inspect->checkpoint_file, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", inspect->folder);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", inspect->dir);
     }
     if (err != PYR_OK) {
         return err;
     }
-    err = wal_run_read(inspect->io, inspect->folder, NULL, &inspect->run, reterr);
+    err = wal_run_read(inspect->io, inspect->dir, NULL, &inspect->run, reterr);
     inspect->is_run_readable = err == PYR_OK;
     if (err != PYR_OK && err != PYR_ERR_CORRUPT && err != PYR_ERR_NOT_FOUND) {
         return err;
     }
-    struct wal_identity identity = inspect->twin.identity;
+    struct wal_identity identity = inspect->checkpoint_file.identity;
     identity.file_bytes = inspect->checkpoint.file_bytes;
     err = wal_files_open(&inspect->files,
                          &(struct wal_files_options){
                              .io = inspect->io,
-                             .folder = inspect->folder,
+                             .dir = inspect->dir,
                              .identity = &identity,
                              .is_read_only = true,
                          },
@@ -82,7 +82,7 @@ static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *
 }
 
 enum pyr_err wal_inspect_open(struct io *io,
-                              const char *folder,
+                              const char *dir,
                               wal_verify_fn verify,
                               void *verify_ctx,
                               struct wal_inspect **ret_inspect,
@@ -90,10 +90,10 @@ enum pyr_err wal_inspect_open(struct io *io,
 {
     struct wal_inspect *inspect = io_alloc(io, sizeof *inspect, _Alignof(struct wal_inspect));
     if (!inspect) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory inspecting '%s'", folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory inspecting '%s'", dir);
     }
     inspect->io = io;
-    (void)snprintf(inspect->folder, sizeof inspect->folder, "%s", folder);
+    (void)snprintf(inspect->dir, sizeof inspect->dir, "%s", dir);
     enum pyr_err err = inspect_read(inspect, reterr);
     if (err != PYR_OK) {
         wal_inspect_close(inspect);
@@ -105,7 +105,7 @@ enum pyr_err wal_inspect_open(struct io *io,
                         .start = inspect->checkpoint.resume,
                         .checkpoint_number = inspect->checkpoint.number,
                         .checkpoint_durable_upto = inspect->checkpoint.durable_upto,
-                        .verify = verify ? verify : believe,
+                        .verify = verify ? verify : accept_payload,
                         .verify_ctx = verify_ctx,
                     });
     *ret_inspect = inspect;
@@ -118,8 +118,8 @@ void wal_inspect_close(struct wal_inspect *inspect)
         return;
     }
     wal_replay_deinit(&inspect->replay);
-    if (inspect->twin.memory) {
-        wal_twin_free(inspect->io, &inspect->twin);
+    if (inspect->checkpoint_file.memory) {
+        wal_dual_file_free(inspect->io, &inspect->checkpoint_file);
     }
     wal_files_close(&inspect->files);
     io_free(inspect->io, inspect);
@@ -140,7 +140,7 @@ void wal_inspect_info(const struct wal_inspect *inspect, struct wal_inspect_info
         .resume_position = checkpoint->resume.position,
         .durable_upto = checkpoint->durable_upto,
         .checkpoint_body = checkpoint->body,
-        .checkpoint_copies_bad = inspect->twin.copies_bad,
+        .checkpoint_copies_bad = inspect->checkpoint_file.copies_bad,
     };
     memcpy(ret_info->storage_id, inspect->files.identity.storage_id, WAL_STORAGE_ID_BYTES);
     ASSERT(ret_info->file_bytes > 0);
@@ -165,7 +165,7 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
     return true;
 }
 
-static void run_note(struct wal_inspect *inspect, const struct wal_flush_header *header)
+static void record_run(struct wal_inspect *inspect, const struct wal_flush_header *header)
 {
     inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
 }
@@ -181,8 +181,7 @@ static bool is_refused(const struct wal_inspect *inspect,
     ASSERT(files->is_read_only);
 
     if (!last || files->count < inspect->run.files) {
-        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s': WAL files are missing",
-                       inspect->folder);
+        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s': WAL files are missing", inspect->dir);
         return true;
     }
     for (uint32_t index = 0; index < files->count; index++) {
@@ -196,13 +195,13 @@ static bool is_refused(const struct wal_inspect *inspect,
     }
     if (!inspect->is_run_readable || inspect->run.run < inspect->replay.link.run) {
         (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s/run' is missing, damaged or old",
-                       inspect->folder);
+                       inspect->dir);
         return true;
     }
     return false;
 }
 
-static void end_note(struct wal_inspect *inspect, enum pyr_err err, const struct pyr_error *error)
+static void record_end(struct wal_inspect *inspect, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);
     ASSERT(!inspect->is_ended || inspect->end.is_corrupt || err == PYR_OK);
@@ -245,12 +244,12 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
         *reterr = error;
     }
     if (err == PYR_OK && *ret_header) {
-        run_note(inspect, *ret_header);
+        record_run(inspect, *ret_header);
         return PYR_OK;
     }
     if (err == PYR_OK || err == PYR_ERR_CORRUPT) {
         ASSERT(!*ret_header);
-        end_note(inspect, err, &error);
+        record_end(inspect, err, &error);
     }
     return err;
 }
@@ -277,34 +276,34 @@ void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *
     *ret_end = inspect->end;
 }
 
-enum pyr_err wal_inspect_rest(struct wal_inspect *inspect,
-                              const struct wal_flush_header **ret_header,
-                              struct pyr_error *reterr)
+enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
+                                   const struct wal_flush_header **ret_header,
+                                   struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
 
     if (!inspect->is_rest_begun) {
         inspect->is_rest_begun = true;
-        wal_replay_rest_begin(&inspect->replay);
+        wal_replay_scan_start(&inspect->replay);
     }
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_replay_rest_next(&inspect->replay, &header, reterr);
+        enum pyr_err err = wal_replay_scan_next(&inspect->replay, &header, reterr);
         if (err != PYR_OK) {
             return err;
         }
         if (header) {
-            run_note(inspect, header);
+            record_run(inspect, header);
         }
     } while (header && header->run < inspect->replay.link.run);
     *ret_header = header;
-    return header ? wal_replay_rest_entries(&inspect->replay, reterr) : PYR_OK;
+    return header ? wal_replay_scan_entries(&inspect->replay, reterr) : PYR_OK;
 }
 
 /* -- Repair -- */
 
 /* Scan every header past the end, so that the new run number exceeds them all. */
-static enum pyr_err runs_see(struct wal_inspect *inspect, struct pyr_error *reterr)
+static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
     ASSERT(inspect->files.is_read_only); /* INSP-1 */
@@ -312,7 +311,7 @@ static enum pyr_err runs_see(struct wal_inspect *inspect, struct pyr_error *rete
     inspect->is_rest_begun = false;
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_inspect_rest(inspect, &header, reterr);
+        enum pyr_err err = wal_inspect_next_lost(inspect, &header, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -320,7 +319,7 @@ static enum pyr_err runs_see(struct wal_inspect *inspect, struct pyr_error *rete
     return PYR_OK;
 }
 
-static enum pyr_err damaged_put_aside(struct wal_inspect *inspect, struct pyr_error *reterr)
+static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
     ASSERT(inspect->files.count <= inspect->files.rows_max);
@@ -333,20 +332,20 @@ static enum pyr_err damaged_put_aside(struct wal_inspect *inspect, struct pyr_er
         char from[PATH_BYTES_MAX];
         char to[PATH_BYTES_MAX];
         wal_files_path(&inspect->files, file->slot, from);
-        (void)snprintf(to, sizeof to, "%s/%08u.damaged", inspect->folder, file->slot);
+        (void)snprintf(to, sizeof to, "%s/%08u.damaged", inspect->dir, file->slot);
         int error = io_rename(inspect->io, from, to);
         if (error != 0) {
             return err_set_errno(reterr, error, "rename '%s'", from);
         }
     }
-    int error = io_sync_folder(inspect->io, inspect->folder);
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "sync directory '%s'", inspect->folder);
+    int error = io_sync_dir(inspect->io, inspect->dir);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", inspect->dir);
 }
 
 /* Return the file and position for the repair's flush: after the last good flush, or at the start
  * of the next file if that one is full. */
-static const struct wal_file *cut_place(const struct wal_inspect *inspect, uint64_t *ret_position)
+static const struct wal_file *find_repair_position(const struct wal_inspect *inspect,
+                                                   uint64_t *ret_position)
 {
     const struct wal_identity *identity = &inspect->files.identity;
     uint64_t position = inspect->replay.link.position;
@@ -373,12 +372,12 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     struct wal_checkpoint *checkpoint = &inspect->checkpoint;
     const struct wal_identity *identity = &inspect->files.identity;
     uint64_t position = 0;
-    const struct wal_file *target = cut_place(inspect, &position);
+    const struct wal_file *target = find_repair_position(inspect, &position);
     const struct wal_file *first =
         wal_files_find(&inspect->files, wal_generation_of(identity, checkpoint->resume.position));
     if (!target) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "cannot repair '%s': no usable WAL file is left", inspect->folder);
+                       "cannot repair '%s': no usable WAL file is left", inspect->dir);
     }
     bool is_lower = checkpoint->durable_upto > inspect->replay.good_end || !first;
     if (!is_lower) {
@@ -387,18 +386,20 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     ASSERT(first || checkpoint->resume.position == inspect->replay.link.position);
     checkpoint->durable_upto = inspect->replay.good_end;
     checkpoint->resume.position = first ? checkpoint->resume.position : position;
-    return wal_checkpoint_write(inspect->io, inspect->folder, identity, checkpoint, reterr);
+    return wal_checkpoint_write(inspect->io, inspect->dir, identity, checkpoint, reterr);
 }
 
 /* Write the flush that ends the chain in a new run. */
-static enum pyr_err cut_write(struct wal_inspect *inspect, uint64_t run, struct pyr_error *reterr)
+static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
+                                       uint64_t run,
+                                       struct pyr_error *reterr)
 {
     ASSERT(run > inspect->replay.link.run);
 
     const struct wal_identity *identity = &inspect->files.identity;
     const struct wal_link *link = &inspect->replay.link;
     uint64_t position = 0;
-    const struct wal_file *target = cut_place(inspect, &position);
+    const struct wal_file *target = find_repair_position(inspect, &position);
     ASSERT(target);
     struct wal_flush_header header = {
         .flags = WAL_FLUSH_EMPTY | WAL_FLUSH_CUT,
@@ -441,7 +442,7 @@ enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *r
     if (is_sound) {
         return PYR_OK;
     }
-    enum pyr_err err = runs_see(inspect, reterr);
+    enum pyr_err err = scan_runs(inspect, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -454,12 +455,12 @@ enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *r
         .random = io_random_seed(inspect->io),
         .files = inspect->files.count - wal_files_count(&inspect->files, WAL_FILE_DAMAGED),
     };
-    err = wal_run_write(inspect->io, inspect->folder, identity, &run, reterr);
+    err = wal_run_write(inspect->io, inspect->dir, identity, &run, reterr);
     if (err == PYR_OK) {
         err = checkpoint_lower(inspect, reterr);
     }
     if (err == PYR_OK) {
-        err = damaged_put_aside(inspect, reterr);
+        err = rename_damaged_files(inspect, reterr);
     }
-    return err == PYR_OK ? cut_write(inspect, run.run, reterr) : err;
+    return err == PYR_OK ? write_repair_flush(inspect, run.run, reterr) : err;
 }

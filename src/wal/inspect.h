@@ -6,7 +6,7 @@
  * directory. It follows the chain of flushes as startup would:
  *
  *   wal_inspect_open -> wal_inspect_flush, wal_inspect_entry ... -> end, or PYR_ERR_CORRUPT
- *                         then, past the end:  wal_inspect_rest, wal_inspect_entry ...
+ *                         then, past the end:  wal_inspect_next_lost, wal_inspect_entry ...
  *
  * Intact flushes past the damage can still be read. Their entry numbers show exactly which entries
  * are missing, and their repeated state entries recover the promised epochs and truncations of an
@@ -73,11 +73,11 @@ struct wal_inspect_end {
     char reason[PYR_ERROR_MESSAGE_MAX];
 };
 
-/** Open the WAL in @folder read-only. If @verify is NULL, payloads with their own checksum are not
+/** Open the WAL in @dir read-only. If @verify is NULL, payloads with their own checksum are not
  * verified. Return PYR_ERR_CORRUPT if the checkpoint is unreadable. The caller must call
  * wal_inspect_close(). Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
-                                         const char *folder,
+                                         const char *dir,
                                          wal_verify_fn verify,
                                          void *verify_ctx,
                                          struct wal_inspect **ret_inspect,
@@ -109,9 +109,9 @@ void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *
 
 /** Return the next flush past the end of the chain that a repair would discard, or NULL if there
  * are no more. Blocks. */
-MUST_CHECK enum pyr_err wal_inspect_rest(struct wal_inspect *inspect,
-                                         const struct wal_flush_header **ret_header,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
+                                              const struct wal_flush_header **ret_header,
+                                              struct pyr_error *reterr);
 
 /** Truncate the WAL at the end of its chain (INSP-2), after wal_inspect_flush() has reached it.
  * Does nothing if startup would accept the WAL. Blocks. */

@@ -94,7 +94,7 @@ struct wal {
     /* Configuration. */
     struct io_loop *loop;
     struct io *io;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     struct wal_options options; /* With defaults filled in. */
     struct wal_identity identity;
 
@@ -118,9 +118,9 @@ struct wal {
     struct wal_growth growth;
 
     /* Opening. */
-    struct wal_twin twin;         /* The loaded checkpoint file. */
-    struct bytes body;            /* The caller's part of it. */
-    uint64_t replay_durable_upto; /* The durable position that it records. */
+    struct wal_dual_file checkpoint_file; /* The loaded checkpoint file. */
+    struct bytes body;                    /* The caller's part of it. */
+    uint64_t replay_durable_upto;         /* The durable position that it records. */
     struct wal_replay replay;
 
     /* Flushes. */
@@ -165,15 +165,15 @@ struct wal {
     /* Checkpoint. */
     struct wal_checkpoint_work checkpoint;
     struct wal_link resume; /* Where replay would begin. */
-    struct wal_link *landmarks;
-    uint32_t landmark_count;
-    uint32_t landmarks_max;
+    struct wal_link *resume_points;
+    uint32_t resume_point_count;
+    uint32_t resume_points_max;
 };
 
 /* -- wal.c -- */
 
 /** Advance checkpoints, flushes, syncs, preallocation and shutdown as far as possible. */
-void wal_pump(struct wal *wal);
+void wal_poll(struct wal *wal);
 
 /** Put the WAL into the FAILED state with @error, unless it has already failed (WAL-4). */
 void wal_fail(struct wal *wal, const struct pyr_error *error);
@@ -226,21 +226,21 @@ void wal_flush_sync(struct wal *wal);
 
 /** Write @entry to the page cache as part of the open flush, starting one if needed. Errors as for
  * wal_append(); a write error fails the WAL. May block. */
-MUST_CHECK enum pyr_err wal_handover_append(struct wal *wal,
+MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
                                             const struct wal_entry *entry,
                                             uint64_t *ret_position,
                                             struct pyr_error *reterr);
 
 /** Close the open flush. */
-void wal_handover_close(struct wal *wal);
+void wal_buffered_close(struct wal *wal);
 
 /** Advance the written position over the open flush, if all earlier flushes are complete. */
-void wal_handover_progress(struct wal *wal);
+void wal_buffered_advance(struct wal *wal);
 
 /* -- checkpoint.c -- */
 
 /** Record @link as a point at which replay can resume, if the previous one is far enough back. */
-void wal_landmark_add(struct wal *wal, const struct wal_link *link);
+void wal_resume_point_add(struct wal *wal, const struct wal_link *link);
 
 /** Advance the running checkpoint: append its mark, or free files once that is durable (WAL-5). */
 void wal_checkpoint_advance(struct wal *wal);
@@ -248,10 +248,10 @@ void wal_checkpoint_advance(struct wal *wal);
 /* -- prealloc.c -- */
 
 /** Continue preallocating the current file, or start another if too few are ready. */
-void wal_spares_start(struct wal *wal);
+void wal_prealloc_start(struct wal *wal);
 
 /** Resume preallocation after a pause or a full disk. This is the callback of retry_timer. */
-void wal_spares_fire(struct io_timer *timer);
+void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */
 

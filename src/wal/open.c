@@ -20,7 +20,7 @@
 #include "wal/read_exact.h"
 
 /* Resume points per file: 64 steps, plus one at the start and one for rounding. */
-enum { LANDMARKS_PER_FILE_MAX = 66 };
+enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 
 /* Buffer space needed in addition to the first entry's payload. */
 #define FLUSH_OVERHEAD_BYTES                                                                 \
@@ -38,7 +38,7 @@ ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
 
 static enum pyr_err options_check(const struct wal_options *options, struct pyr_error *reterr)
 {
-    if (strlen(options->folder) + sizeof "/checkpoint.new" > PATH_BYTES_MAX) {
+    if (strlen(options->dir) + sizeof "/checkpoint.new" > PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "the WAL directory path is too long");
     }
     bool is_file = options->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN &&
@@ -88,7 +88,7 @@ static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
     ASSERT(wal->identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
 
     struct wal_options *options = &wal->options;
-    uint64_t entry_bytes = wal_file_room(&wal->identity) - FLUSH_OVERHEAD_BYTES;
+    uint64_t entry_bytes = wal_file_capacity(&wal->identity) - FLUSH_OVERHEAD_BYTES;
     uint64_t fits = entry_bytes < (uint64_t)BATCH_BYTES_MAX ? entry_bytes : BATCH_BYTES_MAX;
     if (options->entry_bytes_max > fits) {
         return err_set(
@@ -104,13 +104,13 @@ static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
 
 /* -- Memory -- */
 
-static uint8_t *memory_take(struct wal *wal, size_t bytes)
+static uint8_t *alloc_aligned(struct wal *wal, size_t bytes)
 {
     return io_alloc(wal->io, bytes, BLOCK_BYTES);
 }
 
 /* Allocate an I/O buffer, in huge pages if it is large enough. */
-static uint8_t *buffer_take(struct wal *wal, size_t bytes)
+static uint8_t *alloc_io_buffer(struct wal *wal, size_t bytes)
 {
     /* No zeroing needed: every byte is written before submission. */
     return io_alloc_raw(wal->io, bytes,
@@ -132,8 +132,8 @@ static bool flushes_alloc(struct wal *wal)
                               BLOCK_BYTES);
     usual = usual < large ? usual : large;
     uint32_t gather_count = wal->flush_count - 1;
-    wal->gather_memory = buffer_take(wal, (size_t)usual * gather_count);
-    wal->large_memory = wal->gather_memory ? buffer_take(wal, (size_t)large) : NULL;
+    wal->gather_memory = alloc_io_buffer(wal, (size_t)usual * gather_count);
+    wal->large_memory = wal->gather_memory ? alloc_io_buffer(wal, (size_t)large) : NULL;
     if (!wal->large_memory) {
         return false;
     }
@@ -155,16 +155,17 @@ static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
     ASSERT(!wal->flushes);
 
     wal->flush_count = wal->options.gather_count + 1;
-    wal->landmarks_max = wal->files.rows_max * LANDMARKS_PER_FILE_MAX;
-    wal->zeros = memory_take(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
+    wal->resume_points_max = wal->files.rows_max * RESUME_POINTS_PER_FILE_MAX;
+    wal->zeros = alloc_aligned(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
     wal->repeats =
-        (void *)memory_take(wal, (size_t)2 * WAL_STATE_ENTRIES_MAX * sizeof wal->repeats[0]);
-    wal->landmarks = (void *)memory_take(wal, wal->landmarks_max * sizeof wal->landmarks[0]);
-    wal->flushes = (void *)memory_take(wal, wal->flush_count * sizeof wal->flushes[0]);
-    bool is_whole = wal->zeros && wal->repeats && wal->landmarks && wal->flushes;
+        (void *)alloc_aligned(wal, (size_t)2 * WAL_STATE_ENTRIES_MAX * sizeof wal->repeats[0]);
+    wal->resume_points =
+        (void *)alloc_aligned(wal, wal->resume_points_max * sizeof wal->resume_points[0]);
+    wal->flushes = (void *)alloc_aligned(wal, wal->flush_count * sizeof wal->flushes[0]);
+    bool is_whole = wal->zeros && wal->repeats && wal->resume_points && wal->flushes;
     if (!is_whole || !flushes_alloc(wal)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory for the buffers of the WAL in '%s'", wal->folder);
+                       "out of memory for the buffers of the WAL in '%s'", wal->dir);
     }
     return PYR_OK;
 }
@@ -176,7 +177,7 @@ static void memory_free(struct wal *wal)
     io_free(wal->io, wal->large_memory);
     io_free(wal->io, wal->gather_memory);
     io_free(wal->io, wal->flushes);
-    io_free(wal->io, wal->landmarks);
+    io_free(wal->io, wal->resume_points);
     io_free(wal->io, wal->repeats);
     io_free(wal->io, wal->zeros);
     ASSERT(wal->in_flight == 0);
@@ -189,22 +190,22 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count <= wal->files.rows_max);
 
-    uint8_t *block = memory_take(wal, BLOCK_BYTES);
+    uint8_t *block = alloc_aligned(wal, BLOCK_BYTES);
     if (!block) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->dir);
     }
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < wal->files.count && err == PYR_OK; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        int error = wal_disk_read(wal->io, file->file, (struct bytes_mut){block, BLOCK_BYTES},
-                                  WAL_FILE_DATA_POSITION);
+        int error = wal_read_exact(wal->io, file->file, (struct bytes_mut){block, BLOCK_BYTES},
+                                   WAL_FILE_DATA_POSITION);
         struct wal_flush_header header;
         uint64_t place = file->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION;
         if (error != 0) {
-            err = err_set_errno(reterr, error, "read a WAL file in '%s'", wal->folder);
+            err = err_set_errno(reterr, error, "read a WAL file in '%s'", wal->dir);
         } else if (wal_flush_header_decode(&wal->identity, place, block, &header)) {
             err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing, but the WAL contains data",
-                          wal->folder);
+                          wal->dir);
         }
     }
     io_free(wal->io, block);
@@ -215,9 +216,9 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count == 0);
 
-    wal->prepare.zeros = memory_take(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
+    wal->prepare.zeros = alloc_aligned(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
     if (!wal->prepare.zeros) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->folder);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->dir);
     }
     wal->prepare.block = wal->prepare.zeros + wal_zero_bytes(&wal->identity);
     bool has_place = wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
@@ -232,23 +233,23 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
     return wal->prepare.err;
 }
 
-static enum pyr_err create_folder(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->options.may_create);
-    ASSERT(wal->folder[0] != 0);
+    ASSERT(wal->dir[0] != 0);
 
-    int error = io_make_folder(wal->io, wal->folder);
+    int error = io_create_dir(wal->io, wal->dir);
     if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "create directory '%s'", wal->folder);
+        return err_set_errno(reterr, error, "create directory '%s'", wal->dir);
     }
     char parent[PATH_BYTES_MAX];
-    (void)snprintf(parent, sizeof parent, "%s", wal->folder);
+    (void)snprintf(parent, sizeof parent, "%s", wal->dir);
     char *slash = strrchr(parent, '/');
     if (slash) {
         *slash = '\0';
     }
     const char *name = !slash ? "." : (slash == parent ? "/" : parent);
-    error = io_sync_folder(wal->io, name);
+    error = io_sync_dir(wal->io, name);
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", name);
 }
 
@@ -259,14 +260,14 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
     wal->identity.file_bytes = wal->options.file_bytes;
-    enum pyr_err err = create_folder(wal, reterr);
+    enum pyr_err err = create_dir(wal, reterr);
     if (err != PYR_OK) {
         return err;
     }
     err = wal_files_open(&wal->files,
                          &(struct wal_files_options){
                              .io = wal->io,
-                             .folder = wal->folder,
+                             .dir = wal->dir,
                              .identity = &wal->identity,
                              .rows_max = WAL_FILES_MIN,
                              .without_direct = wal->options.without_direct,
@@ -285,10 +286,10 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
             .resume.position =
                 first->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
         };
-        err = wal_checkpoint_write(wal->io, wal->folder, &wal->identity, &checkpoint, reterr);
+        err = wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr);
     }
     if (err == PYR_OK) {
-        err = wal_run_write(wal->io, wal->folder, &wal->identity, &(struct wal_run){0}, reterr);
+        err = wal_run_write(wal->io, wal->dir, &wal->identity, &(struct wal_run){0}, reterr);
     }
     wal_files_close(&wal->files);
     return err;
@@ -296,29 +297,29 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 
 /* -- Opening -- */
 
-static enum pyr_err folder_check(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->folder[0] != 0);
+    ASSERT(wal->dir[0] != 0);
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
     struct io_stat stat;
-    int error = io_stat(wal->io, wal->folder, &stat);
+    int error = io_stat(wal->io, wal->dir, &stat);
     if (error == ENOENT && wal->options.may_create) {
         return PYR_OK;
     }
     if (error == ENOENT) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->folder);
+        return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->dir);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "open the WAL directory '%s'", wal->folder);
+        return err_set_errno(reterr, error, "open the WAL directory '%s'", wal->dir);
     }
-    if (stat.kind != IO_KIND_FOLDER) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->folder);
+    if (stat.kind != IO_KIND_DIR) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->dir);
     }
     if (stat.block_bytes > BLOCK_BYTES) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "'%s' is on a device with blocks of %u bytes; at most %d are supported",
-                       wal->folder, stat.block_bytes, BLOCK_BYTES);
+                       wal->dir, stat.block_bytes, BLOCK_BYTES);
     }
     return PYR_OK;
 }
@@ -337,39 +338,39 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
     if (!first || first->state == WAL_FILE_FREE) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s': the WAL file of generation %llu, where replay starts, is missing",
-                       wal->folder, (unsigned long long)generation);
+                       wal->dir, (unsigned long long)generation);
     }
     ASSERT(wal->files.generation_next > generation);
     return PYR_OK;
 }
 
 /* Read run and checkpoint and open the files; creates them first if need be. */
-static enum pyr_err journal_read(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count == 0);
-    ASSERT(!wal->twin.memory);
+    ASSERT(!wal->checkpoint_file.memory);
 
     struct wal_run run = {0};
-    enum pyr_err err = wal_run_read(wal->io, wal->folder, &wal->identity, &run, reterr);
+    enum pyr_err err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
     if (err == PYR_ERR_NOT_FOUND && wal->options.may_create) {
         err = create(wal, reterr);
         if (err == PYR_OK) {
-            err = wal_run_read(wal->io, wal->folder, &wal->identity, &run, reterr);
+            err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
         }
     }
     if (err == PYR_ERR_NOT_FOUND) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing", wal->folder);
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing", wal->dir);
     }
     if (err != PYR_OK) {
         return err;
     }
     struct wal_checkpoint checkpoint;
-    err =
-        wal_checkpoint_read(wal->io, wal->folder, &wal->identity, &checkpoint, &wal->twin, reterr);
+    err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
+                              reterr);
     if (err != PYR_OK) {
         /* The checkpoint is created before `run`, so it must exist. */
         return err == PYR_ERR_NOT_FOUND
-                   ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->folder)
+                   ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir)
                    : err;
     }
     wal->run = run.run;
@@ -382,7 +383,7 @@ static enum pyr_err journal_read(struct wal *wal, struct pyr_error *reterr)
     err = wal_files_open(&wal->files,
                          &(struct wal_files_options){
                              .io = wal->io,
-                             .folder = wal->folder,
+                             .dir = wal->dir,
                              .identity = &wal->identity,
                              .rows_max = wal->options.files_max + WAL_FILES_RESERVED,
                              .without_direct = wal->options.without_direct,
@@ -390,7 +391,7 @@ static enum pyr_err journal_read(struct wal *wal, struct pyr_error *reterr)
                          reterr);
     if (err == PYR_OK && wal->files.count < run.files) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s': WAL files are missing: found %u of %llu",
-                       wal->folder, wal->files.count, (unsigned long long)run.files);
+                       wal->dir, wal->files.count, (unsigned long long)run.files);
     }
     return err == PYR_OK ? files_classify(wal, reterr) : err;
 }
@@ -409,17 +410,17 @@ enum pyr_err wal_open(struct io_loop *loop,
     wal->io = io;
     wal->options = options_default(options);
     wal_timers_init(wal);
-    (void)snprintf(wal->folder, sizeof wal->folder, "%s", options->folder);
+    (void)snprintf(wal->dir, sizeof wal->dir, "%s", options->dir);
     wal->identity.shard = options->shard;
     memcpy(wal->identity.storage_id, options->storage_id, WAL_STORAGE_ID_BYTES);
 
     enum pyr_err err = options_check(&wal->options, reterr);
-    wal->options.folder = wal->folder;
+    wal->options.dir = wal->dir;
     if (err == PYR_OK) {
-        err = folder_check(wal, reterr);
+        err = dir_check(wal, reterr);
     }
     if (err == PYR_OK) {
-        err = journal_read(wal, reterr);
+        err = load_files(wal, reterr);
     }
     if (err == PYR_OK) {
         err = options_fit(wal, reterr);
@@ -468,19 +469,19 @@ enum pyr_err wal_replay_next(struct wal *wal,
     }
     /* The previous flush's run is not available; this flush's run works as the bound too. */
     const struct wal_flush_header *header = &wal->replay.header;
-    wal_landmark_add(wal, &(struct wal_link){
-                              .position = header->position,
-                              .sequence = header->sequence - 1,
-                              .run = header->run,
-                              .checksum = header->previous_checksum,
-                              .used = header->previous_used,
-                          });
+    wal_resume_point_add(wal, &(struct wal_link){
+                                  .position = header->position,
+                                  .sequence = header->sequence - 1,
+                                  .run = header->run,
+                                  .checksum = header->previous_checksum,
+                                  .used = header->previous_used,
+                              });
     return PYR_OK;
 }
 
-int64_t wal_replay_where(const struct wal *wal,
-                         const struct wal_replay_entry *entry,
-                         char path[PATH_BYTES_MAX])
+int64_t wal_replay_locate(const struct wal *wal,
+                          const struct wal_replay_entry *entry,
+                          char path[PATH_BYTES_MAX])
 {
     ASSERT(wal->state == WAL_STATE_REPLAYING);
     ASSERT(entry == &wal->replay.entry);
@@ -501,14 +502,16 @@ void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_repo
 }
 
 /* Make the file in which the chain ends active, and mark later files as ready. */
-static enum pyr_err files_settle(struct wal *wal, struct pyr_error *reterr)
+static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
 {
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         /* Repair unused files too, since the next replay may look for the chain in them. */
-        bool is_ill = file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->is_half);
-        enum pyr_err err = is_ill ? wal_files_heal(&wal->files, file, reterr) : PYR_OK;
+        bool needs_repair =
+            file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->has_stale_header);
+        enum pyr_err err =
+            needs_repair ? wal_files_repair_headers(&wal->files, file, reterr) : PYR_OK;
         if (err != PYR_OK) {
             return err;
         }
@@ -532,9 +535,9 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
         return err_set(
             reterr, PYR_ERR_CORRUPT,
             "'%s/run' is out of date: it has run number %llu, but the WAL was written by run %llu",
-            wal->folder, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
+            wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
-    enum pyr_err err = files_settle(wal, reterr);
+    enum pyr_err err = activate_files(wal, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -543,7 +546,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
         .random = io_random_seed(wal->io),
         .files = wal->files.count,
     };
-    err = wal_run_write(wal->io, wal->folder, &wal->identity, &run, reterr);
+    err = wal_run_write(wal->io, wal->dir, &wal->identity, &run, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -555,12 +558,12 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
     wal->is_last_empty = wal->replay.report.flushes == 0 || wal->replay.is_last_empty;
     wal->is_prepare_due = true;
     wal->body = (struct bytes){0};
-    wal_twin_free(wal->io, &wal->twin);
+    wal_dual_file_free(wal->io, &wal->checkpoint_file);
     struct wal_replay_report report = wal->replay.report;
     wal_replay_deinit(&wal->replay);
     wal->replay.report = report;
     wal_state_set(wal, WAL_STATE_OPEN);
-    wal_pump(wal);
+    wal_poll(wal);
     return PYR_OK;
 }
 
@@ -569,14 +572,14 @@ void wal_destroy(struct wal *wal)
     if (!wal) {
         return;
     }
-    ASSERT(wal->state == WAL_STATE_REPLAYING || wal_is_quiet(wal));
+    ASSERT(wal->state == WAL_STATE_REPLAYING || wal_is_stopped(wal));
 
     wal_replay_deinit(&wal->replay);
-    if (wal->twin.memory) {
-        wal_twin_free(wal->io, &wal->twin);
+    if (wal->checkpoint_file.memory) {
+        wal_dual_file_free(wal->io, &wal->checkpoint_file);
     }
-    if (wal_prepare_is_halfway(&wal->prepare)) {
-        wal_prepare_give_up(&wal->prepare);
+    if (wal_prepare_is_partial(&wal->prepare)) {
+        wal_prepare_abort(&wal->prepare);
     }
     wal_files_close(&wal->files);
     memory_free(wal);

@@ -25,13 +25,13 @@
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)
 
 /* Pause between chunks when ahead of the target; fills 64 MiB in two seconds. */
-#define PREPARE_REST_NS (4 * NS_PER_MS)
+#define PREPARE_PAUSE_NS (4 * NS_PER_MS)
 
 /* One spare plus the reserved files. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
 
 /* Return how far the new file should be filled by now. */
-static int64_t zeros_owed(const struct wal *wal)
+static int64_t fill_target(const struct wal *wal)
 {
     ASSERT(!wal->is_preparing);
     ASSERT(wal->counters.waits_spare >= wal->waits_spare_before);
@@ -57,12 +57,13 @@ static void prepare_done(struct io_job *job)
     ASSERT(wal->is_preparing);
 
     wal->is_preparing = false;
-    if (wal_prepare_is_halfway(prepare)) {
+    if (wal_prepare_is_partial(prepare)) {
         wal_growth_start(wal); /* Take turns, or a busy spare would starve growth. */
         if (wal->state == WAL_STATE_OPEN) {
-            io_timer_start(wal->loop, &wal->retry_timer, io_now_mono_ns(wal->io) + PREPARE_REST_NS);
+            io_timer_start(wal->loop, &wal->retry_timer,
+                           io_now_mono_ns(wal->io) + PREPARE_PAUSE_NS);
         }
-        wal_pump(wal);
+        wal_poll(wal);
         return;
     }
     enum pyr_err err = prepare->err;
@@ -70,7 +71,7 @@ static void prepare_done(struct io_job *job)
     wal->is_disk_full = err == PYR_ERR_DISK_FULL;
     if (err == PYR_OK) {
         wal->counters.files_recycled += prepare->is_recycling ? 1 : 0;
-        wal->counters.files_made += prepare->is_recycling ? 0 : 1;
+        wal->counters.files_created += prepare->is_recycling ? 0 : 1;
         wal->is_prepare_due = true;
         bool is_reserve_back = wal_files_count(&wal->files, WAL_FILE_READY) >= WAL_FILES_RESERVED;
         wal->is_reserve_taken = wal->is_reserve_taken && !is_reserve_back;
@@ -83,7 +84,7 @@ static void prepare_done(struct io_job *job)
     } else {
         wal_fail(wal, &prepare->reason); /* The file's state is unknown. */
     }
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 /* Return whether a job should run now, to continue the current file or to start the next. */
@@ -94,24 +95,24 @@ static bool prepare_choose(struct wal *wal)
 
     bool is_due = wal->is_prepare_due;
     wal->is_prepare_due = false;
-    if (wal_prepare_is_halfway(&wal->prepare)) {
-        return is_due || zeros_owed(wal) > wal->prepare.zeros_done;
+    if (wal_prepare_is_partial(&wal->prepare)) {
+        return is_due || fill_target(wal) > wal->prepare.zeros_done;
     }
     wal->waits_spare_before = wal->counters.waits_spare;
     return is_due && wal_files_count(&wal->files, WAL_FILE_READY) < FILES_READY_WANTED &&
            wal_prepare_begin(&wal->files, wal_new_file_bytes(wal), &wal->prepare);
 }
 
-void wal_spares_start(struct wal *wal)
+void wal_prealloc_start(struct wal *wal)
 {
     if (wal->is_preparing || wal->state != WAL_STATE_OPEN || !prepare_choose(wal)) {
         return;
     }
     io_timer_stop(wal->loop, &wal->retry_timer);
     int64_t bytes = (int64_t)wal->prepare.header.bytes;
-    int64_t owed = zeros_owed(wal);
+    int64_t target = fill_target(wal);
     int64_t end = wal->prepare.zeros_done + (int64_t)wal_zero_bytes(&wal->identity);
-    end = owed > end ? owed : end;
+    end = target > end ? target : end;
     wal->prepare.zeros_end = end < bytes ? end : bytes;
     ASSERT(wal->prepare.header.generation > wal->active->generation);
     wal->prepare.zeros = wal->zeros;
@@ -122,12 +123,12 @@ void wal_spares_start(struct wal *wal)
     io_job_start(wal->loop, &wal->prepare_job);
 }
 
-void wal_spares_fire(struct io_timer *timer)
+void wal_prealloc_on_timer(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
     ASSERT(wal->state == WAL_STATE_OPEN);
     ASSERT(timer == &wal->retry_timer);
 
     wal->is_prepare_due = true;
-    wal_pump(wal);
+    wal_poll(wal);
 }

@@ -10,10 +10,10 @@
 #include "io/full_io.h"
 
 /** Fill @span from @position of @file. Return 0 or an errno value; EIO if the file ends early. */
-MUST_CHECK static inline int wal_disk_read(struct io *io,
-                                           struct io_file *file,
-                                           struct bytes_mut span,
-                                           int64_t position)
+MUST_CHECK static inline int wal_read_exact(struct io *io,
+                                            struct io_file *file,
+                                            struct bytes_mut span,
+                                            int64_t position)
 {
     size_t count = 0;
     int error = io_read_whole(io, file, span, position, &count);

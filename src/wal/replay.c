@@ -9,10 +9,10 @@
 #include "wal/read_exact.h"
 
 /* What was found at the expected position of the next flush. */
-enum verdict {
-    VERDICT_GOOD,
-    VERDICT_ABSENT, /* No flush that continues the chain. */
-    VERDICT_BAD,    /* The header continues the chain, but an entry is bad. */
+enum flush_status {
+    FLUSH_GOOD,
+    FLUSH_ABSENT, /* No flush that continues the chain. */
+    FLUSH_BAD,    /* The header continues the chain, but an entry is bad. */
 };
 
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options)
@@ -38,16 +38,16 @@ void wal_replay_deinit(struct wal_replay *replay)
 }
 
 /* Read @bytes of @file at @position. The data is valid until the next call. */
-static enum pyr_err look_at(struct wal_replay *replay,
-                            const struct wal_file *file,
-                            int64_t position,
-                            size_t bytes,
-                            const uint8_t **ret_data,
-                            struct pyr_error *reterr)
+static enum pyr_err read_range(struct wal_replay *replay,
+                               const struct wal_file *file,
+                               int64_t position,
+                               size_t bytes,
+                               const uint8_t **ret_data,
+                               struct pyr_error *reterr)
 {
     ASSERT(replay->options.files == replay->window.files);
 
-    enum pyr_err err = wal_window_need(&replay->window, file, position, bytes, ret_data, reterr);
+    enum pyr_err err = wal_window_read(&replay->window, file, position, bytes, ret_data, reterr);
     replay->report.bytes_scanned = replay->window.bytes_read;
     return err;
 }
@@ -78,7 +78,7 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
 }
 
 /* Verify the part of an append's payload that the entry checksum does not cover. */
-static bool payload_is_whole(struct wal_replay *replay, const struct wal_entry_view *view)
+static bool payload_is_valid(struct wal_replay *replay, const struct wal_entry_view *view)
 {
     ASSERT(view->entry.parts[0].data);
 
@@ -103,7 +103,7 @@ static bool entries_are_good(struct wal_replay *replay)
     struct wal_entry_view view;
     while (at < flush.count && wal_entry_decode(flush, at, replay->seed, &view)) {
         entry_fill(replay, &view, at);
-        if (!payload_is_whole(replay, &view)) {
+        if (!payload_is_valid(replay, &view)) {
             break;
         }
         at += view.bytes;
@@ -116,23 +116,23 @@ static bool entries_are_good(struct wal_replay *replay)
 
 /* Validate the flush at @position of @file, and make it current if its header continues the
  * chain. */
-static enum pyr_err flush_judge(struct wal_replay *replay,
-                                const struct wal_file *file,
-                                int64_t position,
-                                enum verdict *ret_verdict,
-                                struct pyr_error *reterr)
+static enum pyr_err validate_flush(struct wal_replay *replay,
+                                   const struct wal_file *file,
+                                   int64_t position,
+                                   enum flush_status *ret_status,
+                                   struct pyr_error *reterr)
 {
     ASSERT(position >= WAL_FILE_DATA_POSITION);
 
     const struct wal_identity *identity = &replay->options.files->identity;
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
-    *ret_verdict = VERDICT_ABSENT;
+    *ret_status = FLUSH_ABSENT;
     uint64_t left = wal_files_left(replay->options.files, file, place);
     if (left < BLOCK_BYTES || file->state == WAL_FILE_DAMAGED) {
         return PYR_OK;
     }
     const uint8_t *data = NULL;
-    enum pyr_err err = look_at(replay, file, position, BLOCK_BYTES, &data, reterr);
+    enum pyr_err err = read_range(replay, file, position, BLOCK_BYTES, &data, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -142,7 +142,7 @@ static enum pyr_err flush_judge(struct wal_replay *replay,
         !flush_continues(&replay->link, &header)) {
         return PYR_OK;
     }
-    err = look_at(replay, file, position, header.bytes, &data, reterr);
+    err = read_range(replay, file, position, header.bytes, &data, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -150,43 +150,43 @@ static enum pyr_err flush_judge(struct wal_replay *replay,
     replay->header.position = place;
     replay->flush = data;
     replay->at = WAL_FLUSH_HEADER_BYTES;
-    replay->seed =
-        wal_entry_seed(identity, &(struct wal_place){header.position, header.run, header.sequence});
+    replay->seed = wal_entry_seed(
+        identity, &(struct wal_flush_location){header.position, header.run, header.sequence});
     bool is_good = entries_are_good(replay) || MUTANT(replay_past_bad_flush);
-    *ret_verdict = is_good ? VERDICT_GOOD : VERDICT_BAD;
+    *ret_status = is_good ? FLUSH_GOOD : FLUSH_BAD;
     return PYR_OK;
 }
 
-/* Like flush_judge(), but reread a bad or open flush from the device if it came from the page
+/* Like validate_flush(), but reread a bad or open flush from the device if it came from the page
  * cache. */
-static enum pyr_err flush_try(struct wal_replay *replay,
-                              const struct wal_file *file,
-                              int64_t position,
-                              enum verdict *ret_verdict,
-                              struct pyr_error *reterr)
+static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
+                                             const struct wal_file *file,
+                                             int64_t position,
+                                             enum flush_status *ret_status,
+                                             struct pyr_error *reterr)
 {
     ASSERT(!replay->is_ended);
 
-    enum pyr_err err = flush_judge(replay, file, position, ret_verdict, reterr);
+    enum pyr_err err = validate_flush(replay, file, position, ret_status, reterr);
     bool is_cached = replay->window.is_cached && replay->window.file == file;
-    if (err != PYR_OK || !is_cached || MUTANT(page_cache_believed)) {
+    if (err != PYR_OK || !is_cached || MUTANT(page_cache_trusted)) {
         return err;
     }
-    bool is_open = *ret_verdict == VERDICT_GOOD && (replay->header.flags & WAL_FLUSH_OPEN) != 0;
-    if (*ret_verdict == VERDICT_GOOD && !is_open) {
+    bool is_open = *ret_status == FLUSH_GOOD && (replay->header.flags & WAL_FLUSH_OPEN) != 0;
+    if (*ret_status == FLUSH_GOOD && !is_open) {
         return PYR_OK;
     }
-    wal_window_distrust(&replay->window);
-    err = flush_judge(replay, file, position, ret_verdict, reterr);
+    wal_window_bypass_cache(&replay->window);
+    err = validate_flush(replay, file, position, ret_status, reterr);
     ASSERT(!replay->window.is_cached); /* REPL-4 */
-    wal_window_trust(&replay->window);
+    wal_window_allow_cache(&replay->window);
     return err;
 }
 
 /* -- The end of the chain -- */
 
 /* Results of the scan past the last good flush. */
-struct rest {
+struct scan {
     uint64_t bad_position; /* Where the next flush should have been. */
     uint64_t good_end;     /* Durable data past this position has been lost. */
     uint64_t proof_upto;   /* The highest durable_upto found; 0: none. */
@@ -195,51 +195,51 @@ struct rest {
     uint64_t leftovers;    /* Flushes of lower runs. */
 };
 
-static void rest_note(struct rest *rest,
-                      const struct wal_link *link,
-                      const struct wal_flush_header *header)
+static void scan_record(struct scan *scan,
+                        const struct wal_link *link,
+                        const struct wal_flush_header *header)
 {
     ASSERT(header->bytes_used <= header->bytes);
 
     if (header->run < link->run) {
-        rest->leftovers++;
+        scan->leftovers++;
         return;
     }
-    rest->cut_bytes += header->bytes;
-    if (header->durable_upto > rest->proof_upto) {
-        rest->proof_upto = header->durable_upto;
-        rest->proof_where = header->position;
+    scan->cut_bytes += header->bytes;
+    if (header->durable_upto > scan->proof_upto) {
+        scan->proof_upto = header->durable_upto;
+        scan->proof_where = header->position;
     }
 }
 
-void wal_replay_rest_begin(struct wal_replay *replay)
+void wal_replay_scan_start(struct wal_replay *replay)
 {
     ASSERT(replay->link.position > 0);
     ASSERT(replay->good_end <= replay->link.position);
 
     const struct wal_files *files = replay->options.files;
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
-    replay->rest_file = wal_files_find(files, generation);
-    replay->rest_position = wal_file_position_of(&files->identity, replay->link.position);
-    if (!replay->rest_file) {
-        replay->rest_file = wal_files_after(files, generation);
-        replay->rest_position = WAL_FILE_DATA_POSITION;
+    replay->scan_file = wal_files_find(files, generation);
+    replay->scan_position = wal_file_position_of(&files->identity, replay->link.position);
+    if (!replay->scan_file) {
+        replay->scan_file = wal_files_after(files, generation);
+        replay->scan_position = WAL_FILE_DATA_POSITION;
     }
     replay->end = 0;
 }
 
 /* Check whether a flush starts at the scan position, and if so decode it into replay->header. */
-static enum pyr_err rest_look(struct wal_replay *replay,
-                              bool *ret_is_flush,
-                              struct pyr_error *reterr)
+static enum pyr_err scan_block(struct wal_replay *replay,
+                               bool *ret_is_flush,
+                               struct pyr_error *reterr)
 {
-    ASSERT(replay->rest_file);
+    ASSERT(replay->scan_file);
 
     const struct wal_identity *identity = &replay->options.files->identity;
-    const struct wal_file *file = replay->rest_file;
-    int64_t position = replay->rest_position;
+    const struct wal_file *file = replay->scan_file;
+    int64_t position = replay->scan_position;
     const uint8_t *data = NULL;
-    enum pyr_err err = look_at(replay, file, position, BLOCK_BYTES, &data, reterr);
+    enum pyr_err err = read_range(replay, file, position, BLOCK_BYTES, &data, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -250,29 +250,29 @@ static enum pyr_err rest_look(struct wal_replay *replay,
     return PYR_OK;
 }
 
-enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
+enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                   const struct wal_flush_header **ret_header,
                                   struct pyr_error *reterr)
 {
-    ASSERT(replay->rest_position % BLOCK_BYTES == 0);
+    ASSERT(replay->scan_position % BLOCK_BYTES == 0);
 
     const struct wal_files *files = replay->options.files;
     *ret_header = NULL;
     replay->end = 0;
-    while (replay->rest_file) {
-        int64_t end = (int64_t)replay->rest_file->bytes - BLOCK_BYTES;
+    while (replay->scan_file) {
+        int64_t end = (int64_t)replay->scan_file->bytes - BLOCK_BYTES;
         bool is_flush = false;
         enum pyr_err err = PYR_OK;
-        if (replay->rest_position < end && replay->rest_file->state != WAL_FILE_DAMAGED) {
-            err = rest_look(replay, &is_flush, reterr);
+        if (replay->scan_position < end && replay->scan_file->state != WAL_FILE_DAMAGED) {
+            err = scan_block(replay, &is_flush, reterr);
         }
         if (err != PYR_OK) {
             return err;
         }
-        replay->rest_position += BLOCK_BYTES;
-        if (replay->rest_position >= end) {
-            replay->rest_file = wal_files_after(files, replay->rest_file->generation);
-            replay->rest_position = WAL_FILE_DATA_POSITION;
+        replay->scan_position += BLOCK_BYTES;
+        if (replay->scan_position >= end) {
+            replay->scan_file = wal_files_after(files, replay->scan_file->generation);
+            replay->scan_position = WAL_FILE_DATA_POSITION;
         }
         if (is_flush) {
             *ret_header = &replay->header;
@@ -282,7 +282,7 @@ enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
     return PYR_OK;
 }
 
-enum pyr_err wal_replay_rest_entries(struct wal_replay *replay, struct pyr_error *reterr)
+enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error *reterr)
 {
     ASSERT(replay->header.position > 0);
 
@@ -294,52 +294,52 @@ enum pyr_err wal_replay_rest_entries(struct wal_replay *replay, struct pyr_error
     if (replay->header.bytes > wal_files_left(replay->options.files, file, place)) {
         return PYR_OK; /* The file was truncated inside this flush; no entries can be read. */
     }
-    enum pyr_err err = look_at(replay, file, wal_file_position_of(identity, place),
-                               replay->header.bytes, &replay->flush, reterr);
+    enum pyr_err err = read_range(replay, file, wal_file_position_of(identity, place),
+                                  replay->header.bytes, &replay->flush, reterr);
     if (err != PYR_OK) {
         return err;
     }
     replay->at = WAL_FLUSH_HEADER_BYTES;
     replay->seed = wal_entry_seed(
-        identity, &(struct wal_place){place, replay->header.run, replay->header.sequence});
+        identity, &(struct wal_flush_location){place, replay->header.run, replay->header.sequence});
     (void)entries_are_good(replay); /* Those before the first bad one can still be read. */
     return PYR_OK;
 }
 
-static void rest_report(struct wal_replay *replay, const struct rest *rest, const char *path)
+static void report_torn_tail(struct wal_replay *replay, const struct scan *scan, const char *path)
 {
-    ASSERT(rest->proof_upto <= rest->good_end); /* WAL-9 */
+    ASSERT(scan->proof_upto <= scan->good_end); /* WAL-9 */
     ASSERT(path);
 
     struct wal_replay_report *report = &replay->report;
-    int64_t position = wal_file_position_of(&replay->options.files->identity, rest->bad_position);
-    if (rest->cut_bytes > 0) {
+    int64_t position = wal_file_position_of(&replay->options.files->identity, scan->bad_position);
+    if (scan->cut_bytes > 0) {
         report->cut = WAL_CUT_TORN;
-        report->bytes_cut = rest->cut_bytes;
+        report->bytes_cut = scan->cut_bytes;
         (void)snprintf(report->cut_reason, sizeof report->cut_reason,
                        "'%s' at position %lld: discarded a torn write that was not yet durable",
                        path, (long long)position);
-    } else if (rest->leftovers > 0) {
+    } else if (scan->leftovers > 0) {
         report->cut = WAL_CUT_LEFTOVER;
     }
 }
 
-static enum pyr_err rest_search(struct wal_replay *replay,
-                                struct rest *rest,
-                                struct pyr_error *reterr)
+static enum pyr_err scan_past_end(struct wal_replay *replay,
+                                  struct scan *scan,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(rest->bad_position == replay->link.position);
-    ASSERT(rest->good_end == replay->good_end);
+    ASSERT(scan->bad_position == replay->link.position);
+    ASSERT(scan->good_end == replay->good_end);
 
-    wal_replay_rest_begin(replay);
+    wal_replay_scan_start(replay);
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_replay_rest_next(replay, &header, reterr);
+        enum pyr_err err = wal_replay_scan_next(replay, &header, reterr);
         if (err != PYR_OK) {
             return err;
         }
         if (header) {
-            rest_note(rest, &replay->link, header);
+            scan_record(scan, &replay->link, header);
         }
     } while (header);
     return PYR_OK;
@@ -366,7 +366,7 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
 
     const struct wal_files *files = replay->options.files;
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
-    struct rest rest = {
+    struct scan scan = {
         .bad_position = replay->link.position,
         .good_end = replay->good_end,
         .proof_upto = replay->options.checkpoint_durable_upto,
@@ -374,20 +374,20 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     const struct wal_file *file = wal_files_find(files, generation);
     char path[PATH_BYTES_MAX];
     wal_files_path(files, file ? file->slot : 0, path);
-    enum pyr_err err = nothing_follows(replay) ? PYR_OK : rest_search(replay, &rest, reterr);
+    enum pyr_err err = nothing_follows(replay) ? PYR_OK : scan_past_end(replay, &scan, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    replay->proof_upto = rest.proof_upto;
-    if (rest.proof_upto > rest.good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
+    replay->proof_upto = scan.proof_upto;
+    if (scan.proof_upto > scan.good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' at position %lld: a WAL write is damaged, but %s shows that the WAL "
                        "was durable up to %llu; run 'pyralog log repair' to see what would be lost",
-                       path, (long long)wal_file_position_of(&files->identity, rest.bad_position),
-                       rest.proof_where > 0 ? "a later one" : "the checkpoint",
-                       (unsigned long long)rest.proof_upto);
+                       path, (long long)wal_file_position_of(&files->identity, scan.bad_position),
+                       scan.proof_where > 0 ? "a later one" : "the checkpoint",
+                       (unsigned long long)scan.proof_upto);
     }
-    rest_report(replay, &rest, path);
+    report_torn_tail(replay, &scan, path);
     replay->is_ended = true;
     return PYR_OK;
 }
@@ -434,20 +434,20 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
     replay->end = 0;
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
     const struct wal_file *file = wal_files_find(files, generation);
-    enum verdict verdict = VERDICT_ABSENT;
+    enum flush_status flush_status = FLUSH_ABSENT;
     enum pyr_err err = PYR_OK;
     if (file) {
         int64_t position = wal_file_position_of(&files->identity, replay->link.position);
-        err = flush_try(replay, file, position, &verdict, reterr);
+        err = validate_flush_on_device(replay, file, position, &flush_status, reterr);
     }
     const struct wal_file *next = wal_files_after(files, generation);
-    if (err == PYR_OK && verdict == VERDICT_ABSENT && next) {
-        err = flush_try(replay, next, WAL_FILE_DATA_POSITION, &verdict, reterr);
+    if (err == PYR_OK && flush_status == FLUSH_ABSENT && next) {
+        err = validate_flush_on_device(replay, next, WAL_FILE_DATA_POSITION, &flush_status, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (verdict != VERDICT_GOOD) {
+    if (flush_status != FLUSH_GOOD) {
         replay->end = 0;
         return replay_end(replay, reterr);
     }
@@ -486,7 +486,7 @@ static enum pyr_err mark_check(const struct wal_replay *replay,
     return err_set(
         reterr, PYR_ERR_CORRUPT,
         "'%s/checkpoint' is out of date: it has number %llu, but the WAL records checkpoint %llu",
-        replay->options.files->folder, (unsigned long long)replay->options.checkpoint_number,
+        replay->options.files->dir, (unsigned long long)replay->options.checkpoint_number,
         (unsigned long long)mark.number);
 }
 

@@ -68,8 +68,8 @@ struct wal_replay {
     struct wal_replay_entry entry;
     struct wal_replay_report report;
     /* State of the scan past the end of the chain. */
-    const struct wal_file *rest_file; /* NULL: done. */
-    int64_t rest_position;
+    const struct wal_file *scan_file; /* NULL: done. */
+    int64_t scan_position;
     uint64_t proof_upto; /* The highest durable_upto known at the end. */
 };
 
@@ -98,17 +98,17 @@ MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 /* -- Scanning past the end of the chain -- */
 
 /** Start scanning after the last good flush. The chain must have ended. */
-void wal_replay_rest_begin(struct wal_replay *replay);
+void wal_replay_scan_start(struct wal_replay *replay);
 
 /** Return the next valid flush header, or NULL after the last file. It belongs to the lost part of
  * the chain or to an older run. Blocks. */
-MUST_CHECK enum pyr_err wal_replay_rest_next(struct wal_replay *replay,
+MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);
 
-/** Load the flush that wal_replay_rest_next() returned. wal_replay_entry() then returns its entries
+/** Load the flush that wal_replay_scan_next() returned. wal_replay_entry() then returns its entries
  * up to the first bad one. Blocks. */
-MUST_CHECK enum pyr_err wal_replay_rest_entries(struct wal_replay *replay,
+MUST_CHECK enum pyr_err wal_replay_scan_entries(struct wal_replay *replay,
                                                 struct pyr_error *reterr);
 
 #endif /* WAL_REPLAY_H */

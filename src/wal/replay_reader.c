@@ -16,9 +16,9 @@ void wal_window_init(struct wal_window *window, const struct wal_files *files, s
     *window = (struct wal_window){.files = files,
                                   .loop = loop,
                                   .piece_bytes = piece_bytes,
-                                  .room_bytes = piece_bytes / 2};
-    ASSERT(window->room_bytes > 0);
-    ASSERT(window->room_bytes % BLOCK_BYTES == 0);
+                                  .headroom_bytes = piece_bytes / 2};
+    ASSERT(window->headroom_bytes > 0);
+    ASSERT(window->headroom_bytes % BLOCK_BYTES == 0);
 }
 
 /* -- Buffered access -- */
@@ -66,18 +66,18 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
 /* -- One piece -- */
 
 /* Return whether most of @piece seems to be in memory. */
-static bool piece_is_resident(const struct wal_piece *piece)
+static bool piece_is_hosted(const struct wal_piece *piece)
 {
     ASSERT(piece->map);
 
     size_t samples = 0;
-    size_t resident = 0;
+    size_t hosted = 0;
     for (size_t at = 0; at < piece->span.count; at += SAMPLE_BYTES) {
         struct bytes one = {piece->map + piece->position + at, 1};
         samples++;
-        resident += io_map_is_resident(piece->io, one) ? 1 : 0;
+        hosted += io_map_is_hosted(piece->io, one) ? 1 : 0;
     }
-    return resident > samples / 2;
+    return hosted > samples / 2;
 }
 
 /* Read @piece, from memory if it is there; touches nothing but @piece and its span. */
@@ -86,10 +86,10 @@ static void piece_read(struct wal_piece *piece)
     ASSERT(piece->position % BLOCK_BYTES == 0);
 
     piece->error = 0;
-    piece->is_cached = piece->view && piece_is_resident(piece) &&
-                       wal_disk_read(piece->io, piece->view, piece->span, piece->position) == 0;
+    piece->is_cached = piece->view && piece_is_hosted(piece) &&
+                       wal_read_exact(piece->io, piece->view, piece->span, piece->position) == 0;
     if (!piece->is_cached) {
-        piece->error = wal_disk_read(piece->io, piece->device, piece->span, piece->position);
+        piece->error = wal_read_exact(piece->io, piece->device, piece->span, piece->position);
     }
 }
 
@@ -120,7 +120,7 @@ static struct wal_piece piece_of(struct wal_window *window,
                               .io = window->files->io,
                               .position = position,
                               .span = span};
-    if (!window->is_distrusted) {
+    if (!window->bypasses_cache) {
         piece.view = window->view;
         piece.map = window->map;
     }
@@ -141,7 +141,7 @@ static enum pyr_err buffer_grow(struct wal_window *window,
     if (window->bytes_max[turn] >= bytes) {
         return PYR_OK;
     }
-    size_t whole = window->room_bytes + window->piece_bytes;
+    size_t whole = window->headroom_bytes + window->piece_bytes;
     size_t wanted = bytes > whole ? bytes : whole;
     struct io *io = window->files->io;
     size_t alignment = wanted >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES;
@@ -189,12 +189,12 @@ static void ahead_start(struct wal_window *window)
     int64_t position = window->position + (int64_t)window->count;
     int64_t left = (int64_t)window->file->bytes - position;
     uint32_t turn = 1 - window->turn;
-    size_t whole = window->room_bytes + window->piece_bytes;
+    size_t whole = window->headroom_bytes + window->piece_bytes;
     if (!window->loop || left <= 0 || buffer_grow(window, turn, whole, NULL) != PYR_OK) {
         return;
     }
     size_t count = left < (int64_t)window->piece_bytes ? (size_t)left : window->piece_bytes;
-    struct bytes_mut span = {window->buffers[turn] + window->room_bytes, count};
+    struct bytes_mut span = {window->buffers[turn] + window->headroom_bytes, count};
     struct wal_piece *piece = &window->ahead;
     *piece = piece_of(window, window->file, position, span);
     piece->is_running = true;
@@ -223,7 +223,7 @@ static bool ahead_take(struct wal_window *window, const struct wal_file *file, i
     ASSERT(!window->has_ahead || window->count > 0);
 
     int64_t left = window_kept(window, file, position);
-    if (!window->has_ahead || left < 0 || left > (int64_t)window->room_bytes) {
+    if (!window->has_ahead || left < 0 || left > (int64_t)window->headroom_bytes) {
         return false;
     }
     size_t kept = (size_t)left;
@@ -262,23 +262,23 @@ void wal_window_deinit(struct wal_window *window)
     *window = (struct wal_window){0};
 }
 
-void wal_window_distrust(struct wal_window *window)
+void wal_window_bypass_cache(struct wal_window *window)
 {
     ASSERT(window->files);
 
     ahead_drop(window);
     window->count = 0;
     window->is_cached = false;
-    window->is_distrusted = true;
+    window->bypasses_cache = true;
     ASSERT(!window->has_ahead);
 }
 
-void wal_window_trust(struct wal_window *window)
+void wal_window_allow_cache(struct wal_window *window)
 {
-    ASSERT(window->is_distrusted);
+    ASSERT(window->bypasses_cache);
     ASSERT(!window->is_cached);
 
-    window->is_distrusted = false;
+    window->bypasses_cache = false;
 }
 
 /* Keep the buffered data from @position on, and read until @bytes are available. */
@@ -326,7 +326,7 @@ static enum pyr_err window_fill(struct wal_window *window,
     return PYR_OK;
 }
 
-enum pyr_err wal_window_need(struct wal_window *window,
+enum pyr_err wal_window_read(struct wal_window *window,
                              const struct wal_file *file,
                              int64_t position,
                              size_t bytes,
@@ -346,7 +346,7 @@ enum pyr_err wal_window_need(struct wal_window *window,
         }
     }
     ASSERT(!is_taken || !window->ahead.is_running); /* WIN-1 */
-    if (!is_held && !window->is_distrusted) {
+    if (!is_held && !window->bypasses_cache) {
         ahead_start(window);
     }
     *ret_data = window->data + (position - window->position);

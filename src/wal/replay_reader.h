@@ -19,7 +19,7 @@
  *   - Some file systems keep a stale cached page after a direct write.
  *
  * The caller therefore trusts the cache only for a valid flush that was written with O_DIRECT.
- * Otherwise it calls wal_window_distrust() and rereads from the device (REPL-4).
+ * Otherwise it calls wal_window_bypass_cache() and rereads from the device (REPL-4).
  *
  * Invariants:
  *   WIN-1  While a read-ahead job runs, nothing else touches its piece, buffer or descriptor.
@@ -53,7 +53,7 @@ struct wal_window {
     const struct wal_files *files; /* Borrowed. */
     struct io_loop *loop;          /* Runs read-ahead jobs; NULL disables read-ahead. */
     size_t piece_bytes;            /* Size of one read. */
-    size_t room_bytes;             /* Headroom for the unconsumed end of the previous piece. */
+    size_t headroom_bytes;         /* Headroom for the unconsumed end of the previous piece. */
     uint8_t *buffers[2];
     size_t bytes_max[2];
     uint32_t turn; /* Index of the current buffer. */
@@ -62,8 +62,8 @@ struct wal_window {
     const struct wal_file *file;
     int64_t position;
     size_t count;
-    bool is_cached;     /* Some of it came from the page cache. */
-    bool is_distrusted; /* All bytes come from the device. */
+    bool is_cached;      /* Some of it came from the page cache. */
+    bool bypasses_cache; /* All bytes come from the device. */
     uint64_t bytes_read;
     /* The next piece, in the other buffer. */
     bool has_ahead;
@@ -85,17 +85,17 @@ void wal_window_deinit(struct wal_window *window);
 
 /** Point *@ret_data at @bytes of @file at @position, reading whatever is not buffered yet. The data
  * is valid until the next call. Errors: PYR_ERR_NO_MEMORY, PYR_ERR_IO. Blocks. */
-MUST_CHECK enum pyr_err wal_window_need(struct wal_window *window,
+MUST_CHECK enum pyr_err wal_window_read(struct wal_window *window,
                                         const struct wal_file *file,
                                         int64_t position,
                                         size_t bytes,
                                         const uint8_t **ret_data,
                                         struct pyr_error *reterr);
 
-/** Discard the buffered data, and bypass the page cache until wal_window_trust(). */
-void wal_window_distrust(struct wal_window *window);
+/** Discard the buffered data, and bypass the page cache until wal_window_allow_cache(). */
+void wal_window_bypass_cache(struct wal_window *window);
 
 /** Allow reads from the page cache again. */
-void wal_window_trust(struct wal_window *window);
+void wal_window_allow_cache(struct wal_window *window);
 
 #endif /* WAL_REPLAY_READER_H */

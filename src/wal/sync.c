@@ -93,7 +93,7 @@ static void sync_complete(struct io_op *op)
         return;
     }
     sync_end(wal);
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 void wal_flush_sync(struct wal *wal)
@@ -107,7 +107,7 @@ void wal_flush_sync(struct wal *wal)
     }
     if (wal->open) {
         /* WAL-2: later appends must not share a block with the synced data. */
-        wal_handover_close(wal);
+        wal_buffered_close(wal);
     }
     /* Only what has been retired is certainly written; the round covers no more. */
     for (uint32_t index = 0; index < wal->files.count; index++) {

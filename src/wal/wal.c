@@ -2,7 +2,7 @@
 /*
  * The WAL's state machine, append path and timers.
  *
- * wal_pump() drives all background progress. It runs after every kick, completion, timer and
+ * wal_poll() drives all background progress. It runs after every kick, completion, timer and
  * finished job, and costs a few comparisons when there is nothing to do.
  */
 #include "wal/wal.h"
@@ -12,7 +12,7 @@
 
 /* -- State -- */
 
-static bool edge_is_allowed(enum wal_state from, enum wal_state to)
+static bool transition_is_allowed(enum wal_state from, enum wal_state to)
 {
     ASSERT(from <= WAL_STATE_FAILED);
     ASSERT(to <= WAL_STATE_FAILED);
@@ -34,7 +34,7 @@ static bool edge_is_allowed(enum wal_state from, enum wal_state to)
 void wal_state_set(struct wal *wal, enum wal_state state)
 {
     ASSERT(state != WAL_STATE_REPLAYING);
-    ASSERT(edge_is_allowed(wal->state, state));
+    ASSERT(transition_is_allowed(wal->state, state));
 
     wal->state = state;
 }
@@ -98,7 +98,7 @@ static void idle_fire(struct io_timer *timer)
     }
     bool is_idle = tail_is_durable(wal) && wal->idle_position == wal->durable_position;
     if (!is_idle || (wal->is_last_empty && !wal->open)) {
-        wal_pump(wal);
+        wal_poll(wal);
         return;
     }
     uint64_t deadline_ns = wal->idle_from_ns + wal->options.idle_ns;
@@ -108,7 +108,7 @@ static void idle_fire(struct io_timer *timer)
         return;
     }
     (void)wal_flush_empty(wal, 0); /* Best effort: skipped if there is no space. */
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 /* Schedule an empty flush that records that the idle tail is durable (WAL-6). */
@@ -175,11 +175,11 @@ static void invariants_check(const struct wal *wal)
     ASSERT(wal->unsynced_end <= wal->written_position);
     ASSERT(!wal->sync.is_running || wal->sync.upto <= wal->written_position);
     ASSERT(wal->repeat_count <= WAL_STATE_ENTRIES_MAX);
-    ASSERT(wal->landmark_count <= wal->landmarks_max);
+    ASSERT(wal->resume_point_count <= wal->resume_points_max);
     ASSERT(wal->files.count <= wal->files.rows_max);
 }
 
-void wal_pump(struct wal *wal)
+void wal_poll(struct wal *wal)
 {
     if (wal->state != WAL_STATE_OPEN && wal->state != WAL_STATE_STOPPING) {
         return;
@@ -188,7 +188,7 @@ void wal_pump(struct wal *wal)
     wal_checkpoint_advance(wal);
     wal_flush_submit(wal);
     wal_flush_sync(wal);
-    wal_spares_start(wal);
+    wal_prealloc_start(wal);
     wal_growth_start(wal);
     if (wal->state == WAL_STATE_STOPPING) {
         stop_advance(wal);
@@ -207,7 +207,7 @@ static void gather_fire(struct io_timer *timer)
     ASSERT(wal->state == WAL_STATE_OPEN);
 
     wal->gather_timer_ns = IO_TIME_NEVER;
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
 /* Tighten the deadline and durability of @flush to satisfy @need. */
@@ -246,7 +246,7 @@ static enum pyr_err append_check(const struct wal *wal,
         return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
     }
     if (wal->state != WAL_STATE_OPEN) {
-        return err_set(reterr, PYR_ERR_CLOSED, "the WAL in '%s' is not open", wal->folder);
+        return err_set(reterr, PYR_ERR_CLOSED, "the WAL in '%s' is not open", wal->dir);
     }
     bool is_state = wal_kind_is_state(entry->kind);
     uint64_t bytes_max = is_state ? WAL_STATE_PAYLOAD_BYTES_MAX : wal->options.entry_bytes_max;
@@ -273,7 +273,7 @@ enum pyr_err wal_append(struct wal *wal,
     }
     bool is_state = wal_kind_is_state(entry->kind);
     if (need.kind == WAL_NEED_WRITTEN_NOW && !is_state) {
-        return wal_handover_append(wal, entry, ret_position, reterr);
+        return wal_buffered_append(wal, entry, ret_position, reterr);
     }
     err = wal_flush_append(wal, entry, is_state ? WAL_CLASS_STATE : WAL_CLASS_DATA, ret_position,
                            reterr);
@@ -295,13 +295,13 @@ void wal_kick(struct wal *wal)
 {
     ASSERT(wal->state != WAL_STATE_REPLAYING);
 
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
-void wal_set_frugal(struct wal *wal, bool is_frugal)
+void wal_set_low_space(struct wal *wal, bool is_low_space)
 {
-    wal->is_prepare_due = wal->is_prepare_due || wal->files.is_frugal;
-    wal->files.is_frugal = is_frugal;
+    wal->is_prepare_due = wal->is_prepare_due || wal->files.is_low_space;
+    wal->files.is_low_space = is_low_space;
 }
 
 bool wal_can_flush(const struct wal *wal)
@@ -321,7 +321,7 @@ uint64_t wal_sync(struct wal *wal)
     }
     ASSERT(position >= wal->durable_position || wal->state != WAL_STATE_OPEN);
     wal->durable_wanted = position > wal->durable_wanted ? position : wal->durable_wanted;
-    wal_pump(wal);
+    wal_poll(wal);
     return position;
 }
 
@@ -393,10 +393,10 @@ void wal_stop(struct wal *wal)
         wal->gathering->needs_durable = true;
         wal->gathering->is_due = true;
     }
-    wal_pump(wal);
+    wal_poll(wal);
 }
 
-bool wal_is_quiet(const struct wal *wal)
+bool wal_is_stopped(const struct wal *wal)
 {
     bool is_drained = wal->in_flight == 0 && !wal->sync.is_running && !wal->is_preparing &&
                       wal->checkpoint.state != WAL_CHECKPOINT_WRITING;
@@ -409,7 +409,7 @@ void wal_timers_init(struct wal *wal)
 
     wal->gather_timer = (struct io_timer){.fire = gather_fire, .ctx = wal};
     wal->idle_timer = (struct io_timer){.fire = idle_fire, .ctx = wal};
-    wal->retry_timer = (struct io_timer){.fire = wal_spares_fire, .ctx = wal};
+    wal->retry_timer = (struct io_timer){.fire = wal_prealloc_on_timer, .ctx = wal};
     wal->growth.retry_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
     wal->gather_timer_ns = IO_TIME_NEVER;
     ASSERT(wal->loop);

@@ -22,7 +22,7 @@
  *   4. wal_append() and wal_kick(). After each io_loop_dispatch(), check wal_state(),
  *      wal_written_position() and wal_durable_position().
  *   5. wal_checkpoint_begin() when wal_usage() shows that files should be freed.
- *   6. wal_stop(), dispatch until wal_is_quiet(), then wal_destroy().
+ *   6. wal_stop(), dispatch until wal_is_stopped(), then wal_destroy().
  *
  *               wal_start             wal_stop               last flush durable
  *   REPLAYING ------------> OPEN ----------------> STOPPING --------------------> CLOSED
@@ -138,8 +138,8 @@ static inline uint32_t wal_commit_lag(int64_t offset, int64_t committed)
 /** Return the high watermark recorded in @entry, or -1 if it has none. */
 static inline int64_t wal_entry_commit(const struct wal_entry *entry)
 {
-    bool is_said = entry->commit_lag > 0 && entry->commit_lag < UINT32_MAX;
-    return is_said ? entry->offset + 1 - (int64_t)entry->commit_lag : -1;
+    bool is_recorded = entry->commit_lag > 0 && entry->commit_lag < UINT32_MAX;
+    return is_recorded ? entry->offset + 1 - (int64_t)entry->commit_lag : -1;
 }
 
 /* The durability that an entry requires, and by when. State entries are always durable at once. */
@@ -173,7 +173,7 @@ typedef bool (*wal_verify_fn)(void *ctx, const struct wal_replay_entry *entry);
 struct histogram;
 
 struct wal_options {
-    const char *folder; /* <data>/wal/<shard count>.<shard>; the parent must exist. */
+    const char *dir; /* <data>/wal/<shard count>.<shard>; the parent must exist. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* ID of the data directory; seeds every checksum. */
     uint32_t shard;
     bool may_create; /* Create the WAL if it is missing, instead of failing. */
@@ -237,7 +237,7 @@ struct wal_counters {
     uint64_t waits_gather; /* Appends refused because all flush buffers were in use. */
     uint64_t waits_growth; /* Appends refused because a file had not grown far enough. */
     uint64_t disk_full;    /* Times a file could not be created or grown on a full disk. */
-    uint64_t files_made;
+    uint64_t files_created;
     uint64_t files_recycled;
     uint64_t growth_steps;
     uint64_t checkpoints;
@@ -245,7 +245,7 @@ struct wal_counters {
 };
 
 /**
- * Open or create the WAL in options->folder and prepare it for replay. Existing files are synced
+ * Open or create the WAL in options->dir and prepare it for replay. Existing files are synced
  * before they are read. The caller must free the WAL with wal_destroy(). Blocks.
  *
  * Errors include PYR_ERR_CORRUPT (a file is missing or damaged), PYR_ERR_FOREIGN (it belongs to
@@ -276,9 +276,9 @@ MUST_CHECK enum pyr_err wal_replay_next(struct wal *wal,
 
 /** Write the path of the file that holds @entry to @path, and return the entry's offset in that
  * file. @entry must be the last one that wal_replay_next() returned. */
-int64_t wal_replay_where(const struct wal *wal,
-                         const struct wal_replay_entry *entry,
-                         char path[PATH_BYTES_MAX]);
+int64_t wal_replay_locate(const struct wal *wal,
+                          const struct wal_replay_entry *entry,
+                          char path[PATH_BYTES_MAX]);
 
 /** Fill @ret_report with the results of replay. It is complete once replay has ended. */
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report);
@@ -309,7 +309,7 @@ void wal_kick(struct wal *wal);
 
 /** Stop or resume creating and growing files. On a full disk, freed space should go to segments,
  * since writing them lets the WAL recycle its files. */
-void wal_set_frugal(struct wal *wal, bool is_frugal);
+void wal_set_low_space(struct wal *wal, bool is_low_space);
 
 /** Return whether fewer than `depth` flushes are in flight, so that a new one would be submitted at
  * once. While this is false, callers can keep batching. */
@@ -359,13 +359,13 @@ bool wal_checkpoint_is_running(const struct wal *wal);
 enum pyr_err wal_checkpoint_result(const struct wal *wal, struct pyr_error *reterr);
 
 /** Start a clean shutdown: reject new appends, make the existing ones durable, and write a final
- * empty flush. Dispatch until wal_is_quiet(). */
+ * empty flush. Dispatch until wal_is_stopped(). */
 void wal_stop(struct wal *wal);
 
 /** Return whether the WAL is closed, or has failed and has no operations in flight. */
-bool wal_is_quiet(const struct wal *wal);
+bool wal_is_stopped(const struct wal *wal);
 
-/** Close the files and free @wal, which may be NULL. It must be replaying or wal_is_quiet().
+/** Close the files and free @wal, which may be NULL. It must be replaying or wal_is_stopped().
  * Blocks. */
 void wal_destroy(struct wal *wal);
 

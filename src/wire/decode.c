@@ -10,12 +10,12 @@
 #include "wire/messages.h"
 #include "wire/schema.h"
 
-enum { ROOM_ALIGNMENT = 8 };
+enum { ARENA_ALIGNMENT = 8 };
 
 struct cursor {
     struct bytes fields;
     size_t at;
-    struct wire_room *room;
+    struct wire_arena *arena;
 };
 
 /* Read a fixed-size value. Return false for a flag other than 0 or 1. */
@@ -42,31 +42,31 @@ static bool value_get(const struct wire_field *field, const uint8_t *data, void 
     }
 }
 
-/* Return zeroed memory for @count rows of @body, or NULL if @room is too small. */
-static void *rows_make(struct wire_room *room, const struct wire_body *body, uint32_t count)
+/* Return zeroed memory for @count rows of @body, or NULL if @arena is too small. */
+static void *rows_make(struct wire_arena *arena, const struct wire_body *body, uint32_t count)
 {
-    ASSERT((uintptr_t)room->data % ROOM_ALIGNMENT == 0);
-    size_t first = (size_t)align_up(room->used, ROOM_ALIGNMENT);
+    ASSERT((uintptr_t)arena->data % ARENA_ALIGNMENT == 0);
+    size_t first = (size_t)align_up(arena->used, ARENA_ALIGNMENT);
     size_t bytes = (size_t)count * body->bytes;
-    if (first > room->bytes || bytes > room->bytes - first) {
+    if (first > arena->bytes || bytes > arena->bytes - first) {
         return NULL;
     }
-    room->used = first + bytes;
-    ASSERT(room->used <= room->bytes); /* WIR-4 */
-    return memset(room->data + first, 0, bytes);
+    arena->used = first + bytes;
+    ASSERT(arena->used <= arena->bytes); /* WIR-4 */
+    return memset(arena->data + first, 0, bytes);
 }
 
 /* Read a string of @count bytes, or allocate @count rows, for @field. */
-static enum pyr_err more_get(struct cursor *cursor,
-                             struct wire_walk *walk,
-                             const struct wire_field *field,
-                             uint32_t count,
-                             char *value)
+static enum pyr_err variable_get(struct cursor *cursor,
+                                 struct wire_walk *walk,
+                                 const struct wire_field *field,
+                                 uint32_t count,
+                                 char *value)
 {
     ASSERT(cursor->at <= cursor->fields.count);
     size_t left = cursor->fields.count - cursor->at;
-    uint32_t each = field->type == WIRE_TYPE_ROWS ? field->body->bytes_least : 1;
-    if (count > field->most || count > left / each) {
+    uint32_t each = field->type == WIRE_TYPE_ROWS ? field->body->bytes_min : 1;
+    if (count > field->limit || count > left / each) {
         return PYR_ERR_CORRUPT;
     }
     if (count == 0) {
@@ -78,7 +78,7 @@ static enum pyr_err more_get(struct cursor *cursor,
         cursor->at += count;
         return PYR_OK;
     }
-    void *rows = rows_make(cursor->room, field->body, count);
+    void *rows = rows_make(cursor->arena, field->body, count);
     if (!rows) {
         return PYR_ERR_TOO_LARGE;
     }
@@ -103,8 +103,8 @@ static enum pyr_err fields_get(struct cursor *cursor,
         size_t at = cursor->at;
         cursor->at += field->bytes;
         enum pyr_err err = PYR_OK;
-        if (field->most > 0) {
-            err = more_get(cursor, walk, field, get_le32(data), value);
+        if (field->limit > 0) {
+            err = variable_get(cursor, walk, field, get_le32(data), value);
         } else if (!value_get(field, data, value)) {
             err = PYR_ERR_CORRUPT;
         }
@@ -132,7 +132,7 @@ static enum pyr_err frame_check(const struct frame *frame,
     if (header->version > WIRE_VERSION || header->version < row->since) {
         return err_set(reterr, PYR_ERR_VERSION,
                        "%s has protocol version %u; supported are %d to %d", row->name,
-                       header->version, WIRE_VERSION_LEAST, WIRE_VERSION);
+                       header->version, WIRE_VERSION_MIN, WIRE_VERSION);
     }
     if (((header->flags & FRAME_HAS_SENDER) != 0) != row->is_peer) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%s: %s", row->name,
@@ -146,7 +146,7 @@ static enum pyr_err frame_check(const struct frame *frame,
 }
 
 enum pyr_err wire_decode(struct bytes data,
-                         struct wire_room *room,
+                         struct wire_arena *arena,
                          struct wire_message *ret_message,
                          struct pyr_error *reterr)
 {
@@ -170,7 +170,7 @@ enum pyr_err wire_decode(struct bytes data,
     memset(&ret_message->as, 0, row->body->bytes);
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &ret_message->as, frame.header.version);
-    struct cursor cursor = {.fields = frame.fields, .room = room};
+    struct cursor cursor = {.fields = frame.fields, .arena = arena};
     err = fields_get(&cursor, &walk, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s", row->name);

@@ -42,15 +42,15 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     const char *value;
     const struct wire_field *field;
     while ((field = wire_walk_next(walk, &value)) != NULL) {
-        if (field->most == 0 && out.count - at >= field->bytes) {
+        if (field->limit == 0 && out.count - at >= field->bytes) {
             value_put(field->bytes, value, out.data + at);
             at += field->bytes;
             continue;
         }
-        struct wire_more more = wire_more_get(field, value);
-        if (more.count > field->most) {
+        struct wire_variable more = wire_variable_get(field, value);
+        if (more.count > field->limit) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: length %zu exceeds the limit of %u",
-                           field->name, more.count, field->most);
+                           field->name, more.count, field->limit);
         }
         if (out.count - at < field->bytes + more.text.count) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: buffer full after %zu bytes",
@@ -102,7 +102,7 @@ size_t wire_head_bytes(const struct wire_message *message)
     const char *value;
     const struct wire_field *field;
     while ((field = wire_walk_next(&walk, &value)) != NULL) {
-        struct wire_more more = wire_more_get(field, value);
+        struct wire_variable more = wire_variable_get(field, value);
         bytes += field->bytes + more.text.count;
         if (field->type == WIRE_TYPE_ROWS) {
             wire_walk_enter(&walk, field, more.rows, (uint32_t)more.count);

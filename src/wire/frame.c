@@ -19,11 +19,11 @@ enum {
     AT_STORAGE = 16,
     AT_NODE = 32,
     AT_INCARNATION = 36,
-    AT_RUN = 44,
+    AT_BOOT_ID = 44,
 };
 
 ASSERT_STATIC(AT_FIELD_BYTES + 4 == FRAME_HEADER_BYTES, "the header has no gap");
-ASSERT_STATIC(AT_RUN + 8 == FRAME_SENDER_BYTES, "the sender has no gap");
+ASSERT_STATIC(AT_BOOT_ID + 8 == FRAME_SENDER_BYTES, "the sender has no gap");
 
 /* Return the checksum of the bytes up to @end, skipping the checksum field. */
 static uint32_t checksum_of(const uint8_t *data, size_t end)
@@ -39,7 +39,7 @@ static void sender_get(const uint8_t *data, struct frame_sender *ret_sender)
     memcpy(ret_sender->storage.value, data + AT_STORAGE, STORAGE_ID_BYTES);
     ret_sender->node.value = (int32_t)get_le32(data + AT_NODE);
     ret_sender->incarnation = get_le64(data + AT_INCARNATION);
-    ret_sender->run = get_le64(data + AT_RUN);
+    ret_sender->boot_id = get_le64(data + AT_BOOT_ID);
 }
 
 static void sender_put(const struct frame_sender *sender, uint8_t *data)
@@ -48,7 +48,7 @@ static void sender_put(const struct frame_sender *sender, uint8_t *data)
     memcpy(data + AT_STORAGE, sender->storage.value, STORAGE_ID_BYTES);
     put_le32(data + AT_NODE, (uint32_t)sender->node.value);
     put_le64(data + AT_INCARNATION, sender->incarnation);
-    put_le64(data + AT_RUN, sender->run);
+    put_le64(data + AT_BOOT_ID, sender->boot_id);
 }
 
 enum pyr_err frame_peek(struct bytes data,

@@ -59,7 +59,7 @@ struct frame_sender {
     struct storage_id storage;
     struct node_id node;
     uint64_t incarnation; /* Incremented at each start. */
-    uint64_t run;         /* Random; chosen at each start. */
+    uint64_t boot_id;     /* Random; chosen at each start. */
 };
 
 /* A validated frame. */

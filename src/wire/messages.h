@@ -31,15 +31,15 @@
 enum { WIRE_LEVEL_LOCAL = 0, WIRE_LEVEL_LEADER = 1, WIRE_LEVEL_QUORUM = 2 };
 
 /* Supported protocol versions. */
-#define WIRE_VERSION_LEAST 1
-#define WIRE_VERSION       1
+#define WIRE_VERSION_MIN 1
+#define WIRE_VERSION     1
 
 /* Until the cluster is formed, nodes reject requests with PYR_ERR_BUSY and a message that starts
  * with this text. */
 #define WIRE_NOT_FORMED "cluster not formed yet"
 
 /* Upper bound on the memory of decoded rows, as a multiple of their encoded size. */
-#define WIRE_ROOM_FACTOR 4
+#define WIRE_ARENA_FACTOR 4
 
 /* The C type of each field type. */
 #define WIRE_C_U8      uint8_t
@@ -107,7 +107,7 @@ struct wire_message {
 };
 
 /* Arena for the arrays of decoded messages. Set `used` to 0 to reset it. */
-struct wire_room {
+struct wire_arena {
     uint8_t *data; /* Aligned as by malloc. */
     size_t bytes;
     size_t used;
@@ -116,7 +116,7 @@ struct wire_room {
 /** Return whether @kind is a known node-to-node message. */
 bool wire_is_peer(uint32_t kind);
 
-/** Return the name of @kind, such as "FETCH_ANSWER"; "UNKNOWN" if there is none. */
+/** Return the name of @kind, such as "FETCH_RESPONSE"; "UNKNOWN" if there is none. */
 const char *wire_kind_name(uint32_t kind);
 
 /** Return the highest version supported both here and in the range @least to @most, or 0. */
@@ -139,19 +139,19 @@ MUST_CHECK enum pyr_err wire_encode(const struct wire_message *message,
                                     struct pyr_error *reterr);
 
 /**
- * Decode the untrusted frame @data. @ret_message points into @data and @room, which must outlive
+ * Decode the untrusted frame @data. @ret_message points into @data and @arena, which must outlive
  * it.
  *
  * Fails with PYR_ERR_CORRUPT (naming the field and position), PYR_ERR_VERSION, PYR_ERR_UNSUPPORTED
- * for an unknown kind, or PYR_ERR_TOO_LARGE if @room is too small. WIRE_ROOM_FACTOR times the
+ * for an unknown kind, or PYR_ERR_TOO_LARGE if @arena is too small. WIRE_ARENA_FACTOR times the
  * header's field_bytes is always enough.
  */
 MUST_CHECK enum pyr_err wire_decode(struct bytes data,
-                                    struct wire_room *room,
+                                    struct wire_arena *arena,
                                     struct wire_message *ret_message,
                                     struct pyr_error *reterr);
 
 /** Format @message as one line with its kind and named fields. */
-void wire_put(const struct wire_message *message, struct text *text);
+void wire_format(const struct wire_message *message, struct text *text);
 
 #endif /* WIRE_MESSAGES_H */

@@ -72,7 +72,7 @@ static void value_put(struct wire_walk *walk,
                       struct text *text)
 {
     enum pyr_err err;
-    struct wire_more more = wire_more_get(field, value);
+    struct wire_variable more = wire_variable_get(field, value);
     switch ((enum wire_type)field->type) {
     case WIRE_TYPE_LOG:
     case WIRE_TYPE_STORAGE:
@@ -105,7 +105,7 @@ static void value_put(struct wire_walk *walk,
     }
 }
 
-void wire_put(const struct wire_message *message, struct text *text)
+void wire_format(const struct wire_message *message, struct text *text)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);
     text_format(text, "%s v%u #%" PRIu64 " shard=%" PRIu32, wire_kind_name(message->kind),
@@ -120,7 +120,7 @@ void wire_put(const struct wire_message *message, struct text *text)
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     const char *value;
     const struct wire_field *field;
-    while (!text->is_cut && (field = wire_walk_next(&walk, &value)) != NULL) {
+    while (!text->is_truncated && (field = wire_walk_next(&walk, &value)) != NULL) {
         path_put(&walk, field, text);
         value_put(&walk, field, value, text);
     }

@@ -35,7 +35,7 @@
      .bytes = sizeof(WIRE_C_##kind), .since = (from)},
 #define WIRE_TEXT(of, from, field, bytes_max, text)                      \
     {FIELD_AT(of, field),       .help = (text),  .type = WIRE_TYPE_TEXT, \
-     .bytes = sizeof(uint32_t), .since = (from), .most = (bytes_max)},
+     .bytes = sizeof(uint32_t), .since = (from), .limit = (bytes_max)},
 #define WIRE_PART(of, from, row, field, text)                                      \
     {FIELD_AT(of, field), .help = (text), .type = WIRE_TYPE_PART, .since = (from), \
      .body = &body_##row},
@@ -45,7 +45,7 @@
      .type = WIRE_TYPE_ROWS,                                \
      .bytes = sizeof(uint32_t),                             \
      .since = (from),                                       \
-     .most = (count_max),                                   \
+     .limit = (count_max),                                  \
      .count_at = offsetof(struct wire_##of, field##_count), \
      .body = &body_##row},
 #define WIRE_END(of)                                                              \
@@ -55,7 +55,7 @@
                                                .fields = fields_##of,             \
                                                .field_count = COUNT(fields_##of), \
                                                .bytes = sizeof(struct wire_##of), \
-                                               .bytes_least = least_##of};
+                                               .bytes_min = least_##of};
 #include "wire/messages.def"
 
 static const struct wire_entry entries[] = {
@@ -110,9 +110,9 @@ const char *wire_kind_name(uint32_t kind)
 
 uint8_t wire_version_common(uint32_t least, uint32_t most)
 {
-    ASSERT_STATIC(WIRE_VERSION_LEAST <= WIRE_VERSION, "the version range must not be empty");
+    ASSERT_STATIC(WIRE_VERSION_MIN <= WIRE_VERSION, "the version range must not be empty");
     uint32_t common = most < WIRE_VERSION ? most : WIRE_VERSION;
-    return common >= least && common >= WIRE_VERSION_LEAST ? (uint8_t)common : 0;
+    return common >= least && common >= WIRE_VERSION_MIN ? (uint8_t)common : 0;
 }
 
 void wire_walk_begin(struct wire_walk *walk,
@@ -120,7 +120,7 @@ void wire_walk_begin(struct wire_walk *walk,
                      const void *value,
                      uint8_t version)
 {
-    ASSERT(body->bytes_least > 0);
+    ASSERT(body->bytes_min > 0);
     ASSERT(version > 0);
     walk->depth = 0;
     walk->version = version;
@@ -144,7 +144,7 @@ void wire_walk_enter(struct wire_walk *walk,
                      uint32_t count)
 {
     ASSERT(field->type == WIRE_TYPE_ROWS);
-    ASSERT(count <= field->most);
+    ASSERT(count <= field->limit);
     if (count > 0) {
         enter(walk, field, rows, count);
     }
@@ -188,7 +188,7 @@ static const struct wire_field *field_next(struct wire_walk *walk, const char **
     return NULL;
 }
 
-const struct wire_field *wire_walk_on(struct wire_walk *walk, const char **ret_value)
+const struct wire_field *wire_walk_next_slow(struct wire_walk *walk, const char **ret_value)
 {
     ASSERT(walk->depth < WIRE_DEPTH_MAX); /* WIR-2 */
     const struct wire_field *field;
@@ -198,9 +198,9 @@ const struct wire_field *wire_walk_on(struct wire_walk *walk, const char **ret_v
     return field;
 }
 
-struct wire_more wire_more_get(const struct wire_field *field, const char *value)
+struct wire_variable wire_variable_get(const struct wire_field *field, const char *value)
 {
-    struct wire_more more = {.count = 0};
+    struct wire_variable more = {.count = 0};
     if (field->type == WIRE_TYPE_TEXT) {
         memcpy(&more.text, value, sizeof more.text);
         ASSERT(more.text.data || more.text.count == 0);

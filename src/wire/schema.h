@@ -45,7 +45,7 @@ struct wire_field {
     const char *name;
     const char *help;
     const struct wire_body *body; /* PART, ROWS: the row type. */
-    uint32_t most;                /* TEXT: maximum bytes; ROWS: maximum rows. */
+    uint32_t limit;               /* TEXT: maximum bytes; ROWS: maximum rows. */
     uint16_t at;                  /* Offset in the struct. */
     uint16_t count_at;            /* ROWS: offset of the count in the struct. */
     uint8_t type;
@@ -57,8 +57,8 @@ struct wire_body {
     const char *name;
     const struct wire_field *fields;
     uint32_t field_count;
-    uint32_t bytes;       /* Size of the struct. */
-    uint32_t bytes_least; /* Minimum encoded size in any version. */
+    uint32_t bytes;     /* Size of the struct. */
+    uint32_t bytes_min; /* Minimum encoded size in any version. */
 };
 
 /* A body or row with its help text, for the reference page. */
@@ -111,7 +111,7 @@ void wire_walk_begin(struct wire_walk *walk,
 
 /** Return the next field when that needs a change of row or level. This is the slow path of
  * wire_walk_next. */
-const struct wire_field *wire_walk_on(struct wire_walk *walk, const char **ret_value);
+const struct wire_field *wire_walk_next_slow(struct wire_walk *walk, const char **ret_value);
 
 /** Return the next field and store its address in @ret_value, or return NULL at the end. A PART is
  * entered automatically and never returned. */
@@ -122,7 +122,7 @@ static inline const struct wire_field *wire_walk_next(struct wire_walk *walk,
     const struct wire_field *field = &level->body->fields[level->field];
     if (level->field == level->body->field_count || field->since > walk->version ||
         field->type == WIRE_TYPE_PART) {
-        return wire_walk_on(walk, ret_value);
+        return wire_walk_next_slow(walk, ret_value);
     }
     level->field++;
     *ret_value = level->row + field->at;
@@ -137,14 +137,14 @@ void wire_walk_enter(struct wire_walk *walk,
 
 /* -- Variable-length fields -- */
 
-struct wire_more {
+struct wire_variable {
     struct bytes text;
     const void *rows;
     size_t count; /* Bytes or rows; 0 for fixed-size fields. */
 };
 
 /** Return the contents of a TEXT or ROWS @field, or zeros for other types. */
-struct wire_more wire_more_get(const struct wire_field *field, const char *value);
+struct wire_variable wire_variable_get(const struct wire_field *field, const char *value);
 
 /** Point the ROWS @field at @value to @count @rows. */
 void wire_rows_set(const struct wire_field *field, char *value, const void *rows, uint32_t count);

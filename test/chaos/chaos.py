@@ -131,14 +131,14 @@ class Round:
         begun = time.monotonic()
         healed_ns = time.monotonic_ns()
 
-        def is_well():
+        def is_healthy():
             self.clients_must_live()
             self.wipe_if_requested()
             self.force_if_stuck(begun)
             return all(client.last_begun_ns > healed_ns for client in self.producers)
 
         try:
-            harness.wait_for("every partition accepts writes again", is_well, RECOVERY_SECONDS_MAX)
+            harness.wait_for("every partition accepts writes again", is_healthy, RECOVERY_SECONDS_MAX)
         except harness.ClusterError as trouble:
             late = [f"{client.name} ({client.trouble})" for client in self.producers if client.last_begun_ns <= healed_ns]
             raise harness.ClusterError(f"{trouble}: {', '.join(late)}\n{disk_faults.pyralog(self.cluster, 'why')[1]}") from None

@@ -108,12 +108,12 @@ class Store:
         elif kind == "PRODUCER_ID":
             fields = {"producer": random.getrandbits(60), "epoch": 0}
         elif kind == "PRODUCE":
-            fields = {"offset": self.logs[asked["log"]].append(payload), "epoch": EPOCH, "copies_memory": 1,
-                      "copies_durable": 1}
+            fields = {"offset": self.logs[asked["log"]].append(payload), "epoch": EPOCH, "replicas_in_memory": 1,
+                      "replicas_durable": 1}
         elif kind == "FETCH":
             batches, end = self.logs[asked["log"]].read(asked["offset"])
             fields = {"offset_committed": end, "offset_end": end}
-        return f"{kind}_ANSWER", fields, batches
+        return f"{kind}_RESPONSE", fields, batches
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -122,7 +122,7 @@ class Connection(socketserver.BaseRequestHandler):
             while len(head := stream.read(4)) == 4:
                 message = wire.decode(head + stream.read(int.from_bytes(head, "little")))
                 kind, fields, payload = self.server.store.respond(message.kind, message.fields, message.payload)
-                if kind == "PRODUCE_ANSWER" and random.random() < LOST_SHARE:
+                if kind == "PRODUCE_RESPONSE" and random.random() < LOST_SHARE:
                     return
                 self.request.sendall(wire.encode(kind, fields, payload, correlation=message.correlation))
 

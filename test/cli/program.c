@@ -14,12 +14,12 @@
 
 #include "lib/case.h"
 
-static void program_become(const char *const *words)
+static void exec_program(const char *const *words)
 {
     (void)signal(SIGHUP, SIG_DFL); /* In case the suite runs under nohup. */
-    const char *folder = getenv("PYRALOG_PROGRAMS");
+    const char *dir = getenv("PYRALOG_PROGRAMS");
     char path[4096];
-    (void)snprintf(path, sizeof path, "%s/%s", folder ? folder : ".", words[0]);
+    (void)snprintf(path, sizeof path, "%s/%s", dir ? dir : ".", words[0]);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
 
     union {
@@ -32,7 +32,7 @@ static void program_become(const char *const *words)
     _exit(127);
 }
 
-int program_end(pid_t child)
+int program_wait(pid_t child)
 {
     int status = 0;
     while (waitpid(child, &status, 0) < 0) {
@@ -42,7 +42,7 @@ int program_end(pid_t child)
 }
 
 /* Read @file into @text and close it. */
-static void text_take(FILE *file, char *text)
+static void read_output(FILE *file, char *text)
 {
     rewind(file);
     size_t count = fread(text, 1, PROGRAM_TEXT_BYTES - 1, file);
@@ -62,11 +62,11 @@ struct program *program_run(const char *const *words)
     if (child == 0) {
         (void)dup2(fileno(out), STDOUT_FILENO);
         (void)dup2(fileno(err), STDERR_FILENO);
-        program_become(words);
+        exec_program(words);
     }
-    program->status = program_end(child);
-    text_take(out, program->out);
-    text_take(err, program->err);
+    program->status = program_wait(child);
+    read_output(out, program->out);
+    read_output(err, program->err);
     return program;
 }
 
@@ -78,7 +78,7 @@ pid_t program_start(const char *const *words, int *ret_fd)
     CHECK(child >= 0);
     if (child == 0) {
         (void)dup2(ends[1], STDOUT_FILENO);
-        program_become(words);
+        exec_program(words);
     }
     (void)close(ends[1]);
     *ret_fd = ends[0];

@@ -23,11 +23,11 @@ struct program {
 struct program *program_run(const char *const *words);
 
 /** Start @words with its stdout on a pipe, whose read end is stored in *@ret_fd. The caller must
- * call program_end. */
+ * call program_wait. */
 pid_t program_start(const char *const *words, int *ret_fd);
 
 /** Wait for @child and return its status as in struct program. */
-int program_end(pid_t child);
+int program_wait(pid_t child);
 
 #define PROGRAM(...) program_run((const char *const[]){__VA_ARGS__, NULL})
 

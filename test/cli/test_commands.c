@@ -34,7 +34,7 @@ static void check_failed(struct program *program, int status, const char *messag
 }
 
 /* A wrong address fails quickly, without waiting for --timeout. */
-TEST(reach, says_that_nobody_listens)
+TEST(reach, fails_fast_on_refused_connection)
 {
     check_failed(PROGRAM("pyralog", "topic", "list", "--server=127.0.0.1:1", "--timeout=1h"), 1,
                  "pyralog: topic list: --server: no node can be reached: connect to "
@@ -54,7 +54,7 @@ TEST(connect, uses_the_client_port_by_default)
 }
 
 /* A malformed address is a usage error. */
-TEST(reach, refuses_what_is_no_address)
+TEST(reach, rejects_malformed_address)
 {
     check_failed(PROGRAM("pyralog", "cluster", "status", "--server=no where"), 2,
                  "pyralog: cluster status: --server: the host of 'no where:9192' is neither a name "
@@ -71,14 +71,14 @@ TEST(reach, refuses_what_is_no_address)
 /* -- With one node -- */
 
 /* A running node. */
-struct home {
+struct test_node {
     pid_t node;
     int log;
     char server[64]; /* --server=... */
 };
 
 /* Start a node on free ports in the test's directory. */
-static struct home home_open(void)
+static struct test_node start_node(void)
 {
     static const char started[] = "node_started clients=";
     static const char *const words[] = {"pyralog",
@@ -92,14 +92,14 @@ static struct home home_open(void)
                                         "--set=network.http_address=127.0.0.1:0",
                                         "--set=log.file=/dev/stdout",
                                         NULL};
-    struct home home = {.log = -1};
+    struct test_node test_node = {.log = -1};
     char *text = calloc(1, LOG_BYTES);
     const char *at = NULL;
     size_t count = 0;
-    CHECK_INT(chdir(case_folder()), 0);
-    home.node = program_start(words, &home.log);
+    CHECK_INT(chdir(case_dir()), 0);
+    test_node.node = program_start(words, &test_node.log);
     while (!at || !strchr(at, ' ')) {
-        ssize_t more = read(home.log, text + count, LOG_BYTES - 1 - count);
+        ssize_t more = read(test_node.log, text + count, LOG_BYTES - 1 - count);
         if (more <= 0) {
             CHECK_TEXT(text, started);
         }
@@ -107,20 +107,21 @@ static struct home home_open(void)
         at = strstr(text, started);
         at = at ? at + sizeof started - 1 : NULL;
     }
-    (void)snprintf(home.server, sizeof home.server, "--server=%.*s", (int)strcspn(at, " "), at);
+    (void)snprintf(test_node.server, sizeof test_node.server, "--server=%.*s",
+                   (int)strcspn(at, " "), at);
     free(text);
-    return home;
+    return test_node;
 }
 
-static void home_close(struct home *home)
+static void kill_node(struct test_node *test_node)
 {
-    CHECK_INT(kill(home->node, SIGKILL), 0);
-    CHECK_INT(program_end(home->node), 128 + SIGKILL);
-    (void)close(home->log);
+    CHECK_INT(kill(test_node->node, SIGKILL), 0);
+    CHECK_INT(program_wait(test_node->node), 128 + SIGKILL);
+    (void)close(test_node->log);
 }
 
 /* Make @text the standard input of programs started from now on. */
-static void feed(const char *text)
+static void set_stdin(const char *text)
 {
     FILE *file = tmpfile();
     CHECK(file != NULL);
@@ -151,10 +152,10 @@ static void check_out(struct program *program, const char *text)
     free(program);
 }
 
-TEST(topic, lives_and_comes_back)
+TEST(topic, create_alter_delete_restore)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
 
     check_prints(PROGRAM("pyralog", "topic", "list", server), "no topics");
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "orders", server),
@@ -196,23 +197,23 @@ TEST(topic, lives_and_comes_back)
               "restored topic 'orders'\n");
     check_prints(PROGRAM("pyralog", "topic", "describe", "orders", server), "topic orders\n");
 
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* Compaction runs about once a second, so the test polls. */
 TEST(topic, keeps_the_newest_of_each_key)
 {
-    struct home home = home_open();
+    struct test_node test_node = start_node();
     static char text[8192];
     size_t used = 0;
     for (int number = 0; number < 600; number++) {
         used +=
             (size_t)snprintf(text + used, sizeof text - used, "%c=%d\n", "ab"[number % 2], number);
     }
-    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", home.server),
+    check_prints(PROGRAM("pyralog", "topic", "create", "--compact", "states", test_node.server),
                  "retention     compacted (latest record per key)");
-    feed(text);
-    check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "states", home.server),
+    set_stdin(text);
+    check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "states", test_node.server),
                  "states-0: 600 records");
 
     bool is_done = false;
@@ -220,23 +221,23 @@ TEST(topic, keeps_the_newest_of_each_key)
         CHECK(round < 200);
         (void)usleep(100000);
         struct program *consume =
-            PROGRAM("pyralog", "consume", "--key-delimiter==", "states", home.server);
+            PROGRAM("pyralog", "consume", "--key-delimiter==", "states", test_node.server);
         CHECK_INT(consume->status, 0);
         is_done = strcmp(consume->out, "a=598\nb=599\n") == 0;
         free(consume);
     }
-    home_close(&home);
+    kill_node(&test_node);
 }
 
-TEST(records, go_in_and_come_out)
+TEST(records, round_trip)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
 
-    feed("one\ntwo\n\nlast");
+    set_stdin("one\ntwo\n\nlast");
     check_prints(PROGRAM("pyralog", "produce", "orders", server), "orders-0: 4 records, offsets ");
-    feed("k=v=w\nplain\n");
+    set_stdin("k=v=w\nplain\n");
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "--receipts", "--json",
                          "orders", server),
                  "\"copies_durable\":1}\n");
@@ -254,16 +255,16 @@ TEST(records, go_in_and_come_out)
     check_failed(PROGRAM("pyralog", "produce", "nothing", server), 1,
                  "pyralog: produce: topic 'nothing' not found; see pyralog topic list\n");
 
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* A consumer that starts in the trimmed range gets a warning. */
-TEST(records, are_deleted_for_good)
+TEST(records, are_deleted_by_trim)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=2", "orders", server), "2");
-    feed("a\nb\nc\n");
+    set_stdin("a\nb\nc\n");
     check_prints(PROGRAM("pyralog", "produce", "-p1", "orders", server), "offsets 1 to 3;");
 
     check_failed(PROGRAM("pyralog", "topic", "trim", "--before=2", "orders", server), 2,
@@ -282,20 +283,20 @@ TEST(records, are_deleted_for_good)
         consume->err,
         "pyralog: consume: orders-1: offsets 1 to 2 were deleted before they could be read\n");
     free(consume);
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* Formats, headers, input files, --last and partition lists. */
-TEST(records, are_printed_as_one_likes)
+TEST(records, support_kcat_options)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=3", "more", server), "3");
     FILE *file = fopen("pairs", "w");
     CHECK(file != NULL);
     CHECK(fputs("a:1\nb", file) >= 0);
     CHECK_INT(fclose(file), 0);
-    feed("c:\n");
+    set_stdin("c:\n");
 
     check_prints(PROGRAM("pyralog", "produce", "-K:", "-H", "from=here", "-H", "x=", "-p2",
                          "--rate=1000000", "more", "pairs", "-", server),
@@ -319,16 +320,16 @@ TEST(records, are_printed_as_one_likes)
     check_failed(PROGRAM("pyralog", "consume", "-f", "%s%", "more", server), 2,
                  "pyralog: consume: --format: unknown directive '%'; use %s %k %t %p %o %T %h %S "
                  "%K %% or \\n \\t \\r \\\\ \\0 \\xNN\n");
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* Each run resumes from the group's committed offset. */
 TEST(records, are_read_once_by_a_group)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
-    feed("one\ntwo\n");
+    set_stdin("one\ntwo\n");
     check_prints(PROGRAM("pyralog", "produce", "orders", server), "2 records");
 
     check_out(PROGRAM("pyralog", "group", "list", server),
@@ -352,17 +353,17 @@ TEST(records, are_read_once_by_a_group)
     check_out(PROGRAM("pyralog", "consume", "--group=other", "orders", server), "");
     check_failed(PROGRAM("pyralog", "consume", "--group=x", "-p1", "orders", server), 2,
                  "pyralog: consume: --group cannot be combined with --partition or --last\n");
-    home_close(&home);
+    kill_node(&test_node);
 }
 
-TEST(records, go_where_their_key_belongs)
+TEST(records, are_partitioned_by_key)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "--partitions=8", "keys", server),
                  "partitions    8");
 
-    feed("21:a\nfoobar:b\n21:c\n");
+    set_stdin("21:a\nfoobar:b\n21:c\n");
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter=:", "keys", server), "2 records");
 
     /* Same partitioning as Kafka's clients: murmur2 of "21" is -973932308, of "foobar"
@@ -375,14 +376,14 @@ TEST(records, go_where_their_key_belongs)
     check_prints(PROGRAM("pyralog", "cluster", "status", "--json", server),
                  "\"is_up\":true,\"leads\":8,\"replicas\":8}");
 
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* The only node of a cluster is never reported as safe to stop. */
-TEST(care, of_one_node)
+TEST(admin, commands_on_a_single_node)
 {
-    struct home home = home_open();
-    const char *server = home.server;
+    struct test_node test_node = start_node();
+    const char *server = test_node.server;
     check_prints(PROGRAM("pyralog", "topic", "create", "orders", server), "partitions    1");
 
     /* The node is configured with port 0 and advertises the port that it was given. */
@@ -427,38 +428,39 @@ TEST(care, of_one_node)
     check_prints(PROGRAM("pyralog", "cluster", "rebalance", server),
                  "nothing to do: the cluster is balanced");
 
-    home_close(&home);
+    kill_node(&test_node);
 }
 
 /* The error names the oversized line, and earlier lines are appended. */
-TEST(records, have_a_largest_size)
+TEST(records, have_a_maximum)
 {
     enum { BYTES = 17 << 20 };
-    struct home home = home_open();
+    struct test_node test_node = start_node();
     char *text = malloc(BYTES + 1);
     CHECK(text != NULL);
     memset(text, 'x', BYTES);
     text[1] = '\n';
     text[BYTES] = '\0';
-    feed(text);
+    set_stdin(text);
     free(text);
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions    1");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", test_node.server),
+                 "partitions    1");
 
-    struct program *produce = PROGRAM("pyralog", "produce", "orders", home.server);
+    struct program *produce = PROGRAM("pyralog", "produce", "orders", test_node.server);
     CHECK_TEXT(
         produce->err,
         "pyralog: produce: line 2 of the input exceeds the maximum batch size of 16.0 MiB\n");
     CHECK_INT(produce->status, 1);
     free(produce);
-    check_out(PROGRAM("pyralog", "consume", "orders", home.server), "x\n");
-    home_close(&home);
+    check_out(PROGRAM("pyralog", "consume", "orders", test_node.server), "x\n");
+    kill_node(&test_node);
 }
 
 /* A cache full of already flushed data is normal and must not be reported. */
-TEST(care, is_not_needed_after_much_was_written)
+TEST(admin, why_ignores_a_flushed_cache)
 {
     enum { BYTES = 4 << 20, LINE_BYTES = 1024 };
-    struct home home = home_open();
+    struct test_node test_node = start_node();
     char *text = malloc(BYTES + 1);
     CHECK(text != NULL);
     memset(text, 'x', BYTES);
@@ -466,22 +468,23 @@ TEST(care, is_not_needed_after_much_was_written)
         text[end - 1] = '\n';
     }
     text[BYTES] = '\0';
-    feed(text);
+    set_stdin(text);
     free(text);
-    check_prints(PROGRAM("pyralog", "topic", "create", "orders", home.server), "partitions    1");
-    check_prints(PROGRAM("pyralog", "produce", "orders", home.server), "4,096 records");
+    check_prints(PROGRAM("pyralog", "topic", "create", "orders", test_node.server),
+                 "partitions    1");
+    check_prints(PROGRAM("pyralog", "produce", "orders", test_node.server), "4,096 records");
 
-    check_prints(PROGRAM("pyralog", "why", home.server), "The cluster is healthy");
-    home_close(&home);
+    check_prints(PROGRAM("pyralog", "why", test_node.server), "The cluster is healthy");
+    kill_node(&test_node);
 }
 
 /* pyralog-load verifies the acknowledged records, both directly and later from its acknowledgement
  * file. */
-TEST(load, is_kept_by_a_cluster)
+TEST(load, verifies_against_a_cluster)
 {
-    struct home home = home_open();
+    struct test_node test_node = start_node();
     char cluster[80];
-    (void)snprintf(cluster, sizeof cluster, "--cluster=%s", strchr(home.server, '=') + 1);
+    (void)snprintf(cluster, sizeof cluster, "--cluster=%s", strchr(test_node.server, '=') + 1);
 
     check_prints(PROGRAM("pyralog-load", cluster, "--threads=3", "--batch=10", "--async=4",
                          "--partitions=2", "--count=2000", "--ack-file=acks", "--verify", "--json"),
@@ -500,5 +503,5 @@ TEST(load, is_kept_by_a_cluster)
                  "pyralog-load: --cluster cannot be combined with --embedded, --demo or storage "
                  "options such as --backend; those are set in the nodes' configuration\n");
 
-    home_close(&home);
+    kill_node(&test_node);
 }

@@ -43,7 +43,7 @@ static void wait_compacted(off_t bytes)
 
 /* Append RECORDS records with few distinct keys to a log with small segments. Each value starts
  * with @word. */
-static void log_fill(const char *folder, const char *word, bool is_compacted)
+static void log_fill(const char *dir, const char *word, bool is_compacted)
 {
     struct pyr_store_options store;
     struct pyr_log_options options;
@@ -56,7 +56,7 @@ static void log_fill(const char *folder, const char *word, bool is_compacted)
     options.segment_max_size = 4 << 10;
     options.is_compacted = is_compacted;
     options.store = &store;
-    CHECK_INT(pyr_log_open(folder, &options, &log, NULL), PYR_OK);
+    CHECK_INT(pyr_log_open(dir, &options, &log, NULL), PYR_OK);
     for (int number = 0; number < RECORDS; number++) {
         char key[16];
         char value[64];
@@ -77,7 +77,7 @@ static void log_fill(const char *folder, const char *word, bool is_compacted)
 /* Create the store "one" and a copy, "two", in the test's directory. */
 static void stores_make(void)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     log_fill("one", "first", false);
     CHECK_INT(system("cp -r one two"), 0);
 }
@@ -95,7 +95,7 @@ static void check_compared(int status, const char *part)
 }
 
 /* Replicas still agree if one is shorter or compacted. */
-TEST(log_compare, passes_what_was_compacted)
+TEST(log_compare, accepts_a_compacted_replica)
 {
     stores_make();
     check_compared(0, "log-0                    0 to 399           0 to 399 ");
@@ -114,7 +114,7 @@ TEST(log_compare, passes_what_was_compacted)
 }
 
 /* The first offset at which the logs diverge is reported. */
-TEST(log_compare, finds_where_ways_part)
+TEST(log_compare, finds_the_divergence_point)
 {
     stores_make();
 
@@ -124,7 +124,7 @@ TEST(log_compare, finds_where_ways_part)
     check_compared(3, "DIFFERENT  log-0: at offset 400 the first has offsets 400 to ");
 }
 
-TEST(log_compare, names_a_flipped_bit)
+TEST(log_compare, locates_a_flipped_bit)
 {
     stores_make();
     int fd = open("two/log-0/00000000000000000000.log", O_RDWR);
@@ -137,9 +137,9 @@ TEST(log_compare, names_a_flipped_bit)
     check_compared(3, "'two/log-0/00000000000000000000.log' at position 0: offsets 0 to ");
 }
 
-TEST(log_compare, tells_two_logs_of_one_name_apart)
+TEST(log_compare, detects_a_recreated_log)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     log_fill("one", "first", false);
     log_fill("two", "first", false);
 

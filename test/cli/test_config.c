@@ -29,7 +29,7 @@ static void check_has(const char *text, const char *part)
     }
 }
 
-TEST(config_check, finds_every_shipped_file_sound)
+TEST(config_check, accepts_every_shipped_file)
 {
     for (size_t index = 0; index < sizeof shipped_names / sizeof *shipped_names; index++) {
         char path[4096];
@@ -62,7 +62,7 @@ TEST(example_configs, describe_their_sync_policy)
 }
 
 /* Each error gets one line with its location and the allowed values. */
-TEST(config_check, tells_every_mistake)
+TEST(config_check, prints_one_line_per_error)
 {
     char path[4096];
     struct program *program = PROGRAM("pyralog", "config", "check", "--set=log.level=loud", "--set",
@@ -81,7 +81,7 @@ TEST(config_check, tells_every_mistake)
 static void check_reported_keys(const char *json, const char *const *keys)
 {
     char path[4096];
-    (void)snprintf(path, sizeof path, "%s/node.json", case_folder());
+    (void)snprintf(path, sizeof path, "%s/node.json", case_dir());
     FILE *file = fopen(path, "we");
     CHECK(file != NULL && fputs(json, file) >= 0 && fclose(file) == 0);
     struct program *program = PROGRAM("pyralog", "config", "check", path);
@@ -116,7 +116,7 @@ TEST(config_check, omits_errors_that_follow_from_another)
                         (const char *[]){"node.node_id: found \"two\"", NULL});
 }
 
-TEST(config_print, tells_where_each_value_comes_from)
+TEST(config_print, shows_the_source_of_each_value)
 {
     char path[4096];
     struct program *program =
@@ -129,7 +129,7 @@ TEST(config_print, tells_where_each_value_comes_from)
 }
 
 /* configs/schema.json must match the program's output. */
-TEST(config_schema, is_the_one_that_is_shipped)
+TEST(config_schema, matches_the_shipped_file)
 {
     char path[4096];
     struct program *program = PROGRAM("pyralog", "config", "schema");

@@ -73,7 +73,7 @@ static size_t acks_copy(int fd, int acks, pid_t child, uint64_t kill_ms)
 }
 
 /* Workloads that the rounds choose from. */
-static const char *const ways[][4] = {
+static const char *const workloads[][4] = {
     {"--threads=8", "--sync=always", "--size=100B", "--batch=1"},
     {"--threads=2", "--sync=always", "--size=900B", "--async=64"},
     {"--threads=3", "--sync=os-now", "--size=300B", "--batch=7"},
@@ -99,12 +99,13 @@ static void kill_rounds(const char *backend, uint64_t rounds, uint64_t seed)
 {
     const char *store = "--embedded=store";
     const char *path = "acks";
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     int acks = open(path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     CHECK(acks >= 0);
     struct prng prng = prng_of(seed, 0);
     for (uint64_t round = 0; round < rounds; round++) {
-        const char *const *way = ways[prng_below(&prng, sizeof ways / sizeof *ways)];
+        const char *const *workload =
+            workloads[prng_below(&prng, sizeof workloads / sizeof *workloads)];
         const char *const words[] = {"pyralog-load",
                                      store,
                                      backend,
@@ -115,35 +116,35 @@ static void kill_rounds(const char *backend, uint64_t rounds, uint64_t seed)
                                      "--wal-files=4",
                                      "--ack-file",
                                      "/dev/stdout",
-                                     way[0],
-                                     way[1],
-                                     way[2],
-                                     way[3],
+                                     workload[0],
+                                     workload[1],
+                                     workload[2],
+                                     workload[3],
                                      NULL};
         int fd = -1;
         pid_t child = program_start(words, &fd);
         size_t copied = acks_copy(fd, acks, child, prng_below(&prng, KILL_MS_MAX));
-        int status = program_end(child);
+        int status = program_wait(child);
         (void)close(fd);
         CHECK_INT(status, 128 + SIGKILL);
         CHECK(copied > 0);
         acks_trim(acks);
 
-        struct program *judge =
+        struct program *verifier =
             PROGRAM("pyralog-load", store, backend, "--partitions=2", "--verify-against", path);
-        if (judge->status != 0) {
-            print_message("# seed %" PRIu64 ", round %" PRIu64 "\n# %s%s", seed, round, judge->out,
-                          judge->err);
+        if (verifier->status != 0) {
+            print_message("# seed %" PRIu64 ", round %" PRIu64 "\n# %s%s", seed, round,
+                          verifier->out, verifier->err);
         }
-        CHECK_INT(judge->status, 0);
-        free(judge);
+        CHECK_INT(verifier->status, 0);
+        free(verifier);
     }
     (void)close(acks);
 }
 
 /* Start resharding to @shards and kill the process after @kill_ms, then verify the data with
  * another process. */
-static void kill_in_change(const char *acks, const char *shards, uint64_t kill_ms)
+static void kill_during_reshard(const char *acks, const char *shards, uint64_t kill_ms)
 {
     const char *const words[] = {"pyralog-load",
                                  "--embedded=store",
@@ -158,20 +159,20 @@ static void kill_in_change(const char *acks, const char *shards, uint64_t kill_m
     const struct timespec nap = {.tv_nsec = (long)kill_ms * 1000000};
     (void)nanosleep(&nap, NULL);
     CHECK_INT(kill(child, SIGKILL), 0);
-    int status = program_end(child);
+    int status = program_wait(child);
     (void)close(fd);
     CHECK(status == 0 || status == 128 + SIGKILL);
-    struct program *judge =
+    struct program *verifier =
         PROGRAM("pyralog-load", "--embedded=store", "--partitions=5", "--verify-against", acks);
-    if (judge->status != 0) {
-        print_message("# %s, killed after %" PRIu64 " ms\n# %s%s", shards, kill_ms, judge->out,
-                      judge->err);
+    if (verifier->status != 0) {
+        print_message("# %s, killed after %" PRIu64 " ms\n# %s%s", shards, kill_ms, verifier->out,
+                      verifier->err);
     }
-    CHECK_INT(judge->status, 0);
-    free(judge);
+    CHECK_INT(verifier->status, 0);
+    free(verifier);
 }
 
-static uint64_t seed_take(void)
+static uint64_t choose_seed(void)
 {
     const char *text = getenv("PYRALOG_TEST_SEED");
     uint64_t seed = text ? strtoull(text, NULL, 10) : now_ms();
@@ -182,19 +183,19 @@ static uint64_t seed_take(void)
 /* On this host's default I/O backend. */
 TEST(kill, loses_nothing_that_was_acknowledged)
 {
-    kill_rounds("--backend=auto", case_scale(ROUNDS), seed_take());
+    kill_rounds("--backend=auto", case_scale(ROUNDS), choose_seed());
 }
 
 TEST(kill, loses_nothing_with_posix)
 {
-    kill_rounds("--backend=posix", case_scale(ROUNDS / 2), seed_take());
+    kill_rounds("--backend=posix", case_scale(ROUNDS / 2), choose_seed());
 }
 
-TEST(kill, in_a_change_of_the_number_of_shards_loses_nothing)
+TEST(kill, during_reshard_loses_nothing)
 {
     static const char *const numbers[] = {"--shards=3", "--shards=2", "--shards=1"};
-    struct prng prng = prng_of(seed_take(), 0);
-    CHECK_INT(chdir(case_folder()), 0);
+    struct prng prng = prng_of(choose_seed(), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     int acks = open("acks", O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     CHECK(acks >= 0);
     const char *const words[] = {"pyralog-load",
@@ -212,13 +213,13 @@ TEST(kill, in_a_change_of_the_number_of_shards_loses_nothing)
     int fd = -1;
     pid_t child = program_start(words, &fd);
     CHECK(acks_copy(fd, acks, child, KILL_MS_MAX) > 0);
-    CHECK_INT(program_end(child), 128 + SIGKILL);
+    CHECK_INT(program_wait(child), 128 + SIGKILL);
     (void)close(fd);
     acks_trim(acks);
 
     uint64_t rounds = case_scale(CHANGES);
     for (uint64_t round = 0; round < rounds; round++) {
-        kill_in_change("acks", numbers[round % 3], prng_below(&prng, CHANGE_KILL_MS_MAX));
+        kill_during_reshard("acks", numbers[round % 3], prng_below(&prng, CHANGE_KILL_MS_MAX));
     }
 
     (void)close(acks);

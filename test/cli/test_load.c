@@ -23,9 +23,9 @@
 /* Change to a fresh directory and return its path. */
 static const char *enter(void)
 {
-    const char *folder = case_folder();
-    CHECK_INT(chdir(folder), 0);
-    return folder;
+    const char *dir = case_dir();
+    CHECK_INT(chdir(dir), 0);
+    return dir;
 }
 
 /* Set TMPDIR back to @kept, which may be NULL. */
@@ -105,7 +105,7 @@ TEST(load, loads_tables)
 }
 
 /* Every shipped preset loads, and an unknown key is reported. */
-TEST(load, takes_presets)
+TEST(load, loads_presets)
 {
     static const char *const names[] = {"cache",       "analytics",    "mixed",
                                         "nvme",        "read-heavy",   "small",
@@ -152,7 +152,7 @@ TEST(load, verifies_under_every_policy)
     }
 }
 
-TEST(load, keeps_the_rate_and_leaves_the_warm_up_out)
+TEST(load, limits_rate_and_excludes_warmup)
 {
     (void)enter();
     struct program *program = PROGRAM("pyralog-load", "--embedded=store", SMALL, "--rate=400",
@@ -167,7 +167,7 @@ TEST(load, keeps_the_rate_and_leaves_the_warm_up_out)
     check_end(program, 0, "");
 }
 
-TEST(load, reports_what_it_has_when_interrupted)
+TEST(load, reports_when_interrupted)
 {
     (void)enter();
     char text[4096];
@@ -187,7 +187,7 @@ TEST(load, reports_what_it_has_when_interrupted)
     } while (bytes > 0);
     (void)close(fd);
 
-    CHECK_INT(program_end(child), 1);
+    CHECK_INT(program_wait(child), 1);
 }
 
 /* -- Verifying against a file -- */
@@ -221,7 +221,7 @@ TEST(verify_against, passes_over_several_runs)
 /* -- Bad input -- */
 
 /* Arguments are validated before any file is touched. */
-TEST(load_usage, refuses_bad_words_with_one_line)
+TEST(load_usage, rejects_bad_arguments)
 {
     (void)enter();
     check_end(PROGRAM("pyralog-load"), 2,
@@ -236,7 +236,7 @@ TEST(load_usage, refuses_bad_words_with_one_line)
 }
 
 /* Each error names the path. */
-TEST(load_folder, refuses_what_is_no_store)
+TEST(load_dir, rejects_invalid_directories)
 {
     const char *file = "file";
     (void)enter();
@@ -261,7 +261,7 @@ TEST(load_folder, refuses_what_is_no_store)
     CHECK(access("foreign/lock", F_OK) != 0);
 }
 
-TEST(load_folder, names_the_holder_of_the_lock)
+TEST(load_dir, names_the_holder_of_the_lock)
 {
     (void)enter();
     char text[256];
@@ -276,7 +276,7 @@ TEST(load_folder, names_the_holder_of_the_lock)
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--count=1"), 1, holder);
 
     CHECK_INT(kill(child, SIGKILL), 0);
-    CHECK_INT(program_end(child), 128 + SIGKILL);
+    CHECK_INT(program_wait(child), 128 + SIGKILL);
     (void)close(fd);
 }
 
@@ -293,7 +293,7 @@ TEST(load_output, fails_when_stdout_is_full)
         (void)execl(path, "pyralog-load", "--help", (char *)NULL);
         _exit(127);
     }
-    CHECK_INT(program_end(child), 1);
+    CHECK_INT(program_wait(child), 1);
 }
 
 /* -- Demonstration -- */
@@ -301,10 +301,10 @@ TEST(load_output, fails_when_stdout_is_full)
 /* tools/run.sh runs this demonstration for new users. */
 TEST(demo, kills_recovers_verifies_and_cleans_up)
 {
-    const char *folder = enter();
+    const char *dir = enter();
     const char *before = getenv("TMPDIR");
     char *kept = before ? strdup(before) : NULL;
-    CHECK_INT(setenv("TMPDIR", folder, 1), 0);
+    CHECK_INT(setenv("TMPDIR", dir, 1), 0);
 
     struct program *program =
         PROGRAM("pyralog-load", "--demo", SMALL, "--duration=1s", "--threads=4");
@@ -314,8 +314,8 @@ TEST(demo, kills_recovers_verifies_and_cleans_up)
     check_contains(program->out, "none missing, repeated, out of order or changed");
     check_contains(program->out, "Passed: no acknowledged record was lost.");
     check_end(program, 0, "");
-    CHECK_INT(rmdir(folder), 0); /* It is empty. */
-    CHECK_INT(mkdir(folder, 0700), 0);
+    CHECK_INT(rmdir(dir), 0); /* It is empty. */
+    CHECK_INT(mkdir(dir, 0700), 0);
     temporary_restore(kept);
 }
 
@@ -323,10 +323,10 @@ TEST(demo, kills_recovers_verifies_and_cleans_up)
 TEST(demo, cleans_up_when_interrupted)
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
-    const char *folder = enter();
+    const char *dir = enter();
     const char *before = getenv("TMPDIR");
     char *kept = before ? strdup(before) : NULL;
-    CHECK_INT(setenv("TMPDIR", folder, 1), 0);
+    CHECK_INT(setenv("TMPDIR", dir, 1), 0);
     for (size_t index = 0; index < sizeof signals / sizeof *signals; index++) {
         char text[64];
         int fd = -1;
@@ -336,10 +336,10 @@ TEST(demo, cleans_up_when_interrupted)
 
         CHECK_INT(kill(child, signals[index]), 0);
 
-        CHECK_INT(program_end(child), 128 + signals[index]);
+        CHECK_INT(program_wait(child), 128 + signals[index]);
         (void)close(fd);
-        CHECK_INT(rmdir(folder), 0);
-        CHECK_INT(mkdir(folder, 0700), 0);
+        CHECK_INT(rmdir(dir), 0);
+        CHECK_INT(mkdir(dir, 0700), 0);
     }
     temporary_restore(kept);
 }

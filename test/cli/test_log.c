@@ -21,7 +21,7 @@
 #define SMALL "--wal-file-bytes=1MiB"
 
 /* Position of the first flush in a new WAL file, after two header blocks. */
-enum { JOURNAL_FLUSHES = 8192 };
+enum { WAL_FLUSHES = 8192 };
 
 /* -- Helpers -- */
 
@@ -49,7 +49,7 @@ static void check_contains(const char *text, const char *part)
 /* Create a store with two logs of 600 records each, in several segments. */
 static void store_make(void)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     check_end(PROGRAM("pyralog-load", "--embedded=store", SMALL, "--count=1200", "--batch=10",
                       "--partitions=2", "--segment-bytes=16KiB", "--keys=3", "--compression=lz4"),
               0, "");
@@ -58,7 +58,7 @@ static void store_make(void)
 /* Kill the writer @words after @lines_min acknowledgements. */
 static void store_kill(const char *const *words, size_t lines_min)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     int fd = -1;
     pid_t child = program_start(words, &fd);
     char text[4096];
@@ -71,7 +71,7 @@ static void store_kill(const char *const *words, size_t lines_min)
         }
     }
     CHECK_INT(kill(child, SIGKILL), 0);
-    CHECK_INT(program_end(child), 128 + SIGKILL);
+    CHECK_INT(program_wait(child), 128 + SIGKILL);
     (void)close(fd);
 }
 
@@ -97,7 +97,7 @@ static void byte_flip(const char *path, off_t position)
 
 /* -- Command lookup -- */
 
-TEST(pyralog, names_the_nearest_command)
+TEST(pyralog, suggests_the_closest_command)
 {
     check_end(PROGRAM("pyralog", "lgo"), 2,
               "pyralog: unknown command 'lgo', did you mean 'log'?\n");
@@ -112,7 +112,7 @@ TEST(pyralog, names_the_nearest_command)
     check_end(PROGRAM("pyralog"), 2, "Commands:");
 }
 
-TEST(pyralog, tells_its_version)
+TEST(pyralog, prints_its_version)
 {
     struct program *program = PROGRAM("pyralog", "--version");
     check_contains(program->out, "pyralog 0.");
@@ -125,10 +125,10 @@ TEST(pyralog, tells_its_version)
 }
 
 /* Each error names the path, and nothing is created. */
-TEST(pyralog_folder, refuses_what_is_no_store)
+TEST(pyralog_dir, rejects_invalid_directories)
 {
     static const char *const verbs[] = {"stat", "dump", "verify", "repair"};
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     CHECK_INT(mkdir("empty", 0700), 0);
     int fd = open("file", O_CREAT | O_WRONLY, 0600);
     CHECK(fd >= 0);
@@ -157,9 +157,9 @@ TEST(pyralog_folder, refuses_what_is_no_store)
     CHECK(access("none", F_OK) != 0);
 }
 
-TEST(pyralog_folder, names_the_holder_of_the_lock)
+TEST(pyralog_dir, names_the_holder_of_the_lock)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     char text[256];
     char holder[32];
     int fd = -1;
@@ -172,13 +172,13 @@ TEST(pyralog_folder, names_the_holder_of_the_lock)
     check_end(PROGRAM("pyralog", "log", "stat", "store"), 1, holder);
 
     CHECK_INT(kill(child, SIGKILL), 0);
-    CHECK_INT(program_end(child), 128 + SIGKILL);
+    CHECK_INT(program_wait(child), 128 + SIGKILL);
     (void)close(fd);
 }
 
 /* -- stat, dump and verify on an intact store -- */
 
-TEST(log_stat, shows_logs_and_journal)
+TEST(log_stat, shows_logs_and_wal)
 {
     store_make();
 
@@ -197,12 +197,12 @@ TEST(log_stat, shows_logs_and_journal)
 }
 
 /* Restoring needs the original name, but long names are truncated in the directory name. */
-TEST(log_stat, shows_what_a_deleted_log_was_called)
+TEST(log_stat, shows_original_name_of_deleted_log)
 {
     char topic[248];
     memset(topic, 'n', sizeof topic - 1);
     topic[sizeof topic - 1] = '\0';
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     struct pyr_store *store = NULL;
     struct pyr_log *log = NULL;
     CHECK_INT(pyr_store_open("store", NULL, &store, NULL), PYR_OK);
@@ -222,7 +222,7 @@ TEST(log_stat, shows_what_a_deleted_log_was_called)
     check_end(program, 0, "");
 }
 
-TEST(log_stat, shows_every_journal_after_the_number_was_changed)
+TEST(log_stat, shows_every_wal_after_reshard)
 {
     store_make();
     check_end(PROGRAM("pyralog-load", "--embedded=store", SMALL, "--count=1200", "--batch=10",
@@ -244,7 +244,7 @@ TEST(log_stat, shows_every_journal_after_the_number_was_changed)
 }
 
 /* After a kill, records that are only in the WAL must be counted. */
-TEST(log_stat, counts_what_the_journal_brings_back)
+TEST(log_stat, counts_records_to_replay)
 {
     store_make_killed();
 
@@ -291,7 +291,7 @@ TEST(log_dump, shows_batches_and_records)
 }
 
 /* OFF-1. An intact store passes after a clean shutdown and after a kill. */
-TEST(log_verify, passes_a_whole_store)
+TEST(log_verify, passes_an_intact_store)
 {
     store_make_killed();
     struct program *program = PROGRAM("pyralog", "log", "verify", "store");
@@ -350,7 +350,7 @@ static void check_refused(const char *finding, int status, const char *message)
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), status, message);
 }
 
-TEST(log_verify, misses_the_first_segment)
+TEST(log_verify, detects_missing_first_segment)
 {
     store_make();
     CHECK_INT(unlink("store/load-0/00000000000000000000.log"), 0);
@@ -358,7 +358,7 @@ TEST(log_verify, misses_the_first_segment)
                   "'store/load-0' begins at offset ");
 }
 
-TEST(log_verify, misses_a_log)
+TEST(log_verify, detects_missing_log)
 {
     store_make();
     CHECK_INT(unlink("store/load-0/partition.metadata"), 0);
@@ -368,7 +368,7 @@ TEST(log_verify, misses_a_log)
 }
 
 /* Each directory is intact by itself; only the names are swapped. */
-TEST(log_verify, tells_two_logs_apart)
+TEST(log_verify, detects_swapped_logs)
 {
     store_make();
     CHECK_INT(rename("store/load-0", "store/x"), 0);
@@ -379,9 +379,9 @@ TEST(log_verify, tells_two_logs_apart)
                   1, "belongs to another log");
 }
 
-TEST(log_verify, tells_two_journals_apart)
+TEST(log_verify, detects_swapped_wals)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     check_end(PROGRAM("pyralog-load", "--embedded=store", SMALL, "--count=20", "--shards=2"), 0,
               "");
     CHECK_INT(rename("store/wal/1.0", "store/wal/x"), 0);
@@ -394,7 +394,7 @@ TEST(log_verify, tells_two_journals_apart)
     check_end(PROGRAM("pyralog-load", "--embedded=store", "--mode=read"), 1, message);
 }
 
-TEST(log_repair, makes_a_lost_run_anew)
+TEST(log_repair, recreates_a_missing_run_file)
 {
     store_make();
     CHECK_INT(unlink("store/wal/1.0/run"), 0);
@@ -407,7 +407,7 @@ TEST(log_repair, makes_a_lost_run_anew)
 }
 
 /* A missing WAL is corruption; it must not be recreated silently. */
-TEST(log_verify, misses_a_journal)
+TEST(log_verify, detects_missing_wal)
 {
     store_make();
     CHECK_INT(rename("store/wal/1.0", "elsewhere"), 0);
@@ -419,7 +419,7 @@ TEST(log_verify, misses_a_journal)
               "the WAL directory 'store/wal/1.0' is missing");
 }
 
-TEST(log_verify, does_not_pass_what_it_cannot_read)
+TEST(log_verify, fails_on_unreadable_files)
 {
     store_make();
     CHECK_INT(unlink("store/load-1/partition.metadata"), 0);
@@ -434,7 +434,7 @@ TEST(log_verify, does_not_pass_what_it_cannot_read)
 }
 
 /* The marker file identifies a directory as a store. */
-TEST(pyralog_folder, names_a_damaged_marker)
+TEST(pyralog_dir, names_a_damaged_marker)
 {
     store_make();
     byte_flip("store/pyralog.store", 20);
@@ -445,11 +445,11 @@ TEST(pyralog_folder, names_a_damaged_marker)
 }
 
 /* FIX-1: repair reports the loss, and writes only with --yes. */
-TEST(log_repair, says_what_is_lost_and_cuts_only_when_told)
+TEST(log_repair, reports_loss_and_truncates_only_with_yes)
 {
     store_make_killed();
     /* The tenth flush of the first file; each single append takes a block. */
-    byte_flip("store/wal/1.0/00000000.wal", JOURNAL_FLUSHES + 10 * 4096 + 200);
+    byte_flip("store/wal/1.0/00000000.wal", WAL_FLUSHES + 10 * 4096 + 200);
 
     struct program *program = PROGRAM("pyralog", "log", "stat", "store");
     check_contains(program->out, "CORRUPT     'store/wal/1.0/00000000.wal' at position ");
@@ -508,7 +508,7 @@ static char *root_read(const char *path, char *full, size_t full_bytes)
 }
 
 /* Compare the output of @program with the golden file @path. PYRALOG_RECORD=1 rewrites the file. */
-static void check_kept(struct program *program, const char *path)
+static void check_golden(struct program *program, const char *path)
 {
     char full[4096];
     CHECK_INT(program->status, 0);
@@ -544,10 +544,10 @@ static void check_help(const char *words)
     for (char *word = strtok_r(typed, " ", &rest); word; word = strtok_r(NULL, " ", &rest)) {
         arguments[count++] = word;
     }
-    check_kept(program_run(arguments), path);
+    check_golden(program_run(arguments), path);
 }
 
-TEST(help, is_the_text_that_was_reviewed)
+TEST(help, matches_golden_files)
 {
     static const char *const commands[] = {
         "pyralog",
@@ -584,9 +584,9 @@ TEST(help, is_the_text_that_was_reviewed)
     for (size_t index = 0; index < sizeof commands / sizeof *commands; index++) {
         check_help(commands[index]);
     }
-    check_kept(PROGRAM("pyralog", "log", "dump", "-h"), "test/cli/golden/pyralog-log-dump.txt");
-    check_kept(PROGRAM("pyralog", "help", "log", "verify"),
-               "test/cli/golden/pyralog-log-verify.txt");
+    check_golden(PROGRAM("pyralog", "log", "dump", "-h"), "test/cli/golden/pyralog-log-dump.txt");
+    check_golden(PROGRAM("pyralog", "help", "log", "verify"),
+                 "test/cli/golden/pyralog-log-verify.txt");
 }
 
 /* Check that @page has each option that the completion @script has. */

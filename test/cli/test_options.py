@@ -103,7 +103,7 @@ class Options(NodeCase):
 
     def test_acks(self):
         """produce: the receipt claims no more than --acks waited for"""
-        durable = [json.loads(self.produce(b"x\n", "--acks", acks, "--json"))["copies_durable"]
+        durable = [json.loads(self.produce(b"x\n", "--acks", acks, "--json"))["replicas_durable"]
                    for acks in ("all", "-1", "1")]
         self.assertEqual(durable, [1, 1, 0])
         self.assertEqual(self.produce(b"x\n", "--acks=0"), b"test_acks-0: 1 record sent, not acknowledged\n")

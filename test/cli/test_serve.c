@@ -59,7 +59,7 @@ TEST(serve, starts_and_stops)
 {
     int log = -1;
     char *text = calloc(1, LOG_BYTES);
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
 
     (void)log_until(log, text, "node_started");
@@ -71,22 +71,22 @@ TEST(serve, starts_and_stops)
     (void)log_until(log, text, "reloaded");
     CHECK_INT(kill(node, SIGTERM), 0);
 
-    CHECK_INT(program_end(node), 0);
+    CHECK_INT(program_wait(node), 0);
     (void)log_until(log, text, "node_stopped clean=true");
     (void)close(log);
     free(text);
 }
 
 /* The next start recovers and logs the unclean shutdown. */
-TEST(serve, comes_back_after_a_kill)
+TEST(serve, recovers_after_a_kill)
 {
     int log = -1;
     char *text = calloc(1, LOG_BYTES);
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
     (void)log_until(log, text, "cluster_formed");
     CHECK_INT(kill(node, SIGKILL), 0);
-    CHECK_INT(program_end(node), 128 + SIGKILL);
+    CHECK_INT(program_wait(node), 128 + SIGKILL);
     (void)close(log);
     text[0] = '\0';
 
@@ -96,7 +96,7 @@ TEST(serve, comes_back_after_a_kill)
     CHECK(strstr(text, "cluster_formed") == NULL); /* A cluster forms only once. */
     CHECK_INT(kill(node, SIGINT), 0);
 
-    CHECK_INT(program_end(node), 0);
+    CHECK_INT(program_wait(node), 0);
     (void)close(log);
     free(text);
 }
@@ -115,14 +115,13 @@ static void check_refused(const char *assignment, const char *message, int statu
     free(program);
 }
 
-TEST(serve, says_why_it_does_not_start)
+TEST(serve, explains_startup_failures)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     check_refused("--set=storage.cache_config.max_size=1024TiB",
                   "lower storage.cache_config.max_size", 1);
     check_refused("--set=network.client_address=0.0.0.0:0", "set network.allow_insecure", 2);
-    check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address",
-                  2);
+    check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address", 2);
     check_refused("--set=log.file=nowhere/node.log", "log.file: open the log file", 1);
     CHECK_INT(mkdir("strange", 0700), 0);
     FILE *file = fopen("strange/letter", "w");
@@ -131,15 +130,15 @@ TEST(serve, says_why_it_does_not_start)
     check_refused("--set=node.data_dir=strange", "strange", 1);
 }
 
-TEST(serve, says_what_to_do_about_a_damaged_folder)
+TEST(serve, advises_on_a_damaged_directory)
 {
     int log = -1;
     char *text = calloc(1, LOG_BYTES);
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
     (void)log_until(log, text, "cluster_formed");
     CHECK_INT(kill(node, SIGTERM), 0);
-    CHECK_INT(program_end(node), 0);
+    CHECK_INT(program_wait(node), 0);
     CHECK_INT(rename("data/one/__meta-0", "elsewhere"), 0);
 
     check_refused("--set=node.data_dir=data/one", "log '__meta-0'", 3);
@@ -150,12 +149,12 @@ TEST(serve, says_what_to_do_about_a_damaged_folder)
 }
 
 /* The error names the process that holds the lock. */
-TEST(serve, refuses_a_folder_that_is_in_use)
+TEST(serve, refuses_a_directory_that_is_in_use)
 {
     int log = -1;
     char *text = calloc(1, LOG_BYTES);
     char holder[64];
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
     (void)log_until(log, text, "node_started");
     (void)snprintf(holder, sizeof holder, "%d", (int)node);
@@ -163,7 +162,7 @@ TEST(serve, refuses_a_folder_that_is_in_use)
     check_refused("--set=node.data_dir=data/one", holder, 1);
 
     CHECK_INT(kill(node, SIGTERM), 0);
-    CHECK_INT(program_end(node), 0);
+    CHECK_INT(program_wait(node), 0);
     (void)close(log);
     free(text);
 }
@@ -196,12 +195,12 @@ static int socket_open(int port, bool is_listener)
 }
 
 /* Garbage on a port closes that connection and does not affect the node. */
-TEST(serve, takes_no_harm_from_strangers)
+TEST(serve, survives_malformed_frames)
 {
     static const char *const ports[] = {"clients=127.0.0.1:", "peers=127.0.0.1:"};
     int log = -1;
     char *text = calloc(1, LOG_BYTES);
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     pid_t node = node_start(&log);
     (void)log_until(log, text, "http=127.0.0.1:");
 
@@ -210,16 +209,16 @@ TEST(serve, takes_no_harm_from_strangers)
         CHECK(port != NULL);
         for (uint32_t bytes = 1; bytes < 64; bytes++) {
             uint8_t frame[4 + 64] = {(uint8_t)bytes};
-            uint8_t answer = 0;
-            int stranger = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
-            CHECK_INT(write(stranger, frame, 4 + bytes), 4 + bytes);
-            CHECK(read(stranger, &answer, 1) <= 0);
-            (void)close(stranger);
+            uint8_t response = 0;
+            int connection = socket_open((int)strtol(port + strlen(ports[which]), NULL, 10), false);
+            CHECK_INT(write(connection, frame, 4 + bytes), 4 + bytes);
+            CHECK(read(connection, &response, 1) <= 0);
+            (void)close(connection);
         }
     }
 
     CHECK_INT(kill(node, SIGTERM), 0);
-    CHECK_INT(program_end(node), 0);
+    CHECK_INT(program_wait(node), 0);
     (void)close(log);
     free(text);
 }
@@ -295,7 +294,7 @@ static void status_await(const struct nodes *nodes, int index, const char *part)
 TEST(serve, forms_a_cluster_of_three)
 {
     struct nodes nodes;
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     ports_choose(nodes.ports);
     for (int index = 0; index < NODES; index++) {
         nodes.texts[index] = calloc(1, LOG_BYTES);
@@ -309,7 +308,7 @@ TEST(serve, forms_a_cluster_of_three)
     status_await(&nodes, 0, "\"is_ready\":true");
 
     CHECK_INT(kill(nodes.nodes[2], SIGKILL), 0);
-    CHECK_INT(program_end(nodes.nodes[2]), 128 + SIGKILL);
+    CHECK_INT(program_wait(nodes.nodes[2]), 128 + SIGKILL);
     (void)close(nodes.logs[2]);
     (void)log_until(nodes.logs[0], nodes.texts[0], "peer_lost peer=3");
     status_await(&nodes, 0, "\"is_live\":false");
@@ -321,7 +320,7 @@ TEST(serve, forms_a_cluster_of_three)
         CHECK_INT(kill(nodes.nodes[index], SIGTERM), 0);
     }
     for (int index = 0; index < NODES; index++) {
-        CHECK_INT(program_end(nodes.nodes[index]), 0);
+        CHECK_INT(program_wait(nodes.nodes[index]), 0);
         (void)close(nodes.logs[index]);
         free(nodes.texts[index]);
     }
@@ -332,7 +331,7 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
     static const char *const words[] = {"pyralog", "dev", NULL};
     char *text = calloc(1, LOG_BYTES);
     int out = -1;
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     for (int start = 0; start < 2; start++) { /* The second run reuses the data of the first. */
         text[0] = '\0';
         pid_t dev = program_start(words, &out);
@@ -340,7 +339,7 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
         CHECK(strstr(text, "3 nodes in this process, data and logs in pyralog-dev/") != NULL);
         CHECK(strstr(text, "pyralog topic create orders") != NULL);
         CHECK_INT(kill(dev, SIGINT), 0);
-        CHECK_INT(program_end(dev), 0);
+        CHECK_INT(program_wait(dev), 0);
         (void)close(out);
         CHECK(case_disk_bytes("pyralog-dev") < 32 << 20);
     }
@@ -348,18 +347,18 @@ TEST(dev, runs_a_cluster_with_nothing_configured)
 }
 
 /* Concurrent instances must not race for the default ports. */
-TEST(dev, shares_the_machine_with_others_that_start)
+TEST(dev, starts_concurrently_with_other_instances)
 {
-    static const char *const folders[] = {"--dir=a", "--dir=b", "--dir=c"};
+    static const char *const dirs[] = {"--dir=a", "--dir=b", "--dir=c"};
 
-    enum { COUNT = sizeof folders / sizeof *folders };
+    enum { COUNT = sizeof dirs / sizeof *dirs };
 
     pid_t devs[COUNT];
     int outs[COUNT];
     char *text = calloc(1, LOG_BYTES);
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     for (int index = 0; index < COUNT; index++) {
-        const char *const words[] = {"pyralog", "dev", "--nodes=1", folders[index], NULL};
+        const char *const words[] = {"pyralog", "dev", "--nodes=1", dirs[index], NULL};
         devs[index] = program_start(words, &outs[index]);
     }
     for (int index = 0; index < COUNT; index++) {
@@ -368,7 +367,7 @@ TEST(dev, shares_the_machine_with_others_that_start)
     }
     for (int index = 0; index < COUNT; index++) {
         CHECK_INT(kill(devs[index], SIGINT), 0);
-        CHECK_INT(program_end(devs[index]), 0);
+        CHECK_INT(program_wait(devs[index]), 0);
         (void)close(outs[index]);
     }
     free(text);

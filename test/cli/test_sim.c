@@ -59,13 +59,16 @@ static void check_last(const char *text, const char *line)
 }
 
 /* Return the rest of the line that follows @begin in @text. */
-static const char *value_after(const char *text, const char *begin, char *room, size_t room_bytes)
+static const char *value_after(const char *text,
+                               const char *begin,
+                               char *buffer,
+                               size_t buffer_bytes)
 {
     const char *at = strstr(text, begin);
     CHECK(at != NULL);
     at += strlen(begin);
-    (void)snprintf(room, room_bytes, "%.*s", (int)strcspn(at, "\n"), at);
-    return room;
+    (void)snprintf(buffer, buffer_bytes, "%.*s", (int)strcspn(at, "\n"), at);
+    return buffer;
 }
 
 static void file_write(const char *path, const char *text)
@@ -92,7 +95,7 @@ static char *file_read(const char *path)
 
 /* -- Arguments -- */
 
-TEST(sim, refuses_what_makes_no_sense)
+TEST(sim, rejects_invalid_arguments)
 {
     check_end(PROGRAM("pyralog-sim"), 2, "--seed=N or --seeds=A-B is missing");
     check_end(PROGRAM("pyralog-sim", "--seed=1", "--seeds=1-2"), 2, "are mutually exclusive");
@@ -164,7 +167,7 @@ TEST(sim_one, prints_a_command_that_repeats_the_run)
 }
 
 /* A failing run prints its history even without --history. */
-TEST(sim_one, tells_the_history)
+TEST(sim_one, prints_the_history)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seed=3", LIGHT, "--nodes=3", "--history");
     check_contains(program->out, "node 1 is up");
@@ -184,7 +187,7 @@ TEST(sim_one, tells_the_history)
     check_end(program, 1, "");
 }
 
-TEST(sim_one, gives_up_a_seed_that_takes_too_long)
+TEST(sim_one, enforces_the_seed_timeout)
 {
     struct program *program = PROGRAM("pyralog-sim", "--seeds=1-1", "--seed-timeout=300ms",
                                       "--acknowledged-wanted=1000000", "--fault-phase-max=1000h");
@@ -196,7 +199,7 @@ TEST(sim_one, gives_up_a_seed_that_takes_too_long)
 
 TEST(sim_one, takes_quorums_from_a_configuration)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     file_write("own.json", "{\"replication\": {\"quorum\": {\"replication_factor\": 5, // five\n"
                            "\"write_quorum\": 4, \"read_quorum\": 2}}}\n");
     file_write("bad.json", "{\"replication\": {\"quorum\": {\"write_quorom\": 4}}}\n");
@@ -217,7 +220,7 @@ TEST(sim_one, takes_quorums_from_a_configuration)
 /* Scripts parse the last line. */
 TEST(sim_sweep, ends_with_its_verdict)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
 
     struct program *program =
         PROGRAM("pyralog-sim", "--seeds=98-103", LIGHT, "--results=page.md", "--jobs=2");
@@ -282,12 +285,12 @@ static int sweep_end_by(int number)
     while (read(fd, text, sizeof text) > 0) {
     }
     (void)close(fd);
-    return program_end(child);
+    return program_wait(child);
 }
 
-TEST(sim_resume, goes_on_after_a_kill)
+TEST(sim_resume, resumes_after_a_kill)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
 
     CHECK_INT(sweep_end_by(SIGKILL), 128 + SIGKILL);
     long killed = done_of("kept");
@@ -312,9 +315,9 @@ TEST(sim_resume, goes_on_after_a_kill)
     free(once);
 }
 
-TEST(sim_resume, says_that_it_was_interrupted)
+TEST(sim_resume, reports_progress_when_interrupted)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     const char *const words[] = {"pyralog-sim", "--seeds=1-1000000", LIGHT, NULL};
     int fd = -1;
     pid_t child = program_start(words, &fd);
@@ -330,15 +333,15 @@ TEST(sim_resume, says_that_it_was_interrupted)
     text[count] = '\0';
     (void)close(fd);
 
-    CHECK_INT(program_end(child), 1);
+    CHECK_INT(program_wait(child), 1);
     check_contains(text, "\ninterrupted: ");
     check_contains(text, " of 1000000 seeds, ");
 }
 
 /* Results from different builds or options must not be combined. */
-TEST(sim_resume, refuses_what_does_not_belong_together)
+TEST(sim_resume, rejects_a_mismatched_resume_file)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", LIGHT, "--resume=kept"), 0, "");
 
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=kept"), 2,

@@ -11,7 +11,7 @@
 enum { SEEDS = 2200 }; /* At least 2,000 of these inject enough faults to count. */
 
 /* Each seed injects different faults. */
-TEST(seeds, keep_what_was_promised)
+TEST(seeds, violate_no_invariant)
 {
     char seeds[64];
     (void)snprintf(seeds, sizeof seeds, "--seeds=1-%" PRIu64, (uint64_t)case_scale(SEEDS));

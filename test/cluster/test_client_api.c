@@ -24,8 +24,8 @@ enum { LARGE_PARTITIONS = 48, LARGE_EACH = 6, LARGE_BYTES = 1 << 19, LARGE_FETCH
 
 /* -- Fixture -- */
 
-struct site {
-    struct ensemble *ensemble;
+struct fixture {
+    struct dev_cluster *dev_cluster;
     struct pyr_client *client;
     struct pyr_producer *producer;
     int appended;
@@ -37,8 +37,8 @@ struct site {
 /* A consumer and the state updated by its rebalance callbacks. */
 struct reader {
     struct pyr_consumer *consumer;
-    int given; /* Number of assigned partitions. */
-    int turns; /* Number of times its partitions were revoked. */
+    int assigned;    /* Number of assigned partitions. */
+    int revocations; /* Number of times its partitions were revoked. */
 };
 
 static void failed(void *ctx)
@@ -48,66 +48,67 @@ static void failed(void *ctx)
     abort();
 }
 
-static void place_open(struct site *place, int64_t nodes)
+static void fixture_open(struct fixture *fixture, int64_t nodes)
 {
     static const char *const assignments[] = {"storage.wal.file_bytes=1MiB",
                                               "storage.wal.files_max=2", "log.file=/dev/null"};
-    const struct ensemble_options options = {.folder = case_folder(),
-                                             .nodes = nodes,
-                                             .assignments = assignments,
-                                             .assignment_count = 3,
-                                             .failed = failed};
+    const struct dev_cluster_options options = {.dir = case_dir(),
+                                                .nodes = nodes,
+                                                .assignments = assignments,
+                                                .assignment_count = 3,
+                                                .failed = failed};
     struct pyr_topic_options topic;
     struct pyr_error error = {0};
-    *place = (struct site){.begin = PYR_READ_FIRST};
-    CHECK_INT(ensemble_start(&options, &place->ensemble, &error), PYR_OK);
-    CHECK_INT(
-        pyr_client_open(ensemble_client_address(place->ensemble, 0), NULL, &place->client, &error),
-        PYR_OK);
+    *fixture = (struct fixture){.begin = PYR_READ_FIRST};
+    CHECK_INT(dev_cluster_start(&options, &fixture->dev_cluster, &error), PYR_OK);
+    CHECK_INT(pyr_client_open(dev_cluster_client_address(fixture->dev_cluster, 0), NULL,
+                              &fixture->client, &error),
+              PYR_OK);
     pyr_topic_options_init(&topic);
     topic.partitions = PARTITIONS;
-    CHECK_INT(pyr_topic_create(place->client, "orders", &topic, &error), PYR_OK);
-    CHECK_INT(pyr_producer_open(place->client, "orders", NULL, &place->producer, &error), PYR_OK);
+    CHECK_INT(pyr_topic_create(fixture->client, "orders", &topic, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture->client, "orders", NULL, &fixture->producer, &error),
+              PYR_OK);
 }
 
-static void place_close(struct site *place)
+static void fixture_close(struct fixture *fixture)
 {
-    pyr_producer_close(place->producer);
-    pyr_client_close(place->client);
-    CHECK(ensemble_stop(place->ensemble));
+    pyr_producer_close(fixture->producer);
+    pyr_client_close(fixture->client);
+    CHECK(dev_cluster_stop(fixture->dev_cluster));
 }
 
 /* Append RECORDS numbered records, spread over all partitions. */
-static void append(struct site *place)
+static void append(struct fixture *fixture)
 {
-    for (int count = 0; count < RECORDS; count++, place->appended++) {
-        const struct pyr_record record = {.value = &place->appended,
-                                          .value_bytes = sizeof place->appended};
+    for (int count = 0; count < RECORDS; count++, fixture->appended++) {
+        const struct pyr_record record = {.value = &fixture->appended,
+                                          .value_bytes = sizeof fixture->appended};
         CHECK_INT(
-            pyr_producer_start(place->producer, count % PARTITIONS, &record, NULL, NULL, NULL),
+            pyr_producer_start(fixture->producer, count % PARTITIONS, &record, NULL, NULL, NULL),
             PYR_OK);
     }
-    CHECK_INT(pyr_producer_flush(place->producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_flush(fixture->producer, NULL), PYR_OK);
 }
 
-static void given(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+static void assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
 {
     struct reader *reader = ctx;
     CHECK_TEXT(topic, "orders");
     CHECK(partition < 2 * PARTITIONS);
     CHECK(offset >= -1);
-    reader->given++;
+    reader->assigned++;
 }
 
-static void taken(void *ctx, bool is_lost)
+static void revoked(void *ctx, bool is_lost)
 {
     struct reader *reader = ctx;
     CHECK(!is_lost);
-    reader->given = 0;
-    reader->turns++;
+    reader->assigned = 0;
+    reader->revocations++;
 }
 
-static void reader_open(struct reader *reader, struct site *place)
+static void reader_open(struct reader *reader, struct fixture *fixture)
 {
     static const char *const topics[] = {"orders"};
     struct pyr_group_options options;
@@ -117,18 +118,18 @@ static void reader_open(struct reader *reader, struct site *place)
     options.topic_count = 1;
     options.session_ms = SESSION_MS;
     options.poll_ms_max = SESSION_MS;
-    options.given = given;
-    options.taken = taken;
+    options.on_assigned = assigned;
+    options.on_revoked = revoked;
     options.ctx = reader;
-    options.begin = place->begin;
-    options.commit_ms = place->is_manual ? 0 : options.commit_ms;
+    options.start_offset = fixture->begin;
+    options.commit_ms = fixture->is_manual ? 0 : options.commit_ms;
     *reader = (struct reader){0};
-    CHECK_INT(pyr_consumer_open(place->client, NULL, &reader->consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture->client, NULL, &reader->consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_join(reader->consumer, "billing", &options, &error), PYR_OK);
 }
 
 /* Poll once and count the records returned. */
-static void reader_poll(struct reader *reader, struct site *place)
+static void reader_poll(struct reader *reader, struct fixture *fixture)
 {
     struct pyr_batch batch;
     struct pyr_error error;
@@ -140,16 +141,16 @@ static void reader_poll(struct reader *reader, struct site *place)
     for (size_t index = 0; index < batch.record_count; index++) {
         int number = 0;
         memcpy(&number, batch.records[index].value, sizeof number);
-        place->seen[number]++;
+        fixture->seen[number]++;
     }
 }
 
 /* Return whether every appended record has been read. */
-static bool is_read(const struct site *place)
+static bool is_read(const struct fixture *fixture)
 {
     bool is_read = true;
-    for (int number = 0; number < place->appended; number++) {
-        is_read &= place->seen[number] > 0;
+    for (int number = 0; number < fixture->appended; number++) {
+        is_read &= fixture->seen[number] > 0;
     }
     return is_read;
 }
@@ -158,90 +159,90 @@ static bool is_read(const struct site *place)
 
 /* When one of two members leaves cleanly, the other resumes at its offsets. No record is skipped or
  * read twice. */
-TEST(group, members_share_and_hand_over)
+TEST(group, rebalances_when_a_member_leaves)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader readers[2];
-    place_open(&place, 3);
-    reader_open(&readers[0], &place);
-    reader_open(&readers[1], &place);
+    fixture_open(&fixture, 3);
+    reader_open(&readers[0], &fixture);
+    reader_open(&readers[1], &fixture);
 
     bool is_shared = false;
     for (int count = 0; count < POLLS_MAX && !is_shared; count++) {
-        reader_poll(&readers[0], &place);
-        reader_poll(&readers[1], &place);
-        is_shared = readers[0].given == PARTITIONS / 2 && readers[1].given == PARTITIONS / 2;
+        reader_poll(&readers[0], &fixture);
+        reader_poll(&readers[1], &fixture);
+        is_shared = readers[0].assigned == PARTITIONS / 2 && readers[1].assigned == PARTITIONS / 2;
     }
     CHECK(is_shared);
-    append(&place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&readers[count % 2], &place);
+    append(&fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&readers[count % 2], &fixture);
     }
     CHECK_INT(pyr_consumer_commit(readers[0].consumer, NULL), PYR_OK);
     pyr_consumer_close(readers[0].consumer);
-    append(&place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&readers[1], &place);
+    append(&fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&readers[1], &fixture);
     }
 
-    CHECK_INT(readers[1].given, PARTITIONS);
-    for (int number = 0; number < place.appended; number++) {
-        CHECK_INT(place.seen[number], 1);
+    CHECK_INT(readers[1].assigned, PARTITIONS);
+    for (int number = 0; number < fixture.appended; number++) {
+        CHECK_INT(fixture.seen[number], 1);
     }
     pyr_consumer_close(readers[1].consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A later member reads only the records after the committed offsets. */
-TEST(group, goes_on_where_it_committed)
+TEST(group, resumes_at_committed_offsets)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
-    place_open(&place, 3);
-    append(&place);
-    reader_open(&reader, &place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    fixture_open(&fixture, 3);
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
     }
     CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
     pyr_consumer_leave(reader.consumer);
-    CHECK_INT(reader.given, 0);
+    CHECK_INT(reader.assigned, 0);
     CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
 
-    append(&place);
-    reader_open(&reader, &place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
     }
 
-    for (int number = 0; number < place.appended; number++) {
-        CHECK_INT(place.seen[number], 1);
+    for (int number = 0; number < fixture.appended; number++) {
+        CHECK_INT(fixture.seen[number], 1);
     }
-    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_ERR_CONDITION);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_ERR_CONDITION);
     pyr_consumer_close(reader.consumer);
-    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_OK);
-    CHECK_INT(pyr_group_delete(place.client, "billing", NULL), PYR_ERR_NOT_FOUND);
-    place_close(&place);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_OK);
+    CHECK_INT(pyr_group_delete(fixture.client, "billing", NULL), PYR_ERR_NOT_FOUND);
+    fixture_close(&fixture);
 }
 
 /* A commit queued behind another one must complete when the consumer closes, even without a further
  * commit. */
-TEST(group, keeps_what_was_started_last)
+TEST(group, close_completes_queued_commit)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
     bool is_begun = false;
-    place_open(&place, 3);
-    place.is_manual = true;
-    append(&place);
-    reader_open(&reader, &place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    fixture_open(&fixture, 3);
+    fixture.is_manual = true;
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
         CHECK_INT(pyr_consumer_commit_start(reader.consumer, NULL), PYR_OK);
         bool is_first =
-            !is_begun && place.seen[0] + place.seen[1] + place.seen[2] + place.seen[3] > 0;
+            !is_begun && fixture.seen[0] + fixture.seen[1] + fixture.seen[2] + fixture.seen[3] > 0;
         if (is_first) {
             /* Let the remaining records arrive, so that reading them is faster than a commit. */
             (void)usleep(500000);
@@ -250,30 +251,30 @@ TEST(group, keeps_what_was_started_last)
     }
     pyr_consumer_close(reader.consumer);
 
-    append(&place);
-    reader_open(&reader, &place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
     }
 
-    for (int number = 0; number < place.appended; number++) {
-        CHECK_INT(place.seen[number], 1);
+    for (int number = 0; number < fixture.appended; number++) {
+        CHECK_INT(fixture.seen[number], 1);
     }
     pyr_consumer_close(reader.consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A group starts at the log end, and its first member exits without committing. The next member
  * must start at that same offset, not at the current log end. */
-TEST(group, begins_at_one_end_only)
+TEST(group, stores_initial_position)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
-    place_open(&place, 3);
-    append(&place);
-    place.is_manual = true;
-    place.begin = PYR_READ_END;
-    reader_open(&reader, &place);
+    fixture_open(&fixture, 3);
+    append(&fixture);
+    fixture.is_manual = true;
+    fixture.begin = PYR_READ_END;
+    reader_open(&reader, &fixture);
     struct pyr_batch batch = {0};
     for (int ends = 0; ends < PARTITIONS;) {
         enum pyr_err err = pyr_consumer_poll(reader.consumer, -1, &batch, NULL);
@@ -281,45 +282,45 @@ TEST(group, begins_at_one_end_only)
         CHECK_INT(batch.record_count, 0);
         ends += batch.is_partition_end;
     }
-    memset(place.seen, 1, sizeof(int) * RECORDS); /* These records precede the start position. */
+    memset(fixture.seen, 1, sizeof(int) * RECORDS); /* These records precede the start position. */
 
-    append(&place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    append(&fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
     }
     pyr_consumer_close(reader.consumer); /* Without a commit. */
-    memset(place.seen + RECORDS, 0, sizeof(int) * RECORDS);
-    reader_open(&reader, &place);
-    for (int count = 0; count < POLLS_MAX && !is_read(&place); count++) {
-        reader_poll(&reader, &place);
+    memset(fixture.seen + RECORDS, 0, sizeof(int) * RECORDS);
+    reader_open(&reader, &fixture);
+    for (int count = 0; count < POLLS_MAX && !is_read(&fixture); count++) {
+        reader_poll(&reader, &fixture);
     }
 
-    CHECK(is_read(&place));
+    CHECK(is_read(&fixture));
     pyr_consumer_close(reader.consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Poll must report a permanent failure of automatic commits. Otherwise the application could read
  * for days and then reprocess everything after a restart. */
-TEST(group, tells_what_it_cannot_keep)
+TEST(group, reports_auto_commit_failure)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
     struct pyr_error error = {0};
     struct pyr_batch batch;
-    place_open(&place, 3);
-    append(&place);
-    reader_open(&reader, &place);
-    while (!is_read(&place)) {
-        reader_poll(&reader, &place);
+    fixture_open(&fixture, 3);
+    append(&fixture);
+    reader_open(&reader, &fixture);
+    while (!is_read(&fixture)) {
+        reader_poll(&reader, &fixture);
     }
 
     struct source *source = &reader.consumer->sources[0];
-    const struct client_share *share = source->share;
-    struct client_share wrong = *share;
+    const struct client_assignment *share = source->assignment;
+    struct client_assignment wrong = *share;
     wrong.number = UINT32_MAX; /* An invalid partition number. */
-    source->share = &wrong;
-    append(&place);
+    source->assignment = &wrong;
+    append(&fixture);
     enum pyr_err err = PYR_OK;
     for (int count = 0; count < POLLS_MAX && (err == PYR_OK || err == PYR_ERR_TIMEOUT); count++) {
         err = pyr_consumer_poll(reader.consumer, POLL_MS, &batch, &error);
@@ -327,19 +328,19 @@ TEST(group, tells_what_it_cannot_keep)
     CHECK_INT(err, PYR_ERR_INVALID);
     CHECK(strstr(error.message, "cannot commit the group's offsets: ") != NULL);
 
-    source->share = share;
+    source->assignment = share;
     CHECK_INT(pyr_consumer_commit(reader.consumer, NULL), PYR_OK);
     err = pyr_consumer_poll(reader.consumer, 0, &batch, &error);
     CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
     pyr_consumer_close(reader.consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Check that group "billing" has @lag on each partition. -1 means no committed offset. */
-static void check_group(struct site *place, bool has_member, int64_t lag)
+static void check_group(struct fixture *fixture, bool has_member, int64_t lag)
 {
     struct pyr_group *group = NULL;
-    CHECK_INT(pyr_group_read(place->client, "billing", &group, NULL), PYR_OK);
+    CHECK_INT(pyr_group_read(fixture->client, "billing", &group, NULL), PYR_OK);
     CHECK_INT(group->state, has_member ? PYR_GROUP_STABLE : PYR_GROUP_EMPTY);
     CHECK_INT(group->member_count, has_member);
     CHECK_INT(group->partition_count, PARTITIONS);
@@ -357,199 +358,201 @@ static void check_group(struct site *place, bool has_member, int64_t lag)
 
 /* An admin client can read a group's lag without joining. It can reset offsets only while the group
  * is empty, because members would overwrite them. */
-TEST(group, is_seen_and_moved_from_outside)
+TEST(group, admin_describes_and_resets_offsets)
 {
     enum { EACH = RECORDS / PARTITIONS };
-    static struct site place;
+    static struct fixture fixture;
     struct reader reader;
     struct pyr_groups *groups = NULL;
     struct pyr_group *group = NULL;
     struct pyr_error error = {0};
-    place_open(&place, 1);
-    CHECK_INT(pyr_groups_read(place.client, &groups, &error), PYR_OK);
+    fixture_open(&fixture, 1);
+    CHECK_INT(pyr_groups_read(fixture.client, &groups, &error), PYR_OK);
     CHECK_INT(groups->group_count, 0);
     pyr_groups_free(groups);
-    CHECK_INT(pyr_group_read(place.client, "billing", &group, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_group_read(fixture.client, "billing", &group, &error), PYR_ERR_NOT_FOUND);
     CHECK_TEXT(error.message, "there is no group 'billing'");
-    append(&place);
-    place.is_manual = true;
-    reader_open(&reader, &place);
-    while (!is_read(&place)) {
-        reader_poll(&reader, &place);
+    append(&fixture);
+    fixture.is_manual = true;
+    reader_open(&reader, &fixture);
+    while (!is_read(&fixture)) {
+        reader_poll(&reader, &fixture);
     }
-    check_group(&place, true, -1);
+    check_group(&fixture, true, -1);
     CHECK_INT(pyr_consumer_commit(reader.consumer, &error), PYR_OK);
-    check_group(&place, true, 0);
-    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 0, PYR_READ_FIRST, &error),
+    check_group(&fixture, true, 0);
+    CHECK_INT(pyr_group_reset(fixture.client, "billing", "orders", 0, PYR_READ_FIRST, &error),
               PYR_ERR_CONDITION);
     CHECK_TEXT(error.message, "group 'billing': the group has members");
     pyr_consumer_close(reader.consumer);
-    append(&place);
-    check_group(&place, false, EACH);
+    append(&fixture);
+    check_group(&fixture, false, EACH);
 
-    CHECK_INT(pyr_group_reset_time(place.client, "billing", "orders", PYR_PARTITION_ALL, INT64_MAX,
-                                   &error),
+    CHECK_INT(pyr_group_reset_time(fixture.client, "billing", "orders", PYR_PARTITION_ALL,
+                                   INT64_MAX, &error),
               PYR_OK);
-    check_group(&place, false, 0);
-    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 2, PYR_READ_FIRST, &error),
+    check_group(&fixture, false, 0);
+    CHECK_INT(pyr_group_reset(fixture.client, "billing", "orders", 2, PYR_READ_FIRST, &error),
               PYR_OK);
-    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", 3, 7, &error), PYR_OK);
-    CHECK_INT(pyr_group_read(place.client, "billing", &group, &error), PYR_OK);
+    CHECK_INT(pyr_group_reset(fixture.client, "billing", "orders", 3, 7, &error), PYR_OK);
+    CHECK_INT(pyr_group_read(fixture.client, "billing", &group, &error), PYR_OK);
     CHECK_INT(group->partitions[1].lag, 0);
     CHECK_INT(group->partitions[2].offset, 0);
     CHECK_INT(group->partitions[3].offset, 7);
     pyr_group_free(group);
-    CHECK_INT(pyr_group_reset(place.client, "billing", "orders", PARTITIONS, 0, &error),
+    CHECK_INT(pyr_group_reset(fixture.client, "billing", "orders", PARTITIONS, 0, &error),
               PYR_ERR_INVALID);
-    CHECK_INT(pyr_group_reset(place.client, "billing", "nothing", 0, 0, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_group_reset(fixture.client, "billing", "nothing", 0, 0, &error),
+              PYR_ERR_NOT_FOUND);
 
-    CHECK_INT(pyr_group_reset(place.client, "audit", "orders", 1, PYR_READ_END, &error), PYR_OK);
-    CHECK_INT(pyr_groups_read(place.client, &groups, &error), PYR_OK);
+    CHECK_INT(pyr_group_reset(fixture.client, "audit", "orders", 1, PYR_READ_END, &error), PYR_OK);
+    CHECK_INT(pyr_groups_read(fixture.client, &groups, &error), PYR_OK);
     CHECK_INT(groups->group_count, 2);
     CHECK_TEXT(groups->groups[0].name, "audit");
     CHECK_TEXT(groups->groups[1].name, "billing");
     CHECK_INT(groups->groups[1].member_count, 0);
     pyr_groups_free(groups);
 
-    CHECK_INT(pyr_topic_create(place.client, "bills", NULL, &error), PYR_OK);
-    CHECK_INT(pyr_group_reset(place.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
+    CHECK_INT(pyr_topic_create(fixture.client, "bills", NULL, &error), PYR_OK);
+    CHECK_INT(pyr_group_reset(fixture.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
               PYR_OK);
     /* The first pass sees both topics, sorted by name. */
     for (size_t topics = 2; topics > 0; topics--) {
-        CHECK_INT(pyr_group_read(place.client, "audit", &group, &error), PYR_OK);
+        CHECK_INT(pyr_group_read(fixture.client, "audit", &group, &error), PYR_OK);
         CHECK_INT(group->partition_count, topics);
         CHECK_TEXT(group->partitions[0].topic, topics == 2 ? "bills" : "orders");
         CHECK_TEXT(group->partitions[topics - 1].topic, "orders");
         CHECK_INT(group->partitions[topics - 1].partition, 1);
         CHECK_INT(group->partitions[topics - 1].lag, 0);
         pyr_group_free(group);
-        CHECK(topics == 1 || pyr_topic_delete(place.client, "bills", &error) == PYR_OK);
+        CHECK(topics == 1 || pyr_topic_delete(fixture.client, "bills", &error) == PYR_OK);
     }
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Wait until partition 0 of topic "few" has a leader and in-sync replicas on these two nodes. */
-static void await_copies(struct site *place, int32_t first, int32_t second)
+static void await_replicas(struct fixture *fixture, int32_t first, int32_t second)
 {
     bool is_so = false;
     for (int tries = 0; !is_so && tries < POLLS_MAX; tries++) {
-        struct pyr_copies *copies = NULL;
-        CHECK_INT(pyr_copies_read(place->client, "few", 0, &copies, NULL), PYR_OK);
-        const struct pyr_copy *rows = copies->copies;
-        is_so = !copies->is_moving && copies->copy_count == 2 && rows[0].node == first &&
+        struct pyr_replicas *copies = NULL;
+        CHECK_INT(pyr_replicas_read(fixture->client, "few", 0, &copies, NULL), PYR_OK);
+        const struct pyr_replica *rows = copies->replicas;
+        is_so = !copies->is_moving && copies->replica_count == 2 && rows[0].node == first &&
                 rows[1].node == second && rows[0].lag == 0 && rows[1].lag == 0 &&
                 copies->leader > 0;
-        pyr_copies_free(copies);
+        pyr_replicas_free(copies);
         (void)usleep(is_so ? 0 : POLL_MS * 1000);
     }
     CHECK(is_so);
 }
 
 /* A client can reassign a partition and see when the move completes. No record is lost. */
-TEST(copies, go_where_they_are_sent)
+TEST(copies, move_to_requested_nodes)
 {
-    static struct site place;
+    static struct fixture fixture;
     struct pyr_topic_options topic;
-    struct pyr_copies *copies = NULL;
+    struct pyr_replicas *copies = NULL;
     struct pyr_producer *producer = NULL;
     struct pyr_receipt receipt;
     struct pyr_error error = {0};
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
-    place_open(&place, 3);
+    fixture_open(&fixture, 3);
     pyr_topic_options_init(&topic);
     topic.replicas = 2;
-    CHECK_INT(pyr_topic_create(place.client, "few", &topic, &error), PYR_OK);
-    CHECK_INT(pyr_producer_open(place.client, "few", NULL, &producer, &error), PYR_OK);
+    CHECK_INT(pyr_topic_create(fixture.client, "few", &topic, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture.client, "few", NULL, &producer, &error), PYR_OK);
     CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
 
-    CHECK_INT(pyr_copies_read(place.client, "few", 0, &copies, &error), PYR_OK);
-    CHECK_INT(copies->copy_count, 2);
+    CHECK_INT(pyr_replicas_read(fixture.client, "few", 0, &copies, &error), PYR_OK);
+    CHECK_INT(copies->replica_count, 2);
     CHECK(!copies->is_moving);
-    int32_t stays = copies->copies[0].node;
-    int32_t goes = copies->copies[1].node;
+    int32_t stays = copies->replicas[0].node;
+    int32_t goes = copies->replicas[1].node;
     int32_t comes = 1 + 2 + 3 - stays - goes;
-    pyr_copies_free(copies);
+    pyr_replicas_free(copies);
     const int32_t nodes[] = {comes, stays, goes};
-    CHECK_INT(pyr_copies_move(place.client, "few", 0, nodes, 3, &error), PYR_ERR_INVALID);
-    CHECK_INT(pyr_copies_move(place.client, "few", 1, nodes, 2, &error), PYR_ERR_INVALID);
-    CHECK_INT(pyr_copies_move(place.client, "none", 0, nodes, 2, &error), PYR_ERR_NOT_FOUND);
-    CHECK_INT(pyr_copies_move(place.client, "few", 0, nodes, 2, &error), PYR_OK);
+    CHECK_INT(pyr_replicas_move(fixture.client, "few", 0, nodes, 3, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_replicas_move(fixture.client, "few", 1, nodes, 2, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_replicas_move(fixture.client, "none", 0, nodes, 2, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_replicas_move(fixture.client, "few", 0, nodes, 2, &error), PYR_OK);
 
-    await_copies(&place, comes, stays);
+    await_replicas(&fixture, comes, stays);
     CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
-    CHECK_INT(receipt.copies_memory, 2);
+    CHECK_INT(receipt.replicas_in_memory, 2);
     for (int turn = 0; turn < 2; turn++) { /* Make each replica the leader once. */
         int32_t next = turn == 0 ? comes : stays;
-        CHECK_INT(pyr_leader_move(place.client, "few", 0, next, &error), PYR_OK);
-        CHECK_INT(pyr_copies_read(place.client, "few", 0, &copies, &error), PYR_OK);
+        CHECK_INT(pyr_leader_move(fixture.client, "few", 0, next, &error), PYR_OK);
+        CHECK_INT(pyr_replicas_read(fixture.client, "few", 0, &copies, &error), PYR_OK);
         CHECK_INT(copies->leader, next);
-        pyr_copies_free(copies);
+        pyr_replicas_free(copies);
         CHECK_INT(pyr_producer_append(producer, 0, &record, &receipt, &error), PYR_OK);
     }
-    CHECK_INT(pyr_leader_move(place.client, "few", 0, 0, &error), PYR_OK);
-    CHECK_INT(pyr_leader_move(place.client, "few", 0, goes, &error), PYR_ERR_INVALID);
+    CHECK_INT(pyr_leader_move(fixture.client, "few", 0, 0, &error), PYR_OK);
+    CHECK_INT(pyr_leader_move(fixture.client, "few", 0, goes, &error), PYR_ERR_INVALID);
     pyr_producer_close(producer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* When partitions are added to a topic, open producers write to them and groups assign them. */
 TEST(producer, follows_a_topic_that_grows)
 {
     enum { MORE = PARTITIONS + 2 };
-    static struct site place;
+    static struct fixture fixture;
     static struct reader reader;
     struct pyr_cluster *cluster = NULL;
     struct pyr_error error = {0};
     struct pyr_receipt receipt = {0};
-    const struct pyr_record record = {.value = &place.appended, .value_bytes = sizeof(int)};
+    const struct pyr_record record = {.value = &fixture.appended, .value_bytes = sizeof(int)};
     bool has_new = false;
-    place_open(&place, 1);
-    reader_open(&reader, &place);
-    while (reader.given < PARTITIONS) {
-        reader_poll(&reader, &place);
+    fixture_open(&fixture, 1);
+    reader_open(&reader, &fixture);
+    while (reader.assigned < PARTITIONS) {
+        reader_poll(&reader, &fixture);
     }
 
-    CHECK_INT(pyr_cluster_read(place.client, "orders", &cluster, &error), PYR_OK);
+    CHECK_INT(pyr_cluster_read(fixture.client, "orders", &cluster, &error), PYR_OK);
     struct pyr_topic_options options = cluster->topics[0].options;
     pyr_cluster_free(cluster);
     options.partitions = MORE;
-    CHECK_INT(pyr_topic_alter(place.client, "orders", &options, &error), PYR_OK);
+    CHECK_INT(pyr_topic_alter(fixture.client, "orders", &options, &error), PYR_OK);
 
     for (int tries = 0; !has_new && tries < POLLS_MAX; tries++) {
-        CHECK_INT(pyr_producer_append(place.producer, PYR_PARTITION_ANY, &record, &receipt, &error),
-                  PYR_OK);
+        CHECK_INT(
+            pyr_producer_append(fixture.producer, PYR_PARTITION_ANY, &record, &receipt, &error),
+            PYR_OK);
         has_new = receipt.partition >= PARTITIONS;
     }
     CHECK(has_new);
-    CHECK_INT(pyr_producer_partitions(place.producer), MORE);
-    CHECK_INT(pyr_producer_append(place.producer, MORE - 1, &record, &receipt, &error), PYR_OK);
-    CHECK_INT(pyr_producer_append(place.producer, MORE, &record, &receipt, &error),
+    CHECK_INT(pyr_producer_partitions(fixture.producer), MORE);
+    CHECK_INT(pyr_producer_append(fixture.producer, MORE - 1, &record, &receipt, &error), PYR_OK);
+    CHECK_INT(pyr_producer_append(fixture.producer, MORE, &record, &receipt, &error),
               PYR_ERR_INVALID);
-    while (reader.given < MORE) {
-        reader_poll(&reader, &place);
+    while (reader.assigned < MORE) {
+        reader_poll(&reader, &fixture);
     }
     pyr_consumer_close(reader.consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A consumer positioned on deleted records is notified of the gap. */
-TEST(consumer, is_told_of_what_was_deleted)
+TEST(consumer, reports_deleted_records)
 {
-    static struct site place;
+    static struct fixture fixture;
     struct pyr_consumer *consumer = NULL;
     struct pyr_batch batch = {0};
     struct pyr_error error = {0};
-    place_open(&place, 1);
-    append(&place);
+    fixture_open(&fixture, 1);
+    append(&fixture);
 
-    CHECK_INT(pyr_topic_delete_before(place.client, "orders", PARTITIONS, 1, &error),
+    CHECK_INT(pyr_topic_delete_before(fixture.client, "orders", PARTITIONS, 1, &error),
               PYR_ERR_INVALID);
-    CHECK_INT(pyr_topic_delete_before(place.client, "orders", 0, INT64_MAX, &error),
+    CHECK_INT(pyr_topic_delete_before(fixture.client, "orders", 0, INT64_MAX, &error),
               PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(pyr_topic_delete_before(place.client, "nothing", 0, 1, &error), PYR_ERR_NOT_FOUND);
-    CHECK_INT(pyr_topic_delete_before(place.client, "orders", 0, 11, &error), PYR_OK);
+    CHECK_INT(pyr_topic_delete_before(fixture.client, "nothing", 0, 1, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_topic_delete_before(fixture.client, "orders", 0, 11, &error), PYR_OK);
 
-    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 1, &error), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_DELETED);
@@ -557,14 +560,14 @@ TEST(consumer, is_told_of_what_was_deleted)
     CHECK_INT(pyr_consumer_poll(consumer, SESSION_MS, &batch, &error), PYR_OK);
     CHECK_INT(batch.records[0].offset, 11);
     pyr_consumer_close(consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Prefetched records must not use up the receive buffer: an application that appends between two
  * polls still needs to receive the produce response. */
-TEST(consumer, leaves_room_for_answers)
+TEST(consumer, prefetch_does_not_block_responses)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_topic_options topic;
     struct pyr_consumer_options options;
     struct pyr_consumer *consumer = NULL;
@@ -573,11 +576,11 @@ TEST(consumer, leaves_room_for_answers)
     void *value = calloc(1, LARGE_BYTES);
     const struct pyr_record record = {.value = value, .value_bytes = LARGE_BYTES};
     CHECK(value != NULL);
-    place_open(&place, 1); /* With one node, all traffic uses one connection. */
+    fixture_open(&fixture, 1); /* With one node, all traffic uses one connection. */
     pyr_topic_options_init(&topic);
     topic.partitions = LARGE_PARTITIONS;
-    CHECK_INT(pyr_topic_create(place.client, "large", &topic, NULL), PYR_OK);
-    CHECK_INT(pyr_producer_open(place.client, "large", NULL, &producer, NULL), PYR_OK);
+    CHECK_INT(pyr_topic_create(fixture.client, "large", &topic, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture.client, "large", NULL, &producer, NULL), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS * LARGE_EACH; count++) {
         CHECK_INT(pyr_producer_append(producer, count % LARGE_PARTITIONS, &record, NULL, NULL),
                   PYR_OK);
@@ -585,7 +588,7 @@ TEST(consumer, leaves_room_for_answers)
 
     pyr_consumer_options_init(&options);
     options.fetch_bytes = LARGE_FETCH_BYTES;
-    CHECK_INT(pyr_consumer_open(place.client, &options, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, &options, &consumer, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "large", PYR_PARTITION_ALL, 0, NULL), PYR_OK);
     for (int count = 0; count < LARGE_PARTITIONS; count++) {
         CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
@@ -593,54 +596,54 @@ TEST(consumer, leaves_room_for_answers)
     (void)usleep(1000000); /* Let the remaining fetch responses arrive. */
     for (int number = 0; number < PARTITIONS; number++) {
         const struct pyr_record small = {.value = "a", .value_bytes = 1};
-        CHECK_INT(pyr_producer_append(place.producer, number, &small, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append(fixture.producer, number, &small, NULL, NULL), PYR_OK);
     }
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    place_close(&place);
+    fixture_close(&fixture);
     free(value);
 }
 
 /* A failed conditional append of several records must not block concurrent or later appends of the
  * same producer. */
-TEST(condition, refusal_leaves_the_producer_as_it_was)
+TEST(condition, failure_does_not_block_producer)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_receipt receipt;
     const struct pyr_record records[3] = {{.key = "a", .key_bytes = 1}};
     struct pyr_append append = {.records = records, .record_count = 3, .expected_end = 0};
-    place_open(&place, 3);
-    CHECK_INT(pyr_producer_append_if(place.producer, &append, &receipt, NULL), PYR_OK);
+    fixture_open(&fixture, 3);
+    CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, NULL), PYR_OK);
 
     for (int turn = 0; turn < 3; turn++) {
         append.expected_end = 0;
-        CHECK_INT(pyr_producer_start(place.producer, 0, records, NULL, NULL, NULL), PYR_OK);
-        CHECK_INT(pyr_producer_append_if(place.producer, &append, NULL, NULL), PYR_ERR_CONDITION);
-        CHECK_INT(pyr_producer_append(place.producer, 0, records, &receipt, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_start(fixture.producer, 0, records, NULL, NULL, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, NULL, NULL), PYR_ERR_CONDITION);
+        CHECK_INT(pyr_producer_append(fixture.producer, 0, records, &receipt, NULL), PYR_OK);
         append.expected_end = receipt.offset_end;
-        CHECK_INT(pyr_producer_append_if(place.producer, &append, &receipt, NULL), PYR_OK);
+        CHECK_INT(pyr_producer_append_if(fixture.producer, &append, &receipt, NULL), PYR_OK);
         CHECK_INT(receipt.offset_end - receipt.offset, 3);
     }
 
     /* The failures were already reported, so flush succeeds. */
-    CHECK_INT(pyr_producer_flush(place.producer, NULL), PYR_OK);
-    place_close(&place);
+    CHECK_INT(pyr_producer_flush(fixture.producer, NULL), PYR_OK);
+    fixture_close(&fixture);
 }
 
 /* After a new writer fences the partition, the old one can neither write nor fence it back. */
 TEST(condition, old_token_is_refused)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_producer *writers[2];
     struct pyr_producer_options options;
     struct pyr_error error;
     const struct pyr_record record = {.key = "a", .key_bytes = 1};
-    place_open(&place, 3);
+    fixture_open(&fixture, 3);
     pyr_producer_options_init(&options);
     for (int index = 0; index < 2; index++) {
         options.token = 7 + index;
-        CHECK_INT(pyr_producer_open(place.client, "orders", &options, &writers[index], NULL),
+        CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &writers[index], NULL),
                   PYR_OK);
         CHECK_INT(pyr_producer_fence(writers[index], 1, &error), PYR_OK);
     }
@@ -652,17 +655,17 @@ TEST(condition, old_token_is_refused)
 
     pyr_producer_close(writers[0]);
     pyr_producer_close(writers[1]);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Append @count records using a producer with @options, and fill in @receipts. */
-static void append_with(struct site *place,
+static void append_with(struct fixture *fixture,
                         const struct pyr_producer_options *options,
                         struct pyr_receipt *receipts,
                         size_t count)
 {
     struct pyr_producer *producer = NULL;
-    CHECK_INT(pyr_producer_open(place->client, "orders", options, &producer, NULL), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture->client, "orders", options, &producer, NULL), PYR_OK);
     for (size_t index = 0; index < count; index++) {
         const struct pyr_record record = {.timestamp_ms = 1000 * (1 + (int64_t)index),
                                           .key = "key",
@@ -683,58 +686,58 @@ static uint32_t last_partition(void *ctx, const struct pyr_record *record, uint3
 }
 
 /* Records with the same key go to one partition, unless another partitioner is selected. */
-TEST(producer, chooses_partitions_as_it_is_told)
+TEST(producer, uses_selected_partitioner)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_producer_options options;
     struct pyr_receipt by_key[PARTITIONS];
     struct pyr_receipt in_turn[PARTITIONS];
     struct pyr_receipt own[PARTITIONS];
-    place_open(&place, 1);
+    fixture_open(&fixture, 1);
     pyr_producer_options_init(&options);
 
-    append_with(&place, &options, by_key, PARTITIONS);
-    options.partitioner = PYR_PARTITIONER_TURN;
-    append_with(&place, &options, in_turn, PARTITIONS);
+    append_with(&fixture, &options, by_key, PARTITIONS);
+    options.partitioner = PYR_PARTITIONER_ROUND_ROBIN;
+    append_with(&fixture, &options, in_turn, PARTITIONS);
     options.partition_of = last_partition;
-    append_with(&place, &options, own, PARTITIONS);
+    append_with(&fixture, &options, own, PARTITIONS);
 
     for (uint32_t index = 0; index < PARTITIONS; index++) {
         CHECK_INT(by_key[index].partition, partitioner_partition(bytes_of_text("key"), PARTITIONS));
         CHECK_INT(in_turn[index].partition, (in_turn[0].partition + index) % PARTITIONS);
         CHECK_INT(own[index].partition, PARTITIONS - 1);
     }
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A receipt reports only the replicas that its acks setting waited for. The records can then be
  * read by timestamp at every read level. */
-TEST(producer, waits_for_what_its_acks_say)
+TEST(producer, honors_acks_setting)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_producer_options options;
     struct pyr_receipt receipts[PYR_ACKS_NONE + 1][2];
-    place_open(&place, 3);
+    fixture_open(&fixture, 3);
     pyr_producer_options_init(&options);
     options.partition_of = last_partition;
 
     for (int acks = PYR_ACKS_ALL; acks <= PYR_ACKS_NONE; acks++) {
         options.acks = (enum pyr_acks)acks;
         options.is_idempotent = acks == PYR_ACKS_ALL;
-        append_with(&place, &options, receipts[acks], 2);
+        append_with(&fixture, &options, receipts[acks], 2);
     }
 
-    CHECK(receipts[PYR_ACKS_ALL][1].copies_durable >= 2);
-    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_memory, 1);
-    CHECK_INT(receipts[PYR_ACKS_LEADER][1].copies_durable, 0);
-    CHECK_INT(receipts[PYR_ACKS_NONE][1].copies_memory, 0);
+    CHECK(receipts[PYR_ACKS_ALL][1].replicas_durable >= 2);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].replicas_in_memory, 1);
+    CHECK_INT(receipts[PYR_ACKS_LEADER][1].replicas_durable, 0);
+    CHECK_INT(receipts[PYR_ACKS_NONE][1].replicas_in_memory, 0);
     for (int level = PYR_LEVEL_LEADER; level <= PYR_LEVEL_QUORUM; level++) {
         struct pyr_consumer_options wanted;
         struct pyr_consumer *consumer = NULL;
         struct pyr_batch batch = {0};
         pyr_consumer_options_init(&wanted);
         wanted.level = (enum pyr_level)level;
-        CHECK_INT(pyr_consumer_open(place.client, &wanted, &consumer, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_open(fixture.client, &wanted, &consumer, NULL), PYR_OK);
         CHECK_INT(pyr_consumer_assign_time(consumer, "orders", PARTITIONS - 1, 1500, NULL), PYR_OK);
         for (size_t count = 0; count < 5; count += batch.record_count) {
             CHECK_INT(pyr_consumer_poll(consumer, 30000, &batch, NULL), PYR_OK);
@@ -742,7 +745,7 @@ TEST(producer, waits_for_what_its_acks_say)
         }
         pyr_consumer_close(consumer);
     }
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Run the documented consumer loop and return the number of records that it read. */
@@ -760,33 +763,33 @@ static size_t read_to_end(struct pyr_consumer *consumer)
 /* is_end must wait for the last partition, both for assigned partitions and in a group. */
 TEST(consumer, is_end_covers_all_partitions)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
     struct pyr_consumer *consumer;
-    place_open(&place, 1);
-    append(&place);
+    fixture_open(&fixture, 1);
+    append(&fixture);
 
-    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", PYR_PARTITION_ALL, PYR_READ_FIRST, NULL),
               PYR_OK);
     CHECK_INT(read_to_end(consumer), RECORDS);
-    reader_open(&reader, &place);
+    reader_open(&reader, &fixture);
     CHECK_INT(read_to_end(reader.consumer), RECORDS);
 
     pyr_consumer_close(reader.consumer);
     pyr_consumer_close(consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* Pausing the only partition that still has records must not make the loop wait forever. */
 TEST(consumer, is_end_ignores_paused_partitions)
 {
-    struct site place;
+    struct fixture fixture;
     struct pyr_consumer *consumer;
     struct pyr_batch batch;
-    place_open(&place, 1);
-    append(&place);
-    CHECK_INT(pyr_consumer_open(place.client, NULL, &consumer, NULL), PYR_OK);
+    fixture_open(&fixture, 1);
+    append(&fixture);
+    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, PYR_READ_END, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 1, PYR_READ_END, NULL), PYR_OK);
     CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
@@ -796,18 +799,18 @@ TEST(consumer, is_end_ignores_paused_partitions)
     CHECK_INT(read_to_end(consumer), 0);
 
     pyr_consumer_close(consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* The next member resumes at the chosen offset, not at the previous member's read position. */
 TEST(group, commits_a_chosen_offset)
 {
-    struct site place;
+    struct fixture fixture;
     struct reader reader;
-    place_open(&place, 1);
-    append(&place);
-    place.is_manual = true;
-    reader_open(&reader, &place);
+    fixture_open(&fixture, 1);
+    append(&fixture);
+    fixture.is_manual = true;
+    reader_open(&reader, &fixture);
     struct pyr_consumer *consumer = reader.consumer;
     CHECK_INT(read_to_end(consumer), RECORDS);
 
@@ -819,7 +822,7 @@ TEST(group, commits_a_chosen_offset)
     pyr_consumer_close(consumer);
 
     struct pyr_group *group;
-    CHECK_INT(pyr_group_read(place.client, "billing", &group, NULL), PYR_OK);
+    CHECK_INT(pyr_group_read(fixture.client, "billing", &group, NULL), PYR_OK);
     CHECK(group->partition_count > 0);
     for (size_t index = 0; index < group->partition_count; index++) {
         CHECK_INT(group->partitions[index].offset,
@@ -827,10 +830,10 @@ TEST(group, commits_a_chosen_offset)
     }
     pyr_group_free(group);
 
-    place.is_manual = false;
-    reader_open(&reader, &place);
+    fixture.is_manual = false;
+    reader_open(&reader, &fixture);
     CHECK_INT(read_to_end(reader.consumer), RECORDS - 6); /* Offset 0 is a control record. */
     CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, NULL), PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
-    place_close(&place);
+    fixture_close(&fixture);
 }

@@ -118,7 +118,7 @@ def is_known_by_name(cluster):
     return lambda: typed(cluster, "cluster", "status")["nodes"][0]["address"].startswith("localhost")
 
 
-@key("network.carrier", "socket")
+@key("network.backend", "socket")
 def has_no_nng(cluster):
     tasks = Path(f"/proc/{begin(cluster).process.pid}/task")
     return lambda: not any("nng" in path.read_text() for path in tasks.glob("*/comm"))
@@ -142,7 +142,7 @@ key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
 for refused, to in (("storage.segment_config.use_mmap", True), ("storage.segment_config.sync_on_write", True),
-                    ("topics.defaults.hand_over_at_once", True), ("topics.defaults.compression", "lz4")):
+                    ("topics.defaults.write_through", True), ("topics.defaults.compression", "lz4")):
     key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: a node "))
 
 
@@ -202,7 +202,7 @@ def repairs_unread_data(cluster):
 
 # -- Replication --
 
-key("replication.quorum.replication_factor", 1, nodes=2)(lambda cluster: begin(cluster) and (lambda: append(cluster)["copies_memory"] == 1))
+key("replication.quorum.replication_factor", 1, nodes=2)(lambda cluster: begin(cluster) and (lambda: append(cluster)["replicas_in_memory"] == 1))
 key("replication.quorum.unclean_election", True, nodes=3,
     beside={"replication.quorum.replication_factor": 3, "replication.quorum.write_quorum": 1, "replication.quorum.read_quorum": 1})(says("node_started"))
 
@@ -250,7 +250,7 @@ def replaces(cluster):
 @key("topics.defaults.sync", "batch")
 def acks_before_fsync(cluster):
     begin(cluster)
-    return lambda: append(cluster)["copies_durable"] == 0
+    return lambda: append(cluster)["replicas_durable"] == 0
 
 
 @key("topics.defaults.sync_interval_ms", 20, beside={"topics.defaults.sync": "batch", "topics.defaults.sync_interval_ms": 1})

@@ -22,9 +22,9 @@ enum { PARTITIONS = 4, MEMBERS = 3, STEPS_MAX = 6000, STEP_MS = 100 };
 
 /* -- Fixture -- */
 
-struct place {
+struct fixture {
     struct io *io;
-    struct ensemble *ensemble;
+    struct dev_cluster *dev_cluster;
     struct client *client;
 };
 
@@ -35,7 +35,7 @@ struct reader {
     uint8_t owned; /* Bitmask of the assigned partitions. */
     bool was_lost;
     int64_t offsets[PARTITIONS]; /* Committed offsets received with the assignment. */
-    int32_t turns;               /* Number of assignments received. */
+    int32_t assignment_count;    /* Number of assignments received. */
 };
 
 static void failed(void *ctx)
@@ -47,47 +47,48 @@ static void failed(void *ctx)
 
 static void topic_create(struct client *client, const char *name)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.request = {{1}},
                                                        .name = bytes_of_text(name),
                                                        .partition_count = PARTITIONS,
                                                        .timeout_ms = 8000}};
     struct pyr_error error;
-    CHECK_INT(client_ask(client, &call, &message, NULL, &error), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, NULL, &error), PYR_OK);
     client_call_release(client, &call);
 }
 
-static void place_open(struct place *place)
+static void fixture_open(struct fixture *fixture)
 {
     static const char *const assignments[] = {"storage.shards=2", "storage.wal.file_bytes=1MiB",
                                               "storage.wal.files_max=2", "log.file=/dev/null"};
-    const struct ensemble_options options = {.folder = case_folder(),
-                                             .nodes = 3,
-                                             .assignments = assignments,
-                                             .assignment_count = 4,
-                                             .failed = failed};
+    const struct dev_cluster_options options = {.dir = case_dir(),
+                                                .nodes = 3,
+                                                .assignments = assignments,
+                                                .assignment_count = 4,
+                                                .failed = failed};
     struct pyr_error error = {0};
     struct io_options io = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&io, &place->io, NULL), PYR_OK);
-    if (ensemble_start(&options, &place->ensemble, &error) != PYR_OK) {
+    CHECK_INT(io_create(&io, &fixture->io, NULL), PYR_OK);
+    if (dev_cluster_start(&options, &fixture->dev_cluster, &error) != PYR_OK) {
         print_message("# %s\n", error.message);
     }
     CHECK_INT(error.code, PYR_OK);
-    const struct client_options client = {.io = place->io,
-                                          .addresses = ensemble_client_address(place->ensemble, 0)};
-    CHECK_INT(client_open(&client, &place->client, &error), PYR_OK);
-    topic_create(place->client, "orders");
+    const struct client_options client = {.io = fixture->io,
+                                          .addresses =
+                                              dev_cluster_client_address(fixture->dev_cluster, 0)};
+    CHECK_INT(client_open(&client, &fixture->client, &error), PYR_OK);
+    topic_create(fixture->client, "orders");
 }
 
-static void place_close(struct place *place)
+static void fixture_close(struct fixture *fixture)
 {
-    client_close(place->client);
-    CHECK(ensemble_stop(place->ensemble));
-    io_destroy(place->io);
+    client_close(fixture->client);
+    CHECK(dev_cluster_stop(fixture->dev_cluster));
+    io_destroy(fixture->io);
 }
 
-static void given(void *ctx, const struct client_share *shares, uint32_t count)
+static void given(void *ctx, const struct client_assignment *shares, uint32_t count)
 {
     struct reader *reader = ctx;
     CHECK_INT(reader->owned, 0); /* CLG-1 */
@@ -96,10 +97,10 @@ static void given(void *ctx, const struct client_share *shares, uint32_t count)
         reader->owned |= (uint8_t)(1U << shares[index].number);
         reader->offsets[shares[index].number] = shares[index].offset;
     }
-    reader->turns++;
+    reader->assignment_count++;
 }
 
-static void taken(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost)
+static void taken(void *ctx, const struct client_assignment *shares, uint32_t count, bool is_lost)
 {
     struct reader *reader = ctx;
     for (uint32_t index = 0; index < count; index++) {
@@ -111,7 +112,7 @@ static void taken(void *ctx, const struct client_share *shares, uint32_t count, 
 }
 
 static void reader_open(struct reader *reader,
-                        struct place *place,
+                        struct fixture *fixture,
                         enum client_assignor assignor,
                         const char *instance)
 {
@@ -125,11 +126,11 @@ static void reader_open(struct reader *reader,
                                                  .assignor = assignor,
                                                  .session_ms = session_ms,
                                                  .rebalance_ms = session_ms,
-                                                 .given = given,
-                                                 .taken = taken,
+                                                 .on_assigned = given,
+                                                 .on_revoked = taken,
                                                  .ctx = reader};
     struct pyr_error error = {0};
-    enum pyr_err err = client_group_open(place->client, &options, &reader->group, &error);
+    enum pyr_err err = client_group_open(fixture->client, &options, &reader->group, &error);
     if (err != PYR_OK) {
         print_message("# %s\n", error.message);
     }
@@ -171,11 +172,11 @@ static void settle(struct reader *readers, uint32_t count)
 /* Commit @offset for all partitions of @reader. */
 static enum pyr_err commit_all(struct reader *reader, int64_t offset)
 {
-    struct client_progress rows[PARTITIONS];
+    struct client_commit_offset rows[PARTITIONS];
     uint32_t count = 0;
-    const struct client_share *shares = client_group_shares(reader->group, &count);
+    const struct client_assignment *shares = client_group_assignments(reader->group, &count);
     for (uint32_t index = 0; index < count; index++) {
-        rows[index] = (struct client_progress){.share = &shares[index], .offset = offset};
+        rows[index] = (struct client_commit_offset){.assignment = &shares[index], .offset = offset};
     }
     return client_group_commit(reader->group, rows, count, 0, NULL);
 }
@@ -192,8 +193,9 @@ static void commit_twice(struct reader *reader, int64_t offset)
     uint32_t count = 0;
     sem_t done;
     CHECK_INT(sem_init(&done, 0, 0), 0);
-    const struct client_progress row = {.share = client_group_shares(reader->group, &count),
-                                        .offset = offset};
+    const struct client_commit_offset row = {.assignment =
+                                                 client_group_assignments(reader->group, &count),
+                                             .offset = offset};
     struct client_commit commit = {.done = committed, .ctx = &done};
     CHECK(count > 0);
     CHECK_INT(client_group_commit_start(reader->group, &row, 1, &commit, NULL), PYR_OK);
@@ -204,39 +206,39 @@ static void commit_twice(struct reader *reader, int64_t offset)
 }
 
 /* Move the group coordinator by transferring leadership of its partition to each node in turn. */
-static void coordinator_move(struct place *place)
+static void coordinator_move(struct fixture *fixture)
 {
-    struct client_group_home home;
-    CHECK_INT(client_group_find(place->client, "billing", false, 0, &home, NULL), PYR_OK);
+    struct client_coordinator home;
+    CHECK_INT(client_find_coordinator(fixture->client, "billing", false, 0, &home, NULL), PYR_OK);
     for (int32_t node = 1; node <= 3; node++) {
         struct client_call call = {.target = CLIENT_LEADER,
                                    .partition = home.partition,
-                                   .is_safe = true};
+                                   .is_idempotent = true};
         struct wire_message message = {.kind = WIRE_LEADER_MOVE,
                                        .as.leader_move = {.log = home.log, .node = {node}}};
-        CHECK_INT(client_ask(place->client, &call, &message, NULL, NULL), PYR_OK);
-        client_call_release(place->client, &call);
+        CHECK_INT(client_call_sync(fixture->client, &call, &message, NULL, NULL), PYR_OK);
+        client_call_release(fixture->client, &call);
         (void)usleep(300000); /* Let the transfer finish before requesting the next one. */
     }
-    client_topic_close(place->client, home.topic);
+    client_topic_close(fixture->client, home.topic);
 }
 
 /* -- Cases -- */
 
 /* Partitions are reassigned with their committed offsets as members join and leave. Moving the
  * coordinator causes no rebalance. */
-TEST(client_group, shares_out_and_goes_on)
+TEST(client_group, rebalances_and_survives_coordinator_move)
 {
-    struct place place;
+    struct fixture fixture;
     struct reader readers[MEMBERS] = {0};
-    place_open(&place);
-    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_STICKY, NULL);
+    fixture_open(&fixture);
+    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_STICKY, NULL);
     settle(readers, 1);
     CHECK_INT(readers[0].offsets[0], -1);
     commit_twice(&readers[0], 6);
 
-    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_STICKY, NULL);
-    reader_open(&readers[2], &place, CLIENT_ASSIGNOR_RANGE, NULL);
+    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_STICKY, NULL);
+    reader_open(&readers[2], &fixture, CLIENT_ASSIGNOR_RANGE, NULL);
     settle(readers, MEMBERS);
     for (uint32_t number = 0; number < PARTITIONS; number++) {
         uint32_t owner = 0;
@@ -246,10 +248,10 @@ TEST(client_group, shares_out_and_goes_on)
         CHECK_INT(readers[owner].offsets[number], 7);
     }
 
-    int32_t turns = readers[0].turns;
-    coordinator_move(&place);
+    int32_t assignment_count = readers[0].assignment_count;
+    coordinator_move(&fixture);
     settle(readers, MEMBERS);
-    CHECK_INT(readers[0].turns, turns); /* No rebalance happened. */
+    CHECK_INT(readers[0].assignment_count, assignment_count); /* No rebalance happened. */
     CHECK_INT(commit_all(&readers[1], 9), PYR_OK);
 
     client_group_close(readers[0].group);
@@ -258,18 +260,18 @@ TEST(client_group, shares_out_and_goes_on)
     settle(readers + 1, 2);
     client_group_close(readers[1].group);
     client_group_close(readers[2].group);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A member that stalls past its session timeout loses its partitions and is notified. Its later
  * commits are rejected. */
-TEST(client_group, takes_partitions_from_who_hangs)
+TEST(client_group, evicts_stalled_member)
 {
-    struct place place;
+    struct fixture fixture;
     struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {.session_ms = SESSION_MS_SHORT}};
-    place_open(&place);
-    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
-    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
+    fixture_open(&fixture);
+    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
+    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
     settle(readers, 2);
     CHECK(readers[0].owned != 0);
 
@@ -281,29 +283,29 @@ TEST(client_group, takes_partitions_from_who_hangs)
 
     client_group_close(readers[0].group);
     client_group_close(readers[1].group);
-    place_close(&place);
+    fixture_close(&fixture);
 }
 
 /* A static member (one with an instance id) keeps its partitions across a restart, without a
  * rebalance. If two processes use the same id, the older one is fenced. */
-TEST(client_group, keeps_the_place_of_an_instance)
+TEST(client_group, static_member_keeps_its_assignment)
 {
-    struct place place;
+    struct fixture fixture;
     struct reader readers[MEMBERS] = {0};
-    place_open(&place);
-    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_RANGE, "first");
-    reader_open(&readers[1], &place, CLIENT_ASSIGNOR_RANGE, NULL);
+    fixture_open(&fixture);
+    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_RANGE, NULL);
     settle(readers, 2);
     uint8_t owned = readers[0].owned;
-    int32_t turns = readers[1].turns;
+    int32_t assignment_count = readers[1].assignment_count;
 
     client_group_close(readers[0].group);
-    reader_open(&readers[0], &place, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
     settle(readers, 2);
     CHECK_INT(readers[0].owned, owned);
-    CHECK_INT(readers[1].turns, turns);
+    CHECK_INT(readers[1].assignment_count, assignment_count);
 
-    reader_open(&readers[2], &place, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[2], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
     settle(readers + 1, 2);
     enum pyr_err err = PYR_OK;
     for (int32_t steps = 0; steps < STEPS_MAX && err != PYR_ERR_CONDITION; steps++) {
@@ -316,5 +318,5 @@ TEST(client_group, keeps_the_place_of_an_instance)
     for (uint32_t index = 0; index < MEMBERS; index++) {
         client_group_close(readers[index].group);
     }
-    place_close(&place);
+    fixture_close(&fixture);
 }

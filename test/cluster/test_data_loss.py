@@ -36,7 +36,7 @@ class Loss(unittest.TestCase):
     def create_relaxed_topic(self):
         self.succeed("topic", "create", "--sync=batch", "--sync-interval=20ms", "orders")
         harness.wait_for("a receipt from memory", lambda: json.loads(self.succeed(
-            "produce", "--json", "orders", lines="a\n").splitlines()[0])["copies_durable"] < 2, SECONDS_MAX)
+            "produce", "--json", "orders", lines="a\n").splitlines()[0])["replicas_durable"] < 2, SECONDS_MAX)
 
     def test_unsynced_acks(self):
         """loss: after all nodes crash with unsynced acknowledgements, replicas wait for the last node or a forced

@@ -90,15 +90,15 @@ class Diagnostics(unittest.TestCase):
         process = subprocess.run([harness.program(), "why", *words, "--json", self.server], capture_output=True,
                                  text=True, check=False, timeout=SECONDS_MAX)
         found = json.loads(process.stdout)
-        self.assertEqual(process.returncode, 0 if found["is_well"] else WRONG, process.stderr)
+        self.assertEqual(process.returncode, 0 if found["is_healthy"] else WRONG, process.stderr)
         return {one["kind"] for one in found["findings"]}, json.dumps(found["findings"])
 
     def wait_well(self):
-        def is_well():
+        def is_healthy():
             process = subprocess.run([harness.program(), "why", self.server], check=False, capture_output=True,
                                      timeout=SECONDS_MAX)
             return process.returncode == 0
-        harness.wait_for("a cluster that is well", is_well)
+        harness.wait_for("a cluster that is well", is_healthy)
 
     def test_shell(self):
         """diagnostics: the shell completes topic names, and produce prints a receipt on Ctrl-C"""
@@ -129,7 +129,7 @@ class Diagnostics(unittest.TestCase):
 
         self.cluster.kill(1)
         kinds, text = self.findings("orders")
-        self.assertIn("node_silent", kinds)
+        self.assertIn("node_down", kinds)
         self.assertIn("Node 1 (", text)
         self.assertIn("its process is not running", text)
         self.run_one("cluster", "check", "1")
@@ -168,7 +168,7 @@ class Diagnostics(unittest.TestCase):
         """diagnostics: a broken link is reported once, with both nodes"""
         self.wait_well()
         self.cluster.network.between([1], [2], "cut")
-        harness.wait_for("nodes that do not hear each other", lambda: "node_unheard" in self.findings()[0])
+        harness.wait_for("nodes that do not hear each other", lambda: "peer_unreachable" in self.findings()[0])
         self.assertEqual(self.findings()[1].count("Nodes 1 and 2 cannot reach each other"), 1)
         self.cluster.network.heal()
         self.wait_well()
@@ -188,7 +188,7 @@ class Diagnostics(unittest.TestCase):
 
         kinds, text = self.findings("late")
 
-        self.assertEqual(kinds, {"copy_missing"})
+        self.assertEqual(kinds, {"replica_missing"})
         self.assertIn("Node 3 is missing its replica of late-0.", text)
         shown = subprocess.run([harness.program(), "cluster", "status", self.server], capture_output=True, text=True,
                                check=False, timeout=SECONDS_MAX).stdout

@@ -163,7 +163,7 @@ class Disk(unittest.TestCase):
 
         self.assertNotIn("PYR_OK", self.append_results(number, row["log"]))  # NOD-7
         findings = json.loads(self.run_one("why", "--json", "orders").stdout)["findings"]
-        self.assertIn("copy_unconfirmed", [finding["kind"] for finding in findings])
+        self.assertIn("replica_unconfirmed", [finding["kind"] for finding in findings])
         self.check_rounds(2, "--level=local", "--follow", f"--count={2 * RECORDS}")
         self.cluster.launch(others[0])
         self.produce(2 * RECORDS)

@@ -75,7 +75,7 @@ class Failover(unittest.TestCase):
         self.assertEqual(self.run_one("consume", "orders").split(), values)
         offsets = [offset for one in receipts for offset in range(one["offset"], one["offset_end"])]
         self.assertEqual([record["offset"] for record in followed], offsets)
-        self.assertTrue(all(one["copies_durable"] >= 2 for one in receipts))
+        self.assertTrue(all(one["replicas_durable"] >= 2 for one in receipts))
 
     def test_removed(self):
         """failover: a producer survives the decommissioning and shutdown of the leader's node"""

@@ -43,7 +43,7 @@ class Handshake(unittest.TestCase):
         """nodes: a client with no common protocol version gets PYR_ERR_VERSION"""
         with self.cluster.connect(1) as client:
             client.version = 1
-            response, _ = client.ask("CLIENT_HELLO", version_least=99, version_most=100, client="from the future")
+            response, _ = client.ask("CLIENT_HELLO", version_min=99, version_max=100, client="from the future")
         self.assertEqual(wire.TABLES.errors[response["error"]], "PYR_ERR_VERSION")
 
 

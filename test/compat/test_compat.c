@@ -24,7 +24,7 @@ enum {
     MORE = 50,
     KEYS = 10,
     VALUE_BYTES = 120,
-    PATH_ROOM = 512,
+    PATH_CAPACITY = 512,
 };
 
 /* -- Records -- */
@@ -58,7 +58,7 @@ static struct pyr_log *log_open(struct pyr_store *store, int log)
     return opened;
 }
 
-static struct pyr_store *store_open(const char *folder)
+static struct pyr_store *store_open(const char *dir)
 {
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
@@ -67,7 +67,7 @@ static struct pyr_store *store_open(const char *folder)
     options.wal_file_bytes = 64 << 10;
     options.wal_files_max = 4;
     options.max_buffer_time_ms = 20;
-    if (pyr_store_open(folder, &options, &store, &error) != PYR_OK) {
+    if (pyr_store_open(dir, &options, &store, &error) != PYR_OK) {
         (void)printf("# %s\n", error.message);
     }
     assert_non_null(store);
@@ -124,10 +124,10 @@ static void records_check(struct pyr_log *log, int index, int64_t end)
 
 /* Write half of the records and close cleanly, which leaves a checkpoint. Then reopen, wait for
  * compaction, and write the rest. */
-static void folder_make(const char *folder, bool is_killed)
+static void dir_make(const char *dir, bool is_killed)
 {
     for (int half = 0; half < 2; half++) {
-        struct pyr_store *store = store_open(folder);
+        struct pyr_store *store = store_open(dir);
         struct pyr_log *logs[2] = {log_open(store, 0), log_open(store, 1)};
         (void)sleep(half == 0 ? 0 : 3);
         for (int index = 0; index < 2; index++) {
@@ -148,13 +148,13 @@ __attribute__((constructor)) static void make_if_asked(int argc, char **argv)
     if (argc != 3 || strcmp(argv[1], "--make") != 0) {
         return;
     }
-    char path[PATH_ROOM];
+    char path[PATH_CAPACITY];
     (void)mkdir(argv[2], 0755);
     for (int is_killed = 0; is_killed < 2; is_killed++) {
         (void)snprintf(path, sizeof path, "%s/%s", argv[2], is_killed ? "killed" : "closed");
         pid_t child = fork();
         if (child == 0) {
-            folder_make(path, is_killed);
+            dir_make(path, is_killed);
             _exit(0);
         }
         int status = 0;
@@ -168,16 +168,16 @@ __attribute__((constructor)) static void make_if_asked(int argc, char **argv)
 
 /* -- Verifying an archive -- */
 
-/* Open the store at @path after @life earlier runs. Verify it, append to it, and verify it
+/* Open the store at @path after @run_count earlier runs. Verify it, append to it, and verify it
  * again. */
-static void archive_live(const char *path, int64_t life)
+static void verify_and_extend(const char *path, int64_t run_count)
 {
     struct pyr_store *store = store_open(path);
     for (int index = 0; index < 2; index++) {
         struct pyr_log *log = log_open(store, index);
-        records_check(log, index, RECORDS + life * MORE);
-        records_append(log, index, RECORDS + life * MORE, MORE);
-        records_check(log, index, RECORDS + (life + 1) * MORE);
+        records_check(log, index, RECORDS + run_count * MORE);
+        records_append(log, index, RECORDS + run_count * MORE, MORE);
+        records_check(log, index, RECORDS + (run_count + 1) * MORE);
         pyr_log_close(log);
     }
     pyr_store_close(store);
@@ -187,22 +187,21 @@ static void archive_live(const char *path, int64_t life)
 static void archive_check(const char *archive)
 {
     static const char *const names[] = {"closed", "killed"};
-    const char *folder = case_folder();
-    char command[2 * PATH_ROOM];
-    (void)snprintf(command, sizeof command, "tar -C '%s' -xzf '%s/%s'", folder, COMPAT_DIR,
-                   archive);
+    const char *dir = case_dir();
+    char command[2 * PATH_CAPACITY];
+    (void)snprintf(command, sizeof command, "tar -C '%s' -xzf '%s/%s'", dir, COMPAT_DIR, archive);
     assert_int_equal(system(command), 0);
     for (int which = 0; which < 2; which++) {
-        char path[PATH_ROOM];
-        (void)snprintf(path, sizeof path, "%s/%s", folder, names[which]);
-        for (int64_t life = 0; life < 3; life++) {
-            archive_live(path, life);
+        char path[PATH_CAPACITY];
+        (void)snprintf(path, sizeof path, "%s/%s", dir, names[which]);
+        for (int64_t run_count = 0; run_count < 3; run_count++) {
+            verify_and_extend(path, run_count);
         }
     }
 }
 
 /* Data in the first on-disk format must stay readable forever. */
-TEST(compat, opens_verifies_and_extends_what_the_foundation_wrote)
+TEST(compat, reads_and_extends_first_format)
 {
     archive_check("foundation.tar.gz");
 }

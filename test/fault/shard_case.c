@@ -22,10 +22,10 @@ enum {
     VALUE_BYTES_MAX_SMALL = 48,
     SMALL_FACTOR = 16,      /* Divides the segment size if is_small is set. */
     SMALL_FACTOR_KEYED = 4, /* The same for the compacted log, which needs fewer segments. */
-    BATCH_ROOM = 64 << 10,
+    BATCH_CAPACITY = 64 << 10,
     READ_BYTES = 64 << 10,
     KEYS = 24,
-    TURNS_MAX = 10000,
+    TICKS_MAX = 10000,
     SALT_SHIFT = 8,
     CACHE_BYTES = 256 << 10,
     BUFFER_NS = 5000000,
@@ -61,9 +61,9 @@ static bool is_keyed(size_t index)
     return rows[index].options.is_compacted;
 }
 
-static size_t value_bytes(const struct shard_life *life, size_t index, uint64_t number)
+static size_t value_bytes(const struct shard_fixture *fixture, size_t index, uint64_t number)
 {
-    size_t bytes_max = life->is_small ? VALUE_BYTES_MAX_SMALL : VALUE_BYTES_MAX;
+    size_t bytes_max = fixture->is_small ? VALUE_BYTES_MAX_SMALL : VALUE_BYTES_MAX;
     return 16 + (size_t)(number * 2654435761u + index * 977) % (bytes_max - 16);
 }
 
@@ -88,7 +88,7 @@ static bool is_tombstone(size_t index, uint64_t number)
 }
 
 /* Build record @number in the caller's buffers @key (one byte) and @value. */
-static struct record record_make(const struct shard_life *life,
+static struct record record_make(const struct shard_fixture *fixture,
                                  size_t index,
                                  uint64_t number,
                                  uint64_t salt,
@@ -101,22 +101,22 @@ static struct record record_make(const struct shard_life *life,
         record.key = (struct bytes){key, 1};
     }
     if (!is_tombstone(index, number)) {
-        size_t count = value_bytes(life, index, number);
+        size_t count = value_bytes(fixture, index, number);
         value_fill(index, number, salt, value, count);
         record.value = (struct bytes){value, count};
     }
     return record;
 }
 
-static bool record_is_right(const struct shard_life *life,
+static bool record_is_right(const struct shard_fixture *fixture,
                             size_t index,
                             const struct record_view *view)
 {
     uint64_t number = (uint64_t)view->offset;
-    uint64_t salt = view->offset < life->ends[index] ? life->salt_before : life->salt;
+    uint64_t salt = view->offset < fixture->ends[index] ? fixture->salt_before : fixture->salt;
     uint8_t key;
     uint8_t value[VALUE_BYTES_MAX];
-    struct record record = record_make(life, index, number, salt, &key, value);
+    struct record record = record_make(fixture, index, number, salt, &key, value);
     return view->timestamp == record.timestamp && bytes_equal(view->key, record.key) &&
            record_is_null(view->value) == record_is_null(record.value) &&
            bytes_equal(view->value, record.value);
@@ -124,212 +124,214 @@ static bool record_is_right(const struct shard_life *life,
 
 /* -- Opening and closing -- */
 
-enum pyr_err shard_case_begin(struct shard_life *life, struct sim_disk *disk, uint64_t seed)
+enum pyr_err shard_case_begin(struct shard_fixture *fixture, struct sim_disk *disk, uint64_t seed)
 {
-    shard_case_init(life, disk, seed);
-    return shard_case_open(life);
+    shard_case_init(fixture, disk, seed);
+    return shard_case_open(fixture);
 }
 
-void shard_case_init(struct shard_life *life, struct sim_disk *disk, uint64_t seed)
+void shard_case_init(struct shard_fixture *fixture, struct sim_disk *disk, uint64_t seed)
 {
-    *life = (struct shard_life){.disk = disk, .salt = 1, .salt_before = 1, .mask = UINT32_MAX};
-    life->sim = sim_create(&(struct sim_options){.disk = disk, .seed = seed});
-    life->io = sim_io(life->sim);
+    *fixture =
+        (struct shard_fixture){.disk = disk, .salt = 1, .salt_before = 1, .mask = UINT32_MAX};
+    fixture->sim = sim_create(&(struct sim_options){.disk = disk, .seed = seed});
+    fixture->io = sim_io(fixture->sim);
 }
 
-bool shard_case_has(const struct shard_life *life, size_t index)
+bool shard_case_has(const struct shard_fixture *fixture, size_t index)
 {
-    return (life->mask >> index & 1) != 0;
+    return (fixture->mask >> index & 1) != 0;
 }
 
 /* Open log @index, waiting while the shard is busy. */
-static enum pyr_err open_log(struct shard_life *life, size_t index)
+static enum pyr_err open_log(struct shard_fixture *fixture, size_t index)
 {
     struct partition_options log_options = rows[index].options;
-    log_options.use_mmap = life->use_mmap;
-    if (life->is_small) {
+    log_options.use_mmap = fixture->use_mmap;
+    if (fixture->is_small) {
         log_options.segment_bytes /= is_keyed(index) ? SMALL_FACTOR_KEYED : SMALL_FACTOR;
     }
     enum pyr_err err = PYR_ERR_BUSY;
     while (err == PYR_ERR_BUSY) {
-        uint32_t owner = folder_shard_of(shard_case_name(index), life->folder.shards);
-        err = shard_partition_open(life->shards[owner], shard_case_name(index), &log_options,
-                                   &life->logs[index], &life->error);
+        uint32_t owner = dir_shard_of(shard_case_name(index), fixture->dir.shards);
+        err = shard_partition_open(fixture->shards[owner], shard_case_name(index), &log_options,
+                                   &fixture->logs[index], &fixture->error);
         if (err == PYR_ERR_BUSY) {
-            shard_case_turn(life);
+            shard_case_tick(fixture);
         }
     }
-    life->ends[index] = err == PYR_OK ? life->logs[index]->offset_end : 0;
+    fixture->ends[index] = err == PYR_OK ? fixture->logs[index]->offset_end : 0;
     return err;
 }
 
 /* Change the number of shards if requested, and open them all. */
-static enum pyr_err open_shards(struct shard_life *life)
+static enum pyr_err open_shards(struct shard_fixture *fixture)
 {
     struct shard_options options = {
-        .folder = &life->folder,
-        .cache_bytes_max = life->cache_bytes_max > 0 ? life->cache_bytes_max : CACHE_BYTES,
-        .buffer_time_ns = life->buffer_time_ns > 0 ? life->buffer_time_ns : BUFFER_NS,
+        .dir = &fixture->dir,
+        .cache_bytes_max = fixture->cache_bytes_max > 0 ? fixture->cache_bytes_max : CACHE_BYTES,
+        .buffer_time_ns = fixture->buffer_time_ns > 0 ? fixture->buffer_time_ns : BUFFER_NS,
         .wal_file_bytes = 64 * UINT64_C(1024),
-        .wal_files_max = life->wal_files_max > 0 ? life->wal_files_max : WAL_FILES,
+        .wal_files_max = fixture->wal_files_max > 0 ? fixture->wal_files_max : WAL_FILES,
         .direct_batch_bytes = 600, /* Exercises both buffered and direct segment writes. */
         .direct_buffer_bytes = 2 * BLOCK_BYTES,
-        .scrub_bytes_per_s = life->scrub_bytes_per_s,
-        .scrub_interval_ns = life->scrub_interval_ns,
-        .delete_grace_ns = life->delete_grace_ns > 0 ? life->delete_grace_ns : HOUR_NS,
+        .scrub_bytes_per_s = fixture->scrub_bytes_per_s,
+        .scrub_interval_ns = fixture->scrub_interval_ns,
+        .delete_grace_ns = fixture->delete_grace_ns > 0 ? fixture->delete_grace_ns : HOUR_NS,
     };
-    life->report = (struct shard_report){.was_clean = true};
-    enum pyr_err err =
-        reshard_run(life->loop, &options, life->shards_wanted, &life->report, &life->error);
-    for (uint32_t index = 0; err == PYR_OK && index < life->folder.shards; index++) {
+    fixture->report = (struct shard_report){.was_clean = true};
+    enum pyr_err err = reshard_run(fixture->loop, &options, fixture->shards_wanted,
+                                   &fixture->report, &fixture->error);
+    for (uint32_t index = 0; err == PYR_OK && index < fixture->dir.shards; index++) {
         assert_true(index < SHARD_CASE_SHARDS_MAX);
         struct shard_report found;
         options.index = index;
-        err = shard_open(life->loop, &options, &life->shards[index], &found, &life->error);
+        err = shard_open(fixture->loop, &options, &fixture->shards[index], &found, &fixture->error);
         if (err == PYR_OK) {
-            shard_report_add(&life->report, &found);
+            shard_report_add(&fixture->report, &found);
         }
     }
-    life->shard = life->shards[0];
+    fixture->shard = fixture->shards[0];
     return err;
 }
 
-enum pyr_err shard_case_open(struct shard_life *life)
+enum pyr_err shard_case_open(struct shard_fixture *fixture)
 {
-    int error = io_loop_create(life->io, &(struct io_loop_options){.ops_max = 64}, &life->loop);
+    int error =
+        io_loop_create(fixture->io, &(struct io_loop_options){.ops_max = 64}, &fixture->loop);
     if (error != 0) {
-        return err_set_errno(&life->error, error, "create loop");
+        return err_set_errno(&fixture->error, error, "create loop");
     }
-    const struct folder_options folder_options = {.path = "/data", .shards = life->shards_wanted};
-    enum pyr_err err = folder_open(life->loop, &folder_options, &life->folder, &life->error);
+    const struct dir_options dir_options = {.path = "/data", .shards = fixture->shards_wanted};
+    enum pyr_err err = dir_open(fixture->loop, &dir_options, &fixture->dir, &fixture->error);
     if (err == PYR_OK) {
-        err = open_shards(life);
-    }
-    if (err == PYR_OK) {
-        err = folder_set_ready(&life->folder, &life->error);
+        err = open_shards(fixture);
     }
     if (err == PYR_OK) {
-        reshard_sweep(&life->folder);
+        err = dir_set_ready(&fixture->dir, &fixture->error);
+    }
+    if (err == PYR_OK) {
+        reshard_remove_old_wals(&fixture->dir);
     }
     for (size_t index = 0; err == PYR_OK && index < SHARD_CASE_LOGS; index++) {
-        if (shard_case_has(life, index)) {
-            err = open_log(life, index);
+        if (shard_case_has(fixture, index)) {
+            err = open_log(fixture, index);
         }
     }
     return err;
 }
 
-void shard_case_turn(struct shard_life *life)
+void shard_case_tick(struct shard_fixture *fixture)
 {
-    for (uint32_t index = 0; index < life->folder.shards; index++) {
-        shard_kick(life->shards[index]);
+    for (uint32_t index = 0; index < fixture->dir.shards; index++) {
+        shard_kick(fixture->shards[index]);
     }
-    io_loop_wait(life->loop, io_now_mono_ns(life->io) + 1000000);
-    (void)io_loop_dispatch(life->loop);
-    for (uint32_t index = 0; index < life->folder.shards; index++) {
-        shard_step(life->shards[index]);
+    io_loop_wait(fixture->loop, io_now_mono_ns(fixture->io) + 1000000);
+    (void)io_loop_dispatch(fixture->loop);
+    for (uint32_t index = 0; index < fixture->dir.shards; index++) {
+        shard_step(fixture->shards[index]);
     }
 }
 
-void shard_case_end(struct shard_life *life)
+void shard_case_end(struct shard_fixture *fixture)
 {
     for (size_t index = 0; index < SHARD_CASE_SHARDS_MAX; index++) {
-        shard_close(life->shards[index]);
+        shard_close(fixture->shards[index]);
     }
-    if (life->folder.lock) {
-        folder_close(&life->folder);
+    if (fixture->dir.lock) {
+        dir_close(&fixture->dir);
     }
-    io_loop_destroy(life->loop);
-    life->allocations_live = io_testing_allocations_live(life->io);
-    sim_destroy(life->sim);
-    life->sim = NULL;
+    io_loop_destroy(fixture->loop);
+    fixture->allocations_live = io_testing_allocations_live(fixture->io);
+    sim_destroy(fixture->sim);
+    fixture->sim = NULL;
 }
 
-void shard_case_abandon(struct shard_life *life)
+void shard_case_crash(struct shard_fixture *fixture)
 {
     const struct pyr_error crash = {.code = PYR_ERR_IO, .message = "crash"};
     for (size_t index = 0; index < SHARD_CASE_SHARDS_MAX; index++) {
-        if (life->shards[index]) {
-            shard_fail(life->shards[index], &crash);
+        if (fixture->shards[index]) {
+            shard_fail(fixture->shards[index], &crash);
         }
     }
-    shard_case_end(life);
+    shard_case_end(fixture);
 }
 
 /* -- Workload -- */
 
-/* Build a batch of the next @count records of log @index in @room, and append it. */
-static enum pyr_err append_batch(struct shard_life *life,
+/* Build a batch of the next @count records of log @index in @space, and append it. */
+static enum pyr_err append_batch(struct shard_fixture *fixture,
                                  size_t index,
                                  size_t count,
-                                 struct bytes_mut room)
+                                 struct bytes_mut space)
 {
-    struct partition *log = life->logs[index];
+    struct partition *log = fixture->logs[index];
     uint8_t key;
     uint8_t value[VALUE_BYTES_MAX];
     struct builder builder;
-    builder_init(&builder, room);
+    builder_init(&builder, space);
     for (size_t at = 0; at < count; at++) {
         uint64_t number = (uint64_t)log->offset_end + at;
-        struct record record = record_make(life, index, number, life->salt, &key, value);
+        struct record record = record_make(fixture, index, number, fixture->salt, &key, value);
         assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
     }
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     int64_t offset = 0;
-    enum pyr_err err = partition_append(log, bytes, 0, &offset, &life->error);
+    enum pyr_err err = partition_append(log, bytes, 0, &offset, &fixture->error);
     if (err != PYR_OK) {
         partition_unreserve(log);
     }
     return err;
 }
 
-enum pyr_err shard_case_append(struct shard_life *life, size_t index, size_t count)
+enum pyr_err shard_case_append(struct shard_fixture *fixture, size_t index, size_t count)
 {
-    struct partition *log = life->logs[index];
+    struct partition *log = fixture->logs[index];
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int tries = 0; err == PYR_ERR_BUSY && tries < TURNS_MAX; tries++) {
-        struct bytes_mut room;
-        err = partition_reserve(log, BATCH_ROOM, &room, &life->error);
+    for (int tries = 0; err == PYR_ERR_BUSY && tries < TICKS_MAX; tries++) {
+        struct bytes_mut space;
+        err = partition_reserve(log, BATCH_CAPACITY, &space, &fixture->error);
         if (err == PYR_OK) {
-            err = append_batch(life, index, count, room);
+            err = append_batch(fixture, index, count, space);
         }
         if (err == PYR_ERR_BUSY) {
-            shard_case_turn(life);
+            shard_case_tick(fixture);
         }
     }
     shard_kick(log->shard);
     return err;
 }
 
-enum pyr_err shard_case_settle(struct shard_life *life)
+enum pyr_err shard_case_settle(struct shard_fixture *fixture)
 {
-    for (uint32_t index = 0; index < life->folder.shards; index++) {
-        shard_sync_begin(life->shards[index]);
+    for (uint32_t index = 0; index < fixture->dir.shards; index++) {
+        shard_sync_start(fixture->shards[index]);
     }
     enum pyr_err err = PYR_OK;
     bool is_settled = false;
     for (int turn = 0; err == PYR_OK && !is_settled; turn++) {
-        if (turn == TURNS_MAX) {
-            return err_set(&life->error, PYR_ERR_BUSY,
+        if (turn == TICKS_MAX) {
+            return err_set(&fixture->error, PYR_ERR_BUSY,
                            "timed out waiting for appends to become durable");
         }
-        shard_case_turn(life);
-        for (uint32_t index = 0; err == PYR_OK && index < life->folder.shards; index++) {
-            err = shard_health(life->shards[index], &life->error);
+        shard_case_tick(fixture);
+        for (uint32_t index = 0; err == PYR_OK && index < fixture->dir.shards; index++) {
+            err = shard_health(fixture->shards[index], &fixture->error);
         }
         is_settled = true;
         for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-            const struct partition *log = life->logs[index];
+            const struct partition *log = fixture->logs[index];
             is_settled &= !log || log->offset_durable == log->offset_end;
         }
     }
     return err;
 }
 
-int64_t shard_case_acked(const struct shard_life *life, size_t index)
+int64_t shard_case_acked(const struct shard_fixture *fixture, size_t index)
 {
-    const struct partition *log = life->logs[index];
+    const struct partition *log = fixture->logs[index];
     if (!log) {
         return 0;
     }
@@ -340,74 +342,80 @@ int64_t shard_case_acked(const struct shard_life *life, size_t index)
 /* -- Verification -- */
 
 /* Progress of verifying one log. */
-struct sight {
+struct scan {
     int64_t next;        /* Next expected offset; a lower bound if the log is compacted. */
     int64_t newest[256]; /* Offset of the newest record seen for each key, or -1. */
-    struct cache_place place;
+    struct cache_cursor place;
 };
 
-static bool wrong(struct shard_life *life, size_t index, int64_t offset, const char *what)
+static bool report_mismatch(struct shard_fixture *fixture,
+                            size_t index,
+                            int64_t offset,
+                            const char *what)
 {
-    (void)err_set(&life->error, PYR_ERR_CORRUPT, "log %zu: offset %" PRId64 ": %s", index, offset,
-                  what);
+    (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "log %zu: offset %" PRId64 ": %s", index,
+                  offset, what);
     return false;
 }
 
-static bool record_check(struct shard_life *life,
+static bool record_check(struct shard_fixture *fixture,
                          size_t index,
                          const struct record_view *view,
-                         struct sight *sight)
+                         struct scan *scan)
 {
-    bool is_next = view->offset == sight->next || (is_keyed(index) && view->offset > sight->next);
+    bool is_next = view->offset == scan->next || (is_keyed(index) && view->offset > scan->next);
     if (!is_next) {
-        return wrong(life, index, view->offset, "unexpected offset");
+        return report_mismatch(fixture, index, view->offset, "unexpected offset");
     }
-    if (!record_is_right(life, index, view)) {
-        return wrong(life, index, view->offset, "wrong record");
+    if (!record_is_right(fixture, index, view)) {
+        return report_mismatch(fixture, index, view->offset, "wrong record");
     }
     if (is_keyed(index)) {
-        sight->newest[view->key.data[0]] = view->offset;
+        scan->newest[view->key.data[0]] = view->offset;
     }
-    sight->next = view->offset + 1;
+    scan->next = view->offset + 1;
     return true;
 }
 
 /* Verify the records of one batch, starting at offset @from. */
-static bool batch_check(struct shard_life *life,
+static bool batch_check(struct shard_fixture *fixture,
                         size_t index,
                         struct bytes batch,
                         int64_t from,
-                        struct sight *sight,
+                        struct scan *scan,
                         size_t *ret_bytes)
 {
     struct batch_header header;
-    if (batch_header_read(batch, &header, &life->error) != PYR_OK ||
-        batch_verify(batch, &header, &life->error) != PYR_OK) {
+    if (batch_header_read(batch, &header, &fixture->error) != PYR_OK ||
+        batch_verify(batch, &header, &fixture->error) != PYR_OK) {
         return false;
     }
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, &header, batch_records(batch, &header));
-    while (walk_next(&walk, &view)) {
-        if (view.offset >= from && !record_check(life, index, &view, sight)) {
+    record_iter_init(&walk, &header, batch_records(batch, &header));
+    while (record_iter_next(&walk, &view)) {
+        if (view.offset >= from && !record_check(fixture, index, &view, scan)) {
             return false;
         }
     }
-    if (walk_end(&walk, &life->error) != PYR_OK) {
+    if (record_iter_end(&walk, &fixture->error) != PYR_OK) {
         return false;
     }
     *ret_bytes = header.bytes;
     return true;
 }
 
-static bool run_check(struct shard_life *life, size_t index, struct bytes run, struct sight *sight)
+static bool run_check(struct shard_fixture *fixture,
+                      size_t index,
+                      struct bytes run,
+                      struct scan *scan)
 {
-    int64_t from = sight->next;
+    int64_t from = scan->next;
     size_t position = 0;
     while (position < run.count) {
         struct bytes rest = {run.data + position, run.count - position};
         size_t bytes = 0;
-        if (!batch_check(life, index, rest, from, sight, &bytes)) {
+        if (!batch_check(fixture, index, rest, from, scan, &bytes)) {
             return false;
         }
         position += bytes;
@@ -416,40 +424,41 @@ static bool run_check(struct shard_life *life, size_t index, struct bytes run, s
 }
 
 /* Read and verify the next range of log @index, starting at sight->next. */
-static enum pyr_err view_check(struct shard_life *life,
+static enum pyr_err view_check(struct shard_fixture *fixture,
                                size_t index,
                                struct segment_cursor *cursor,
-                               struct sight *sight)
+                               struct scan *scan)
 {
     static uint8_t buffer[READ_BYTES];
-    struct partition *log = life->logs[index];
+    struct partition *log = fixture->logs[index];
     struct partition_view view;
-    enum pyr_err err = partition_view_take(log, sight->next, &sight->place, &view, &life->error);
+    enum pyr_err err =
+        partition_view_acquire(log, scan->next, &scan->place, &view, &fixture->error);
     if (err != PYR_OK) {
         return err;
     }
     struct segment_run run = {.offset_next = view.offset_next, .data = view.data};
     if (view.kind == PARTITION_VIEW_SEGMENT) {
-        const struct segment_read want = {.offset = sight->next,
+        const struct segment_read want = {.offset = scan->next,
                                           .offset_end = view.offset_end,
                                           .bytes_max = sizeof buffer,
                                           .buffer = {buffer, sizeof buffer},
                                           .cursor = cursor};
-        err = segment_view_read(&view.segment, &want, &run, &life->error);
+        err = segment_view_read(&view.segment, &want, &run, &fixture->error);
     }
-    int64_t before = sight->next;
-    if (err == PYR_OK && !run_check(life, index, run.data, sight)) {
+    int64_t before = scan->next;
+    if (err == PYR_OK && !run_check(fixture, index, run.data, scan)) {
         err = PYR_ERR_FAILED;
     }
     if (run.handle) {
         segment_handle_release(run.handle);
     }
     partition_view_release(log, &view);
-    if (err == PYR_OK && is_keyed(index) && run.offset_next > sight->next) {
-        sight->next = run.offset_next;
+    if (err == PYR_OK && is_keyed(index) && run.offset_next > scan->next) {
+        scan->next = run.offset_next;
     }
-    if (err == PYR_OK && sight->next == before) {
-        (void)wrong(life, index, before, "read returned no records");
+    if (err == PYR_OK && scan->next == before) {
+        (void)report_mismatch(fixture, index, before, "read returned no records");
         err = PYR_ERR_FAILED;
     }
     return err;
@@ -457,42 +466,45 @@ static enum pyr_err view_check(struct shard_life *life,
 
 /* Check that the newest record of each key was read, unless it is a tombstone that may have been
  * purged. */
-static bool keys_check(struct shard_life *life, size_t index, const struct sight *sight)
+static bool keys_check(struct shard_fixture *fixture, size_t index, const struct scan *scan)
 {
-    const struct partition *log = life->logs[index];
-    bool is_met[256] = {false};
+    const struct partition *log = fixture->logs[index];
+    bool is_seen[256] = {false};
     for (int64_t offset = log->offset_committed - 1; offset >= log->offset_start; offset--) {
         uint8_t key = key_of((uint64_t)offset);
         bool is_purged = is_tombstone(index, (uint64_t)offset) && offset < log->purge_durable &&
-                         sight->newest[key] == -1;
-        if (!is_met[key] && sight->newest[key] != offset && !is_purged) {
-            return wrong(life, index, offset, "newest record of its key is missing");
+                         scan->newest[key] == -1;
+        if (!is_seen[key] && scan->newest[key] != offset && !is_purged) {
+            return report_mismatch(fixture, index, offset, "newest record of its key is missing");
         }
-        is_met[key] = true;
+        is_seen[key] = true;
     }
     return true;
 }
 
-bool shard_case_check_from(struct shard_life *life, size_t index, int64_t offset, bool may_refuse)
+bool shard_case_check_from(struct shard_fixture *fixture,
+                           size_t index,
+                           int64_t offset,
+                           bool allows_corrupt)
 {
     struct segment_cursor cursor = {0};
-    struct sight sight = {.next = offset};
-    memset(sight.newest, 0xff, sizeof sight.newest);
-    while (sight.next < life->logs[index]->offset_committed) {
-        enum pyr_err err = view_check(life, index, &cursor, &sight);
-        if (err == PYR_ERR_CORRUPT && may_refuse) {
+    struct scan scan = {.next = offset};
+    memset(scan.newest, 0xff, sizeof scan.newest);
+    while (scan.next < fixture->logs[index]->offset_committed) {
+        enum pyr_err err = view_check(fixture, index, &cursor, &scan);
+        if (err == PYR_ERR_CORRUPT && allows_corrupt) {
             return true;
         }
         if (err != PYR_OK) {
             return false;
         }
     }
-    bool is_whole = offset == life->logs[index]->offset_start;
-    return !is_keyed(index) || !is_whole || keys_check(life, index, &sight);
+    bool is_whole = offset == fixture->logs[index]->offset_start;
+    return !is_keyed(index) || !is_whole || keys_check(fixture, index, &scan);
 }
 
-bool shard_case_check(struct shard_life *life, size_t index, bool may_refuse)
+bool shard_case_check(struct shard_fixture *fixture, size_t index, bool allows_corrupt)
 {
-    int64_t start = life->logs[index]->offset_start;
-    return shard_case_check_from(life, index, start, may_refuse);
+    int64_t start = fixture->logs[index]->offset_start;
+    return shard_case_check_from(fixture, index, start, allows_corrupt);
 }

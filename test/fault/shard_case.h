@@ -25,12 +25,12 @@ enum {
 };
 
 /* One run of a data directory's shards, from open to close or crash. Most tests use one shard. */
-struct shard_life {
+struct shard_fixture {
     struct sim_disk *disk; /* Owned by the caller. */
     struct sim *sim;
     struct io *io;
     struct io_loop *loop;
-    struct folder folder;
+    struct dir dir;
     struct shard *shard; /* Same as shards[0]. */
     struct shard *shards[SHARD_CASE_SHARDS_MAX];
     uint32_t shards_wanted; /* 0 keeps the existing count, or 1 for a new directory. */
@@ -57,44 +57,49 @@ const char *shard_case_name(size_t index);
 
 /** Open the shards and their logs on @disk, with random seed @seed. The caller must call
  * shard_case_end even after an error. */
-MUST_CHECK enum pyr_err shard_case_begin(struct shard_life *life,
+MUST_CHECK enum pyr_err shard_case_begin(struct shard_fixture *fixture,
                                          struct sim_disk *disk,
                                          uint64_t seed);
 
 /** Run the two steps of shard_case_begin separately, so that faults can be added in between. */
-void shard_case_init(struct shard_life *life, struct sim_disk *disk, uint64_t seed);
-MUST_CHECK enum pyr_err shard_case_open(struct shard_life *life);
+void shard_case_init(struct shard_fixture *fixture, struct sim_disk *disk, uint64_t seed);
+MUST_CHECK enum pyr_err shard_case_open(struct shard_fixture *fixture);
 
-/** Return whether @life has log @index. */
-bool shard_case_has(const struct shard_life *life, size_t index);
+/** Return whether @fixture has log @index. */
+bool shard_case_has(const struct shard_fixture *fixture, size_t index);
 
 /** Return the offset below which log @index was acknowledged as durable. */
-int64_t shard_case_acked(const struct shard_life *life, size_t index);
+int64_t shard_case_acked(const struct shard_fixture *fixture, size_t index);
 
 /** Close the shards, cleanly unless they have failed, and free the fixture. */
-void shard_case_end(struct shard_life *life);
+void shard_case_end(struct shard_fixture *fixture);
 
 /** Simulate a crash: free the fixture without writing anything more. */
-void shard_case_abandon(struct shard_life *life);
+void shard_case_crash(struct shard_fixture *fixture);
 
 /** Append a batch of @count records to log @index, waiting while the queues are full. */
-MUST_CHECK enum pyr_err shard_case_append(struct shard_life *life, size_t index, size_t count);
+MUST_CHECK enum pyr_err shard_case_append(struct shard_fixture *fixture,
+                                          size_t index,
+                                          size_t count);
 
 /** Run one event loop iteration. */
-void shard_case_turn(struct shard_life *life);
+void shard_case_tick(struct shard_fixture *fixture);
 
 /** Run until all appended records are durable or a shard fails. */
-MUST_CHECK enum pyr_err shard_case_settle(struct shard_life *life);
+MUST_CHECK enum pyr_err shard_case_settle(struct shard_fixture *fixture);
 
 /**
  * Verify every record of log @index from its start offset to its high watermark.
  *
- * Returns false and sets life->error at the first wrong record or read error. With @may_refuse,
+ * Returns false and sets life->error at the first wrong record or read error. With @allows_corrupt,
  * PYR_ERR_CORRUPT ends the check successfully instead.
  */
-bool shard_case_check(struct shard_life *life, size_t index, bool may_refuse);
+bool shard_case_check(struct shard_fixture *fixture, size_t index, bool allows_corrupt);
 
 /** Verify like shard_case_check, starting at @offset, which is a record's offset or the log end. */
-bool shard_case_check_from(struct shard_life *life, size_t index, int64_t offset, bool may_refuse);
+bool shard_case_check_from(struct shard_fixture *fixture,
+                           size_t index,
+                           int64_t offset,
+                           bool allows_corrupt);
 
 #endif /* FAULT_SHARD_CASE_H */

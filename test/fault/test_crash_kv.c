@@ -21,9 +21,9 @@
 enum {
     KEYS_LOG = 3,
     ROUNDS = 260,
-    LOOK_EVERY = 20,  /* Rounds between opportunities for compaction. */
-    SAVE_EVERY = 200, /* Rare, so that the log is compacted several times between snapshots. */
-    SAVE_FIRST = 40,  /* Round of the first snapshot. */
+    COMPACT_EVERY = 20, /* Rounds between opportunities for compaction. */
+    SAVE_EVERY = 200,   /* Rare, so that the log is compacted several times between snapshots. */
+    SAVE_FIRST = 40,    /* Round of the first snapshot. */
     READ_BYTES = 64 << 10,
     IMAGES_DEFAULT = 6000,
     KEYS = 256,
@@ -34,12 +34,12 @@ enum {
 
 /* A log, its table, and the offset up to which the log has been applied. */
 struct owner {
-    struct shard_life life;
+    struct shard_fixture life;
     struct kv_table *table;
     int64_t offset;
     /* The table is comparable only from this offset on: the snapshot is fuzzy, and earlier records
      * may be compacted. */
-    int64_t offset_whole;
+    int64_t offset_consistent;
 };
 
 /* Open only the compacted log on @disk. */
@@ -61,16 +61,16 @@ static struct kv_table *make_table(struct io *io, uint64_t seed)
     return table;
 }
 
-static void path_of(const struct shard_life *life, char *path)
+static void path_of(const struct shard_fixture *life, char *path)
 {
-    char folder[PATH_BYTES_MAX];
-    folder_path(&life->folder, shard_case_name(KEYS_LOG), folder);
-    CHECK(segment_path_join(path, folder, SEGMENT_TABLE_FILE_NAME));
+    char dir[PATH_BYTES_MAX];
+    dir_path(&life->dir, shard_case_name(KEYS_LOG), dir);
+    CHECK(segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME));
 }
 
-static void expect_alike(struct kv_table *table, const struct kv_map *map)
+static void expect_equal(struct kv_table *table, const struct kv_map *map)
 {
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *seat = kv_table_add_reader(table);
     for (int number = 0; number < KEYS; number++) {
         uint8_t key = (uint8_t)number;
         struct kv_view view;
@@ -81,44 +81,47 @@ static void expect_alike(struct kv_table *table, const struct kv_map *map)
             CHECK(bytes_equal(kv_entry_value(entry), view.value));
         }
     }
-    kv_table_leave(table, seat);
+    kv_table_remove_reader(table, seat);
 }
 
 /* Apply the batches in @run to the table and to @map, if not NULL. Compare the two after each new
  * batch. */
-static void run_fold(struct bytes run, struct owner *owner, struct kv_map *map, int64_t *map_offset)
+static void apply_batches(struct bytes run,
+                          struct owner *owner,
+                          struct kv_map *map,
+                          int64_t *map_offset)
 {
     while (run.count > 0) {
         struct batch_header header;
         struct pyr_error error = {0};
         assert_int_equal(batch_header_read(run, &header, &error), PYR_OK);
         struct bytes batch = {run.data, header.bytes};
-        bool is_news = batch_offset_end(&header) > owner->offset;
-        if (is_news) {
+        bool is_new = batch_offset_end(&header) > owner->offset;
+        if (is_new) {
             assert_int_equal(kv_table_replay(owner->table, batch, &owner->offset, &error), PYR_OK);
         }
         if (map) {
             assert_int_equal(kv_map_replay(map, batch, map_offset, &error), PYR_OK);
         }
-        if (map && is_news && owner->offset >= owner->offset_whole) {
-            expect_alike(owner->table, map);
+        if (map && is_new && owner->offset >= owner->offset_consistent) {
+            expect_equal(owner->table, map);
         }
         run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
     }
 }
 
 /* Apply the log from @offset to its high watermark. */
-static void log_fold(struct owner *owner, int64_t offset, struct kv_map *map)
+static void apply_log(struct owner *owner, int64_t offset, struct kv_map *map)
 {
     static uint8_t buffer[READ_BYTES];
     struct partition *log = owner->life.logs[KEYS_LOG];
     struct segment_cursor cursor = {0};
-    struct cache_place place = {0};
+    struct cache_cursor place = {0};
     int64_t map_offset = offset;
     while (offset < log->offset_committed) {
         struct partition_view view;
         struct pyr_error error = {0};
-        assert_int_equal(partition_view_take(log, offset, &place, &view, &error), PYR_OK);
+        assert_int_equal(partition_view_acquire(log, offset, &place, &view, &error), PYR_OK);
         struct segment_run run = {.offset_next = view.offset_next, .data = view.data};
         if (view.kind == PARTITION_VIEW_SEGMENT) {
             const struct segment_read want = {.offset = offset,
@@ -128,7 +131,7 @@ static void log_fold(struct owner *owner, int64_t offset, struct kv_map *map)
                                               .cursor = &cursor};
             assert_int_equal(segment_view_read(&view.segment, &want, &run, &error), PYR_OK);
         }
-        run_fold(run.data, owner, map, &map_offset);
+        apply_batches(run.data, owner, map, &map_offset);
         if (run.handle) {
             segment_handle_release(run.handle);
         }
@@ -142,52 +145,52 @@ static void log_fold(struct owner *owner, int64_t offset, struct kv_map *map)
 static void save(struct owner *owner)
 {
     char path[PATH_BYTES_MAX];
-    struct kv_saver saver;
+    struct kv_snapshot_writer saver;
     struct pyr_error error = {0};
-    struct kv_seat *seat = kv_table_join(owner->table);
+    struct kv_reader_slot *seat = kv_table_add_reader(owner->table);
     path_of(&owner->life, path);
-    assert_int_equal(kv_saver_open(&saver, owner->table, seat, path, &error), PYR_OK);
+    assert_int_equal(kv_snapshot_writer_open(&saver, owner->table, seat, path, &error), PYR_OK);
     saver.block.count = BLOCK_SMALL;
     for (bool is_over = false; !is_over;) {
-        assert_int_equal(kv_saver_step(&saver, &is_over, &error), PYR_OK);
+        assert_int_equal(kv_snapshot_writer_step(&saver, &is_over, &error), PYR_OK);
         assert_int_equal(shard_case_append(&owner->life, KEYS_LOG, 3), PYR_OK);
         assert_int_equal(shard_case_settle(&owner->life), PYR_OK);
-        log_fold(owner, owner->offset, NULL);
+        apply_log(owner, owner->offset, NULL);
     }
     struct partition *log = owner->life.logs[KEYS_LOG];
     while (shard_case_acked(&owner->life, KEYS_LOG) < owner->offset) {
-        shard_sync_begin(owner->life.shard);
-        shard_case_turn(&owner->life);
+        shard_sync_start(owner->life.shard);
+        shard_case_tick(&owner->life);
     }
-    const struct kv_saved_place saved = {.log = log->id,
-                                         .offset_start = log->offset_start,
-                                         .offset = saver.offset,
-                                         .offset_end = owner->offset};
-    assert_int_equal(kv_saver_end(&saver, &saved, &error), PYR_OK);
-    kv_saver_close(&saver);
-    kv_table_leave(owner->table, seat);
+    const struct kv_snapshot_position saved = {.log = log->id,
+                                               .offset_start = log->offset_start,
+                                               .offset = saver.offset,
+                                               .offset_end = owner->offset};
+    assert_int_equal(kv_snapshot_writer_finish(&saver, &saved, &error), PYR_OK);
+    kv_snapshot_writer_close(&saver);
+    kv_table_remove_reader(owner->table, seat);
     partition_purge_below(log, saved.offset);
 }
 
 /* Run the workload on @disk. Return the offset up to which tombstones were purged. */
-static int64_t live(struct owner *owner, struct sim_disk *disk)
+static int64_t run_workload(struct owner *owner, struct sim_disk *disk)
 {
     begin(owner, disk, 5);
     owner->table = make_table(owner->life.io, 1);
     for (uint64_t round = 1; round <= ROUNDS; round++) {
         assert_int_equal(shard_case_append(&owner->life, KEYS_LOG, 1 + round * round % 13), PYR_OK);
         assert_int_equal(shard_case_settle(&owner->life), PYR_OK);
-        log_fold(owner, owner->offset, NULL);
+        apply_log(owner, owner->offset, NULL);
         if (round % SAVE_EVERY == SAVE_FIRST) {
             save(owner);
         }
-        if (round % LOOK_EVERY == 0) {
-            sim_advance(owner->life.sim, RETENTION_LOOK_NS);
+        if (round % COMPACT_EVERY == 0) {
+            sim_advance(owner->life.sim, RETENTION_CHECK_NS);
         }
     }
     int64_t purged_to = owner->life.logs[KEYS_LOG]->purged_to;
     kv_table_destroy(owner->table);
-    shard_case_abandon(&owner->life);
+    shard_case_crash(&owner->life);
     return purged_to;
 }
 
@@ -195,37 +198,37 @@ static int64_t live(struct owner *owner, struct sim_disk *disk)
 static bool load(struct owner *owner, uint64_t seed)
 {
     char path[PATH_BYTES_MAX];
-    struct kv_loader loader;
+    struct kv_snapshot_reader loader;
     struct pyr_error error = {0};
     path_of(&owner->life, path);
     owner->table = make_table(owner->life.io, seed);
     owner->offset = 0;
     const struct partition *log = owner->life.logs[KEYS_LOG];
-    owner->offset_whole = log->claim_durable;
-    enum pyr_err err = kv_loader_open(&loader, owner->life.io, path, &error);
+    owner->offset_consistent = log->recovery_segment_durable;
+    enum pyr_err err = kv_snapshot_reader_open(&loader, owner->life.io, path, &error);
     if (err != PYR_OK) {
         assert_int_equal(err, PYR_ERR_NOT_FOUND);
         return false;
     }
-    CHECK(log_id_equal(&loader.head.place.log, &log->id));
+    CHECK(log_id_equal(&loader.header.position.log, &log->id));
     /* The snapshot covers only durable records. */
-    CHECK(loader.head.place.offset_end <= log->offset_committed);
-    CHECK(loader.head.place.offset >= log->purge_durable); /* KV-15 */
-    assert_int_equal(kv_loader_fill(&loader, owner->table, &error), PYR_OK);
-    owner->offset = loader.head.place.offset;
-    if (loader.head.place.offset_end > owner->offset_whole) {
-        owner->offset_whole = loader.head.place.offset_end;
+    CHECK(loader.header.position.offset_end <= log->offset_committed);
+    CHECK(loader.header.position.offset >= log->purge_durable); /* KV-15 */
+    assert_int_equal(kv_snapshot_reader_load(&loader, owner->table, &error), PYR_OK);
+    owner->offset = loader.header.position.offset;
+    if (loader.header.position.offset_end > owner->offset_consistent) {
+        owner->offset_consistent = loader.header.position.offset_end;
     }
-    kv_loader_close(&loader);
+    kv_snapshot_reader_close(&loader);
     return true;
 }
 
-TEST(crash_kv, leaves_a_table_that_is_what_its_log_says)
+TEST(crash_kv, recovered_table_matches_log)
 {
     static struct owner owner;
     struct sim_disk *disk = sim_disk_create();
     sim_record_start(disk);
-    CHECK(live(&owner, disk) > 0);
+    CHECK(run_workload(&owner, disk) > 0);
     sim_record_stop(disk);
 
     const char *text = getenv("CRASH_IMAGES");
@@ -240,12 +243,12 @@ TEST(crash_kv, leaves_a_table_that_is_what_its_log_says)
         loaded += load(&owner, number);
         struct kv_map map;
         kv_map_init(&map, owner.life.io, number, TABLE_BYTES);
-        log_fold(&owner, owner.life.logs[KEYS_LOG]->offset_start, &map);
-        expect_alike(owner.table, &map);
+        apply_log(&owner, owner.life.logs[KEYS_LOG]->offset_start, &map);
+        expect_equal(owner.table, &map);
         CHECK(shard_case_check(&owner.life, KEYS_LOG, false));
         kv_map_clear(&map);
         kv_table_destroy(owner.table);
-        shard_case_abandon(&owner.life);
+        shard_case_crash(&owner.life);
         sim_disk_destroy(image);
     }
     CHECK(loaded > images / 2);

@@ -33,10 +33,10 @@ enum {
     VALUE_BYTES = 300,
     READ_BYTES = 64 << 10,
     OPERATIONS = 1500,
-    TURNS_MAX = 10000,
+    TICKS_MAX = 10000,
     IMAGES_DEFAULT = 20000,
-    LOOK_EVERY = 10, /* Inspect every n-th image with the offline tools. */
-    READ_EVERY = 4,  /* Also verify the segments of every n-th inspected image. */
+    INSPECT_EVERY = 10, /* Inspect every n-th image with the offline tools. */
+    READ_EVERY = 4,     /* Also verify the segments of every n-th inspected image. */
 };
 
 /* The expected state of the log after an operation. */
@@ -49,13 +49,13 @@ struct state {
 
 static struct state states[STATES_MAX];
 static size_t state_count;
-static size_t told[STATES_MAX * 2]; /* Index of the durable state at each mark. */
-static size_t made[STATES_MAX * 2]; /* Index of the newest state at each mark. */
-static struct shard_life life;
+static size_t durable_at[STATES_MAX * 2]; /* Index of the durable state at each mark. */
+static size_t newest_at[STATES_MAX * 2];  /* Index of the newest state at each mark. */
+static struct shard_fixture fixture;
 static struct partition *replica;
-static uint64_t cuts;
-static uint64_t looks;     /* Number of images inspected with the offline tools. */
-static uint64_t deletions; /* Number of deletions of a log with uncommitted batches. */
+static uint64_t truncations;
+static uint64_t inspections; /* Number of images inspected with the offline tools. */
+static uint64_t deletions;   /* Number of deletions of a log with uncommitted batches. */
 
 /* -- The log -- */
 
@@ -68,43 +68,44 @@ static enum pyr_err replica_open(void)
                                               .id = {.value = {7, 7}},
                                               .segment_bytes = 16 << 10};
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_restore(life.shard, "replica-0", NULL, &life.error);
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < TICKS_MAX; turn++) {
+        err = shard_partition_restore(fixture.shard, "replica-0", NULL, &fixture.error);
         if (err == PYR_ERR_BUSY) {
-            shard_case_turn(&life);
+            shard_case_tick(&fixture);
         }
     }
     bool is_there = err == PYR_OK || err == PYR_ERR_NOT_FOUND;
-    return is_there ? shard_partition_open(life.shard, "replica-0", &options, &replica, &life.error)
+    return is_there ? shard_partition_open(fixture.shard, "replica-0", &options, &replica,
+                                           &fixture.error)
                     : err;
 }
 
 static enum pyr_err log_open(struct sim_disk *disk, uint64_t seed)
 {
-    shard_case_init(&life, disk, seed);
-    life.mask = 0;
-    enum pyr_err err = shard_case_open(&life);
+    shard_case_init(&fixture, disk, seed);
+    fixture.mask = 0;
+    enum pyr_err err = shard_case_open(&fixture);
     return err == PYR_OK ? replica_open() : err;
 }
 
 /* Build the batch for @epoch and @offset in @data, and return its size. */
-static size_t batch_build(uint8_t *data, size_t room, int64_t offset, int32_t epoch)
+static size_t batch_build(uint8_t *data, size_t space, int64_t offset, int32_t epoch)
 {
     uint8_t value[VALUE_BYTES];
     memset(value, (int)(offset * 7 + epoch) & 0xff, sizeof value);
     struct record record = {.timestamp = (int64_t)epoch * 100000 + offset,
                             .value = {value, 20 + (size_t)(offset * 37 % 280)}};
     struct builder builder;
-    builder_init(&builder, (struct bytes_mut){data, room});
+    builder_init(&builder, (struct bytes_mut){data, space});
     assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, offset, epoch);
     return bytes;
 }
 
 /* Compare the batches in @run with @state, starting at *@offset and advancing it. */
-static bool run_is_of(struct bytes run, const struct state *state, int64_t *offset)
+static bool batches_match(struct bytes run, const struct state *state, int64_t *offset)
 {
     while (run.count > 0) {
         uint8_t expected[1024];
@@ -123,19 +124,20 @@ static bool run_is_of(struct bytes run, const struct state *state, int64_t *offs
 }
 
 /* Return whether the open log is @state, byte for byte. */
-static bool log_is(const struct state *state)
+static bool log_matches(const struct state *state)
 {
     static uint8_t buffer[READ_BYTES];
     if (replica->offset_end != state->end || replica->epoch < state->promise) {
         return false;
     }
-    struct cache_place place = {0};
+    struct cache_cursor place = {0};
     int64_t offset = 0;
-    bool is_good = partition_commit_to(replica, state->end, &life.error) == PYR_OK;
+    bool is_good = partition_commit_to(replica, state->end, &fixture.error) == PYR_OK;
     while (is_good && offset < state->end) {
         struct partition_view view;
         struct segment_run run = {0};
-        assert_int_equal(partition_view_take(replica, offset, &place, &view, &life.error), PYR_OK);
+        assert_int_equal(partition_view_acquire(replica, offset, &place, &view, &fixture.error),
+                         PYR_OK);
         if (view.kind == PARTITION_VIEW_CACHE) {
             run.data = view.data;
         } else {
@@ -143,9 +145,9 @@ static bool log_is(const struct state *state)
                                               .offset_end = view.offset_end,
                                               .bytes_max = sizeof buffer,
                                               .buffer = {buffer, sizeof buffer}};
-            is_good = segment_view_read(&view.segment, &want, &run, &life.error) == PYR_OK;
+            is_good = segment_view_read(&view.segment, &want, &run, &fixture.error) == PYR_OK;
         }
-        is_good = is_good && run.data.count > 0 && run_is_of(run.data, state, &offset);
+        is_good = is_good && run.data.count > 0 && batches_match(run.data, state, &offset);
         partition_view_release(replica, &view);
     }
     return is_good;
@@ -170,8 +172,9 @@ static void state_done(enum pyr_err err)
 /* Record which state is durable now, and check that the log reports the same. */
 static void mark(size_t *count)
 {
-    size_t durable = *count > 0 ? told[*count - 1] : 0;
-    while (durable + 1 < state_count && states[durable + 1].position <= life.shard->durable_seen) {
+    size_t durable = *count > 0 ? durable_at[*count - 1] : 0;
+    while (durable + 1 < state_count &&
+           states[durable + 1].position <= fixture.shard->durable_seen) {
         durable++;
     }
     int64_t end = states[durable].end;
@@ -180,9 +183,9 @@ static void mark(size_t *count)
     }
     CHECK_INT(partition_durable_end(replica), end);
     CHECK_INT(partition_promise_durable(replica), states[durable].promise);
-    told[*count] = durable;
-    made[*count] = state_count - 1;
-    sim_record_mark(life.disk, (*count)++);
+    durable_at[*count] = durable;
+    newest_at[*count] = state_count - 1;
+    sim_record_mark(fixture.disk, (*count)++);
 }
 
 static void operation_follow(void)
@@ -194,24 +197,24 @@ static void operation_follow(void)
     size_t bytes = batch_build(data, sizeof data, state->end, state->promise);
     state->end++;
     enum pyr_err err =
-        partition_follow(replica, (struct bytes){data, bytes}, 0, &taken, &life.error);
+        partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, &fixture.error);
     CHECK(err == PYR_OK || err == PYR_ERR_BUSY);
     CHECK_INT(taken, err == PYR_OK ? bytes : 0);
     state_done(err);
 }
 
-static void operation_cut(uint64_t back)
+static void operation_truncate(uint64_t back)
 {
     struct state *state = state_next();
     state->end = state->end > (int64_t)back ? state->end - (int64_t)back : 0;
     bool is_committed = state->end < replica->offset_committed;
-    enum pyr_err err = partition_truncate(replica, state->end, &life.error);
+    enum pyr_err err = partition_truncate(replica, state->end, &fixture.error);
     CHECK(err == PYR_OK ? !is_committed : is_committed || err == PYR_ERR_BUSY);
-    cuts += err == PYR_OK;
+    truncations += err == PYR_OK;
     state_done(err);
     state = state_next();
     state->promise++;
-    state_done(partition_promise(replica, state->promise, &life.error));
+    state_done(partition_promise(replica, state->promise, &fixture.error));
 }
 
 /* Delete and restore the log, and check that it is unchanged. */
@@ -221,9 +224,9 @@ static void operation_delete(size_t *marks)
     enum pyr_err err = PYR_ERR_BUSY;
     bool has_rest = replica->offset_committed < replica->offset_end;
     shard_partition_release(replica);
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        shard_case_turn(&life);
-        err = shard_partition_delete(life.shard, "replica-0", &life.error);
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < TICKS_MAX; turn++) {
+        shard_case_tick(&fixture);
+        err = shard_partition_delete(fixture.shard, "replica-0", &fixture.error);
     }
     assert_int_equal(err, PYR_OK);
     deletions += has_rest;
@@ -241,19 +244,19 @@ static void work(size_t *marks)
     for (uint64_t number = 1; number < OPERATIONS && states[state_count - 1].end < OFFSETS_MAX - 1;
          number++) {
         if (prng_chance(&prng, 1, 10)) {
-            operation_cut(1 + prng_below(&prng, 9));
+            operation_truncate(1 + prng_below(&prng, 9));
         } else {
             operation_follow();
         }
         if (prng_chance(&prng, 1, 20)) {
-            shard_checkpoint_request(life.shard);
+            shard_checkpoint_request(fixture.shard);
         }
         if (prng_chance(&prng, 1, 8)) {
             int64_t committed = prng_between(&prng, replica->offset_committed, replica->offset_end);
-            CHECK_INT(partition_commit_to(replica, committed, &life.error), PYR_OK);
+            CHECK_INT(partition_commit_to(replica, committed, &fixture.error), PYR_OK);
         }
         if (prng_chance(&prng, 1, 4)) {
-            shard_case_turn(&life);
+            shard_case_tick(&fixture);
             CHECK(replica->offset_written <= replica->offset_committed); /* PAR-9 */
             mark(marks);
         }
@@ -266,20 +269,20 @@ static void work(size_t *marks)
 /* -- Crash images -- */
 
 /* The log's state according to the offline tools. */
-struct look {
+struct inspection {
     bool is_there;
     int64_t offset_end;
     int32_t epoch;
 };
 
 /* Verify the segments of @log, as `log verify` does. */
-static void look_read(const struct offline *offline, const struct offline_log *log)
+static void verify_segments(const struct offline *offline, const struct offline_log *log)
 {
-    static struct segment_verdict verdict;
-    char folder[PATH_BYTES_MAX];
-    folder_path(&offline->folder, log->name, folder);
-    CHECK_INT(segment_verify_folder(offline->io, folder, log->has_row ? log->offset_start : -1,
-                                    log->offset_segments, &verdict, &life.error),
+    static struct segment_verify_result verdict;
+    char dir[PATH_BYTES_MAX];
+    dir_path(&offline->dir, log->name, dir);
+    CHECK_INT(segment_verify_dir(offline->io, dir, log->has_row ? log->offset_start : -1,
+                                 log->offset_segments, &verdict, &fixture.error),
               PYR_OK);
     if (verdict.finding_count > 0) {
         (void)printf("# %s\n", verdict.findings[0].text);
@@ -288,9 +291,9 @@ static void look_read(const struct offline *offline, const struct offline_log *l
 }
 
 /* Inspect @image as `log stat` and `log verify` do, before recovery modifies it. */
-static struct look look_at(struct sim_disk *image, bool reads)
+static struct inspection inspect_image(struct sim_disk *image, bool reads)
 {
-    struct look look = {.is_there = false};
+    struct inspection inspection = {.is_there = false};
     struct sim *sim = sim_create(&(struct sim_options){.disk = image, .seed = 1});
     const struct log_id id = {.value = {7, 7}};
     struct offline offline;
@@ -298,39 +301,39 @@ static struct look look_at(struct sim_disk *image, bool reads)
     enum pyr_err err = offline_open_in(sim_io(sim), "/data", &offline, &error);
     if (err == PYR_OK) {
         const struct offline_log *log = offline_log_find(&offline, NULL, &id);
-        look.is_there = log != NULL;
+        inspection.is_there = log != NULL;
         if (log) {
-            look.offset_end = log->offset_end;
-            look.epoch = log->epoch;
-            CHECK(!log->has_hole);
+            inspection.offset_end = log->offset_end;
+            inspection.epoch = log->epoch;
+            CHECK(!log->has_gap);
         }
         if (log && reads) {
-            look_read(&offline, log);
+            verify_segments(&offline, log);
         }
         offline_close(&offline);
     }
     sim_destroy(sim);
-    return look;
+    return inspection;
 }
 
-static bool image_judge(struct sim_disk *image, uint64_t seed, size_t first, size_t last)
+static bool check_image(struct sim_disk *image, uint64_t seed, size_t first, size_t last)
 {
     if (log_open(image, seed) != PYR_OK) {
         return false;
     }
     bool is_found = false;
     for (size_t at = first; at <= last && !is_found; at++) {
-        is_found = log_is(&states[at]);
+        is_found = log_matches(&states[at]);
     }
-    if (!is_found && life.error.code == PYR_OK) {
-        (void)err_set(&life.error, PYR_ERR_CORRUPT,
+    if (!is_found && fixture.error.code == PYR_OK) {
+        (void)err_set(&fixture.error, PYR_ERR_CORRUPT,
                       "end %" PRId64 " and promise %" PRId32 " are of none of states %zu to %zu",
                       replica->offset_end, replica->epoch, first, last);
     }
     return is_found && replica->epoch <= states[last].promise;
 }
 
-TEST(crash_log, leaves_a_state_not_older_than_what_was_told_durable)
+TEST(crash_log, recovers_at_least_the_durable_state)
 {
     struct sim_disk *disk = sim_disk_create();
     size_t marks = 0;
@@ -343,14 +346,14 @@ TEST(crash_log, leaves_a_state_not_older_than_what_was_told_durable)
                                    .times = UINT64_MAX,
                                    .effect = SIM_SLOW,
                                    .delay_ns = 3000000};
-    sim_fault_add(life.sim, &slow);
+    sim_fault_add(fixture.sim, &slow);
     mark(&marks);
     work(&marks);
-    uint64_t checkpoints = life.shard->checkpoints;
-    shard_case_abandon(&life);
+    uint64_t checkpoints = fixture.shard->checkpoints;
+    shard_case_crash(&fixture);
     sim_record_stop(disk);
     CHECK(checkpoints > 2);
-    CHECK(cuts > 10);
+    CHECK(truncations > 10);
     CHECK(deletions > 5);
 
     const char *text = getenv("CRASH_IMAGES");
@@ -361,28 +364,29 @@ TEST(crash_log, leaves_a_state_not_older_than_what_was_told_durable)
         uint64_t at = 0;
         enum sim_crash crash = number % 4 == 0 ? SIM_CRASH_NONE : SIM_CRASH_RANDOM;
         struct sim_disk *image = sim_record_image(disk, event, crash, number, &at);
-        size_t last = at + 1 < marks ? made[at + 1] : state_count - 1;
-        bool is_looked_at = number % LOOK_EVERY == 0;
-        struct look look = {.is_there = false};
-        if (is_looked_at) {
-            look = look_at(image, number / LOOK_EVERY % READ_EVERY == 0);
+        size_t last = at + 1 < marks ? newest_at[at + 1] : state_count - 1;
+        bool is_inspected = number % INSPECT_EVERY == 0;
+        struct inspection inspection = {.is_there = false};
+        if (is_inspected) {
+            inspection = inspect_image(image, number / INSPECT_EVERY % READ_EVERY == 0);
         }
-        bool is_good = image_judge(image, number + 1, told[at], last);
-        if (look.is_there) {
-            CHECK_INT(look.offset_end, replica->offset_end);
-            CHECK_INT(look.epoch, replica->epoch_last);
-            looks++;
+        bool is_good = check_image(image, number + 1, durable_at[at], last);
+        if (inspection.is_there) {
+            CHECK_INT(inspection.offset_end, replica->offset_end);
+            CHECK_INT(inspection.epoch, replica->epoch_last);
+            inspections++;
         }
         if (!is_good) {
             (void)printf("# image %" PRIu64 ": crash after event %zu of %zu: %s\n", number, event,
-                         events, life.error.message);
+                         events, fixture.error.message);
         }
         CHECK(is_good);
-        shard_case_abandon(&life);
+        shard_case_crash(&fixture);
         sim_disk_destroy(image);
     }
-    CHECK(looks > images / LOOK_EVERY / 2);
-    (void)printf("# %" PRIu64 " images of %zu events, %" PRIu64 " cuts\n", images, events, cuts);
+    CHECK(inspections > images / INSPECT_EVERY / 2);
+    (void)printf("# %" PRIu64 " images of %zu events, %" PRIu64 " cuts\n", images, events,
+                 truncations);
     sim_disk_destroy(disk);
 }
 
@@ -398,12 +402,12 @@ static void follow_batch(int count, int32_t epoch)
         struct record record = {.timestamp = epoch, .value = {(const uint8_t *)"value", 5}};
         assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
     }
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     size_t taken = 0;
     batch_set_offset_and_epoch((struct bytes_mut){data, bytes}, replica->offset_end, epoch);
-    assert_int_equal(partition_follow(replica, (struct bytes){data, bytes}, 0, &taken, NULL),
-                     PYR_OK);
+    assert_int_equal(
+        partition_append_follower(replica, (struct bytes){data, bytes}, 0, &taken, NULL), PYR_OK);
 }
 
 /*
@@ -416,7 +420,7 @@ static void follow_batch(int count, int32_t epoch)
  *
  * During replay, the batch at offset 25 has no predecessor. Recovery must not treat that as a gap.
  */
-TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
+TEST(crash_log, recovers_from_truncation_during_checkpoint)
 {
     struct sim_disk *disk = sim_disk_create();
     assert_int_equal(log_open(disk, 5), PYR_OK);
@@ -429,13 +433,13 @@ TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
                                    .times = UINT64_MAX,
                                    .effect = SIM_SLOW,
                                    .delay_ns = 3000000};
-    sim_fault_add(life.sim, &slow);
-    shard_checkpoint_request(life.shard);
-    for (int turn = 0; turn < 100 && life.shard->checkpoint_state == SHARD_CHECKPOINT_IDLE;
+    sim_fault_add(fixture.sim, &slow);
+    shard_checkpoint_request(fixture.shard);
+    for (int turn = 0; turn < 100 && fixture.shard->checkpoint_state == SHARD_CHECKPOINT_IDLE;
          turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&fixture);
     }
-    CHECK_INT(life.shard->checkpoint_state, SHARD_CHECKPOINT_FLUSHING);
+    CHECK_INT(fixture.shard->checkpoint_state, SHARD_CHECKPOINT_FLUSHING);
     CHECK_INT(replica->checkpoint_target, 10);
 
     assert_int_equal(partition_promise(replica, 2, NULL), PYR_OK);
@@ -446,21 +450,21 @@ TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
     assert_int_equal(partition_truncate(replica, 10, NULL), PYR_OK);
     follow_batch(10, 1);
     assert_int_equal(partition_commit_to(replica, 20, NULL), PYR_OK);
-    for (int turn = 0; turn < 1000 && life.shard->checkpoints == 0; turn++) {
-        shard_case_turn(&life);
+    for (int turn = 0; turn < 1000 && fixture.shard->checkpoints == 0; turn++) {
+        shard_case_tick(&fixture);
     }
-    CHECK_INT(life.shard->checkpoints, 1);
+    CHECK_INT(fixture.shard->checkpoints, 1);
     CHECK_INT(replica->offset_synced, 20);
-    shard_case_abandon(&life);
+    shard_case_crash(&fixture);
 
     enum pyr_err err = log_open(disk, 6);
     if (err != PYR_OK) {
-        (void)printf("# %s\n", life.error.message);
+        (void)printf("# %s\n", fixture.error.message);
     }
     assert_int_equal(err, PYR_OK);
     CHECK_INT(replica->offset_end, 20);
     CHECK_INT(replica->epoch_last, 1);
-    shard_case_abandon(&life);
+    shard_case_crash(&fixture);
     sim_disk_destroy(disk);
 }
 
@@ -468,17 +472,17 @@ TEST(crash_log, opens_where_a_claim_lies_beyond_a_cut)
 
 /* The uncommitted batches of restored replicas must all fit in memory, even beyond the cache limit.
  * There must also be space left for a leader's append, or they could never be committed. */
-TEST(crash_log, comes_back_to_a_full_cache)
+TEST(crash_log, restores_replicas_beyond_cache_limit)
 {
     enum { LOGS = 4, CACHE = 64 << 10, TAIL = 24 << 10 };
 
     static const char *const names[LOGS] = {"replica-0", "replica-1", "replica-2", "replica-3"};
     struct sim_disk *disk = sim_disk_create();
     int64_t ends[LOGS];
-    shard_case_init(&life, disk, 5);
-    life.mask = 0;
-    life.cache_bytes_max = CACHE;
-    assert_int_equal(shard_case_open(&life), PYR_OK);
+    shard_case_init(&fixture, disk, 5);
+    fixture.mask = 0;
+    fixture.cache_bytes_max = CACHE;
+    assert_int_equal(shard_case_open(&fixture), PYR_OK);
     for (int log = 0; log < LOGS; log++) {
         const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
                                                   .is_cached = true,
@@ -486,33 +490,34 @@ TEST(crash_log, comes_back_to_a_full_cache)
                                                   .id = {.value = {7, (uint8_t)log}},
                                                   .segment_bytes = 16 << 10};
         assert_int_equal(
-            shard_partition_open(life.shard, names[log], &options, &replica, &life.error), PYR_OK);
+            shard_partition_open(fixture.shard, names[log], &options, &replica, &fixture.error),
+            PYR_OK);
         assert_int_equal(partition_promise(replica, 1, NULL), PYR_OK);
         while (replica->cached.bytes_unwritten < TAIL) {
             follow_batch(50, 1);
         }
         ends[log] = replica->offset_end;
         shard_partition_release(replica);
-        for (int turn = 0; turn < TURNS_MAX && shard_partition_find(life.shard, names[log]);
+        for (int turn = 0; turn < TICKS_MAX && shard_partition_find(fixture.shard, names[log]);
              turn++) {
-            (void)!shard_partition_delete(life.shard, names[log], NULL);
-            shard_case_turn(&life);
+            (void)!shard_partition_delete(fixture.shard, names[log], NULL);
+            shard_case_tick(&fixture);
         }
     }
 
     for (int log = 0; log < LOGS; log++) {
         enum pyr_err err = PYR_ERR_BUSY;
-        for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-            err = shard_partition_restore(life.shard, names[log], NULL, NULL);
-            shard_case_turn(&life);
+        for (int turn = 0; err == PYR_ERR_BUSY && turn < TICKS_MAX; turn++) {
+            err = shard_partition_restore(fixture.shard, names[log], NULL, NULL);
+            shard_case_tick(&fixture);
         }
         CHECK_INT(err, PYR_OK);
-        CHECK_INT(shard_partition_find(life.shard, names[log])->offset_end, ends[log]);
+        CHECK_INT(shard_partition_find(fixture.shard, names[log])->offset_end, ends[log]);
     }
 
-    CHECK(life.shard->cache.bytes > CACHE);
-    CHECK(life.shard->cache.bytes_max >= life.shard->cache.bytes + CACHE / 2);
-    CHECK_INT(clock_stamp(logs_named(life.shard, names[0]), NULL), PYR_OK);
-    shard_case_end(&life);
+    CHECK(fixture.shard->cache.bytes > CACHE);
+    CHECK(fixture.shard->cache.bytes_max >= fixture.shard->cache.bytes + CACHE / 2);
+    CHECK_INT(clock_append_record(logs_find_by_name(fixture.shard, names[0]), NULL), PYR_OK);
+    shard_case_end(&fixture);
     sim_disk_destroy(disk);
 }

@@ -19,7 +19,7 @@
 #include "lib/case.h"
 
 enum {
-    LIVES = 4,
+    RUNS = 4,
     ROUNDS = 45,
     MARKS_MAX = 4096,
     IMAGES_DEFAULT = 100000,
@@ -33,63 +33,63 @@ struct ledger {
     int64_t acked[MARKS_MAX][SHARD_CASE_LOGS];
 };
 
-static void ledger_mark(struct ledger *ledger, const struct shard_life *life)
+static void ledger_mark(struct ledger *ledger, const struct shard_fixture *fixture)
 {
     assert_true(ledger->count < MARKS_MAX);
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        ledger->acked[ledger->count][index] = shard_case_acked(life, index);
+        ledger->acked[ledger->count][index] = shard_case_acked(fixture, index);
     }
-    sim_record_mark(life->disk, ledger->count++);
+    sim_record_mark(fixture->disk, ledger->count++);
 }
 
 /* Append batches of various sizes to all logs, delete old records, and let compaction run. */
-static void life_work(struct shard_life *life, struct ledger *ledger, uint64_t rounds)
+static void run_workload(struct shard_fixture *fixture, struct ledger *ledger, uint64_t rounds)
 {
     for (uint64_t round = 0; round < rounds; round++) {
         size_t index = (size_t)(round * 7 % 10) % SHARD_CASE_LOGS;
         size_t count = 1 + (size_t)(round * round % 13);
-        assert_int_equal(shard_case_append(life, index, count), PYR_OK);
+        assert_int_equal(shard_case_append(fixture, index, count), PYR_OK);
         if (round % 3 == 0) {
-            assert_int_equal(shard_case_append(life, 3, 1 + count / 2), PYR_OK);
+            assert_int_equal(shard_case_append(fixture, 3, 1 + count / 2), PYR_OK);
         }
-        shard_case_turn(life);
-        ledger_mark(ledger, life);
+        shard_case_tick(fixture);
+        ledger_mark(ledger, fixture);
         if (round % 15 == 14) {
-            struct partition *log = life->logs[round % SHARD_CASE_LOGS];
-            assert_int_equal(shard_case_settle(life), PYR_OK);
-            ledger_mark(ledger, life);
+            struct partition *log = fixture->logs[round % SHARD_CASE_LOGS];
+            assert_int_equal(shard_case_settle(fixture), PYR_OK);
+            ledger_mark(ledger, fixture);
             int64_t half = (log->offset_start + log->offset_committed) / 2;
-            assert_int_equal(partition_delete_before(log, half, &life->error), PYR_OK);
-            sim_advance(life->sim, RETENTION_LOOK_NS);
+            assert_int_equal(partition_delete_before(log, half, &fixture->error), PYR_OK);
+            sim_advance(fixture->sim, RETENTION_CHECK_NS);
         }
     }
     for (int turn = 0; turn < 30; turn++) {
-        shard_case_turn(life);
+        shard_case_tick(fixture);
     }
-    assert_int_equal(shard_case_settle(life), PYR_OK);
-    ledger_mark(ledger, life);
+    assert_int_equal(shard_case_settle(fixture), PYR_OK);
+    ledger_mark(ledger, fixture);
 }
 
 /* Record several runs on @disk. All but one end with a clean shutdown. */
 static void workload_record(struct sim_disk *disk, struct ledger *ledger)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     uint64_t compacted = 0;
     sim_record_start(disk);
     memset(ledger->acked[0], 0, sizeof ledger->acked[0]);
     sim_record_mark(disk, ledger->count++);
-    for (uint64_t part = 0; part < LIVES; part++) {
-        assert_int_equal(shard_case_begin(&life, disk, 11 + part), PYR_OK);
-        ledger_mark(ledger, &life);
-        life_work(&life, ledger, ROUNDS);
-        compacted += life.logs[3]->records_compacted;
+    for (uint64_t part = 0; part < RUNS; part++) {
+        assert_int_equal(shard_case_begin(&fixture, disk, 11 + part), PYR_OK);
+        ledger_mark(ledger, &fixture);
+        run_workload(&fixture, ledger, ROUNDS);
+        compacted += fixture.logs[3]->records_compacted;
         for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-            CHECK(shard_case_check(&life, index, false));
+            CHECK(shard_case_check(&fixture, index, false));
         }
         if (part == 1) {
-            shard_case_abandon(&life);
+            shard_case_crash(&fixture);
         } else {
-            shard_case_end(&life);
+            shard_case_end(&fixture);
         }
     }
     sim_record_stop(disk);
@@ -97,18 +97,18 @@ static void workload_record(struct sim_disk *disk, struct ledger *ledger)
 }
 
 /* Verify all logs, and that they reach the @acked offsets. */
-static bool life_judge(struct shard_life *life, const int64_t *acked)
+static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        if (life->logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&life->error, PYR_ERR_CORRUPT,
+        if (fixture->logs[index]->offset_committed < acked[index]) {
+            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
                           "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
                           "; %" PRIu64 " batches replayed; cut: %s",
-                          index, acked[index], life->logs[index]->offset_committed,
-                          life->report.batches, life->report.cut_reason);
+                          index, acked[index], fixture->logs[index]->offset_committed,
+                          fixture->report.batches, fixture->report.cut_reason);
             return false;
         }
-        if (!shard_case_check(life, index, false)) {
+        if (!shard_case_check(fixture, index, false)) {
             return false;
         }
     }
@@ -116,27 +116,27 @@ static bool life_judge(struct shard_life *life, const int64_t *acked)
 }
 
 /* Recover from @image, verify it against @acked, and append to it. */
-static bool image_judge(struct sim_disk *image,
+static bool check_image(struct sim_disk *image,
                         const int64_t *acked,
                         uint64_t seed,
                         struct pyr_error *error)
 {
-    static struct shard_life life;
-    bool is_good = shard_case_begin(&life, image, seed) == PYR_OK;
-    is_good = is_good && life_judge(&life, acked);
+    static struct shard_fixture fixture;
+    bool is_good = shard_case_begin(&fixture, image, seed) == PYR_OK;
+    is_good = is_good && check_logs(&fixture, acked);
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-        life.salt = 2;
-        is_good = shard_case_append(&life, index, 3) == PYR_OK;
+        fixture.salt = 2;
+        is_good = shard_case_append(&fixture, index, 3) == PYR_OK;
     }
-    is_good = is_good && shard_case_settle(&life) == PYR_OK;
+    is_good = is_good && shard_case_settle(&fixture) == PYR_OK;
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-        is_good = shard_case_check_from(&life, index, life.ends[index], false);
+        is_good = shard_case_check_from(&fixture, index, fixture.ends[index], false);
     }
-    *error = life.error;
+    *error = fixture.error;
     if (is_good && seed % 8 == 0) {
-        shard_case_end(&life);
+        shard_case_end(&fixture);
     } else {
-        shard_case_abandon(&life);
+        shard_case_crash(&fixture);
     }
     return is_good;
 }
@@ -203,7 +203,7 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
         uint64_t mark = 0;
         struct sim_disk *image = sim_record_image(disk, event, crash_of(seed), seed, &mark);
         struct pyr_error error;
-        bool is_good = image_judge(image, ledger.acked[mark], 1 + number, &error);
+        bool is_good = check_image(image, ledger.acked[mark], 1 + number, &error);
         if (!is_good) {
             image_report(disk, number, event, &error);
         }
@@ -216,50 +216,50 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
 
 /* Verify crash images of a second run, including crashes during its recovery. @ends are the log
  * ends that it recovered. */
-static void again_judge(const struct sim_disk *disk,
-                        const struct ledger *ledger,
-                        const int64_t *ends,
-                        uint64_t number)
+static void check_second_run(const struct sim_disk *disk,
+                             const struct ledger *ledger,
+                             const int64_t *ends,
+                             uint64_t number)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     size_t events = sim_record_count(disk);
     for (uint64_t at = 0; at < AGAIN_IMAGES_OF_ONE; at++) {
         size_t event = (size_t)((at * 7919 + number * 31) % events);
         uint64_t mark = 0;
         struct sim_disk *image = sim_record_image(disk, event, crash_of(at % 12), at, &mark);
-        bool is_good = shard_case_begin(&life, image, number + at) == PYR_OK;
-        life.salt = 2;
+        bool is_good = shard_case_begin(&fixture, image, number + at) == PYR_OK;
+        fixture.salt = 2;
         for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-            life.ends[index] = ends[index];
+            fixture.ends[index] = ends[index];
         }
-        is_good = is_good && life_judge(&life, ledger->acked[mark]);
+        is_good = is_good && check_logs(&fixture, ledger->acked[mark]);
         if (!is_good) {
             (void)printf("# second run after image %" PRIu64 ":\n", number);
-            image_report(disk, at, event, &life.error);
+            image_report(disk, at, event, &fixture.error);
         }
         CHECK(is_good);
-        shard_case_abandon(&life);
+        shard_case_crash(&fixture);
         sim_disk_destroy(image);
     }
 }
 
 /* After a second crash, records that the first recovery kept must remain, and those it dropped must
  * not reappear. Torn WAL entries of the two runs must not mix. */
-TEST(crash, again_after_a_crash_keeps_what_the_start_has_shown)
+TEST(crash, second_crash_keeps_recovered_records)
 {
     static struct ledger first;
     static struct ledger second;
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     struct sim_disk *disk = sim_disk_create();
     first.count = 0;
     workload_record(disk, &first);
     size_t events = sim_record_count(disk);
-    uint64_t lives = 1 + images_wanted() / AGAIN_ONE_IN / AGAIN_IMAGES_OF_ONE;
+    uint64_t runs = 1 + images_wanted() / AGAIN_ONE_IN / AGAIN_IMAGES_OF_ONE;
 
     uint64_t number = 0;
     uint64_t step = 0;
     uint64_t done = 0;
-    for (part_wanted(&number, &step); number < lives; number += step, done++) {
+    for (part_wanted(&number, &step); number < runs; number += step, done++) {
         uint64_t mark = 0;
         size_t event = (size_t)(number * 104729 % events);
         struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, number, &mark);
@@ -267,15 +267,15 @@ TEST(crash, again_after_a_crash_keeps_what_the_start_has_shown)
         memcpy(second.acked[0], first.acked[mark], sizeof second.acked[0]);
         second.count = 1;
         sim_record_mark(image, 0);
-        assert_int_equal(shard_case_begin(&life, image, 77 + number), PYR_OK);
-        life.salt = 2;
-        ledger_mark(&second, &life);
-        life_work(&life, &second, 12);
+        assert_int_equal(shard_case_begin(&fixture, image, 77 + number), PYR_OK);
+        fixture.salt = 2;
+        ledger_mark(&second, &fixture);
+        run_workload(&fixture, &second, 12);
         sim_record_stop(image);
         int64_t ends[SHARD_CASE_LOGS];
-        memcpy(ends, life.ends, sizeof ends);
-        shard_case_abandon(&life);
-        again_judge(image, &second, ends, number);
+        memcpy(ends, fixture.ends, sizeof ends);
+        shard_case_crash(&fixture);
+        check_second_run(image, &second, ends, number);
         sim_disk_destroy(image);
     }
     (void)printf("# %" PRIu64 " images of %" PRIu64 " second runs\n", done * AGAIN_IMAGES_OF_ONE,

@@ -22,11 +22,11 @@
 
 enum {
     FILES_MAX = 128,
-    ZEROS_STEP = 127,    /* Sampling interval in preallocated space, in bytes. */
-    PAYLOAD_STEP = 13,   /* Sampling interval in a large store's record data. */
-    CUTS_MAX = 400,      /* Truncations per file. */
-    CUTS_LARGE_MAX = 40, /* Truncations per file in a large store. */
-    COMPLAINTS_MAX = 20,
+    ZEROS_STEP = 127,           /* Sampling interval in preallocated space, in bytes. */
+    PAYLOAD_STEP = 13,          /* Sampling interval in a large store's record data. */
+    TRUNCATIONS_MAX = 400,      /* Truncations per file. */
+    TRUNCATIONS_LARGE_MAX = 40, /* Truncations per file in a large store. */
+    REPORTS_MAX = 20,
     KEYED = 3,
 };
 
@@ -51,14 +51,14 @@ struct victim {
 /* -- Verification -- */
 
 /* Check that a lookup by the timestamp of record @number does not start after that record. */
-static enum pyr_err time_check(struct shard_life *life, size_t index, int64_t number)
+static enum pyr_err time_check(struct shard_fixture *fixture, size_t index, int64_t number)
 {
-    struct partition *log = life->logs[index];
+    struct partition *log = fixture->logs[index];
     struct segment_view view;
     int64_t offset = 0;
-    enum pyr_err err = segment_log_view_time(log->segments, number + 1, &view, &life->error);
+    enum pyr_err err = segment_log_view_time(log->segments, number + 1, &view, &fixture->error);
     if (err == PYR_OK) {
-        err = segment_view_find_time(&view, number + 1, &offset, &life->error);
+        err = segment_view_find_time(&view, number + 1, &offset, &fixture->error);
         segment_log_view_release(log->segments, &view);
     }
     if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_OUT_OF_RANGE) {
@@ -66,7 +66,7 @@ static enum pyr_err time_check(struct shard_life *life, size_t index, int64_t nu
         err = PYR_OK;
     }
     if (err == PYR_OK && offset > number && index != KEYED) {
-        return err_set(&life->error, PYR_ERR_FAILED,
+        return err_set(&fixture->error, PYR_ERR_FAILED,
                        "by time record %" PRId64 " would be looked for from %" PRId64 " on", number,
                        offset);
     }
@@ -75,17 +75,17 @@ static enum pyr_err time_check(struct shard_life *life, size_t index, int64_t nu
 
 /* Read log @index in every way. Returns false on a wrong record. Sets *@ret_detected if a read
  * reported an error. */
-static bool reads_judge(struct shard_life *life, size_t index, bool *ret_detected)
+static bool check_reads(struct shard_fixture *fixture, size_t index, bool *ret_detected)
 {
-    struct partition *log = life->logs[index];
+    struct partition *log = fixture->logs[index];
     bool is_good = true;
     int64_t step = 1 + (log->offset_committed - log->offset_start) / 4;
     for (int64_t offset = log->offset_start; is_good && offset < log->offset_committed;
          offset += step) {
-        life->error = (struct pyr_error){0};
-        is_good = shard_case_check_from(life, index, offset, true);
-        *ret_detected |= life->error.code != PYR_OK;
-        enum pyr_err err = is_good ? time_check(life, index, offset) : PYR_OK;
+        fixture->error = (struct pyr_error){0};
+        is_good = shard_case_check_from(fixture, index, offset, true);
+        *ret_detected |= fixture->error.code != PYR_OK;
+        enum pyr_err err = is_good ? time_check(fixture, index, offset) : PYR_OK;
         *ret_detected |= err != PYR_OK;
         is_good = is_good && (err == PYR_OK || err == PYR_ERR_CORRUPT);
     }
@@ -100,41 +100,41 @@ static bool is_named(const struct pyr_error *error)
     return is_code && (strstr(error->message, "/data") || strstr(error->message, "log '"));
 }
 
-static void complain(struct victim *victim, const char *what, const struct pyr_error *error)
+static void report_failure(struct victim *victim, const char *what, const struct pyr_error *error)
 {
-    if (victim->tally.wrong++ < COMPLAINTS_MAX) {
+    if (victim->tally.wrong++ < REPORTS_MAX) {
         (void)printf("# %s: %s: error %d: %s\n", victim->text, what, (int)error->code,
                      error->message);
     }
 }
 
 /* Open and read the corrupted @disk. Every second case uses mmap. */
-static void damage_judge(struct victim *victim, struct sim_disk *disk, const char *what)
+static void check_corrupted_disk(struct victim *victim, struct sim_disk *disk, const char *what)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     bool is_detected = false;
     victim->tally.cases++;
-    shard_case_init(&life, disk, victim->tally.cases);
-    life.is_small = victim->is_small;
-    life.mask = 1U << victim->log;
-    life.use_mmap = victim->tally.cases % 2 == 0;
-    enum pyr_err err = shard_case_open(&life);
+    shard_case_init(&fixture, disk, victim->tally.cases);
+    fixture.is_small = victim->is_small;
+    fixture.mask = 1U << victim->log;
+    fixture.use_mmap = victim->tally.cases % 2 == 0;
+    enum pyr_err err = shard_case_open(&fixture);
     if (err != PYR_OK) {
         victim->tally.refused++;
-        if (!is_named(&life.error)) {
-            complain(victim, what, &life.error);
+        if (!is_named(&fixture.error)) {
+            report_failure(victim, what, &fixture.error);
         }
-    } else if (life.logs[victim->log]->offset_committed < victim->acked) {
-        (void)err_set(&life.error, PYR_ERR_FAILED, "ends at %" PRId64 " rather than %" PRId64,
-                      life.logs[victim->log]->offset_committed, victim->acked);
-        complain(victim, what, &life.error);
-    } else if (!reads_judge(&life, victim->log, &is_detected)) {
-        complain(victim, what, &life.error);
+    } else if (fixture.logs[victim->log]->offset_committed < victim->acked) {
+        (void)err_set(&fixture.error, PYR_ERR_FAILED, "ends at %" PRId64 " rather than %" PRId64,
+                      fixture.logs[victim->log]->offset_committed, victim->acked);
+        report_failure(victim, what, &fixture.error);
+    } else if (!check_reads(&fixture, victim->log, &is_detected)) {
+        report_failure(victim, what, &fixture.error);
     } else {
         victim->tally.detected += is_detected;
         victim->tally.harmless += !is_detected;
     }
-    shard_case_abandon(&life);
+    shard_case_crash(&fixture);
 }
 
 /* -- Corruption -- */
@@ -162,7 +162,7 @@ static void flip(struct victim *victim, const char *path, size_t position, uint3
     struct sim_disk *disk = sim_disk_copy(victim->disk);
     assert_true(sim_disk_flip(disk, path, (int64_t)position, bit));
     (void)snprintf(what, sizeof what, "bit %u of byte %zu of '%s'", (unsigned)bit, position, path);
-    damage_judge(victim, disk, what);
+    check_corrupted_disk(victim, disk, what);
     sim_disk_destroy(disk);
 }
 
@@ -192,16 +192,17 @@ static void flip_file(struct victim *victim, const char *path, struct bytes data
     }
 }
 
-static void cut_file(struct victim *victim, const char *path, size_t count)
+static void truncate_file(struct victim *victim, const char *path, size_t count)
 {
     char what[400];
-    size_t cuts_max = (size_t)case_scale(victim->is_small ? CUTS_MAX : CUTS_LARGE_MAX);
+    size_t cuts_max =
+        (size_t)case_scale(victim->is_small ? TRUNCATIONS_MAX : TRUNCATIONS_LARGE_MAX);
     size_t step = getenv("DAMAGE_ALL") ? 1 : 1 + count / cuts_max;
     for (size_t bytes = 0; bytes < count; bytes += step) {
         struct sim_disk *disk = sim_disk_copy(victim->disk);
-        assert_true(sim_disk_cut(disk, path, (int64_t)bytes));
+        assert_true(sim_disk_truncate(disk, path, (int64_t)bytes));
         (void)snprintf(what, sizeof what, "'%s' cut to %zu of %zu", path, bytes, count);
-        damage_judge(victim, disk, what);
+        check_corrupted_disk(victim, disk, what);
         sim_disk_destroy(disk);
     }
 }
@@ -218,7 +219,7 @@ static void damage_all(struct victim made)
         size_t count = file_bytes(victim->disk, path, (struct bytes_mut){data, sizeof data});
         struct tally before = victim->tally;
         flip_file(victim, path, (struct bytes){data, count});
-        cut_file(victim, path, count);
+        truncate_file(victim, path, count);
         (void)printf("# %s: %s, %zu bytes: %" PRIu64 " cases, %" PRIu64 " refused, %" PRIu64
                      " detected, %" PRIu64 " harmless, %" PRIu64 " wrong\n",
                      victim->text, path, count, victim->tally.cases - before.cases,
@@ -238,44 +239,44 @@ static void damage_all(struct victim made)
 /* -- The stores -- */
 
 /* Request a checkpoint and let compaction run. */
-static void let_compact(struct shard_life *life)
+static void let_compact(struct shard_fixture *fixture)
 {
-    shard_checkpoint_request(life->shard);
+    shard_checkpoint_request(fixture->shard);
     for (int turn = 0; turn < 60; turn++) {
-        sim_advance(life->sim, 100000000);
-        shard_case_turn(life);
+        sim_advance(fixture->sim, 100000000);
+        shard_case_tick(fixture);
     }
 }
 
 /* Create a store in two runs of @batches batches each. The second run crashes unless @is_closed. */
 static struct victim victim_make(struct victim victim, int batches, bool is_closed)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     size_t index = victim.log;
     victim.disk = sim_disk_create();
     uint64_t compacted = 0;
     for (uint64_t part = 0; part < 2; part++) {
-        shard_case_init(&life, victim.disk, 90 + part);
-        life.is_small = victim.is_small;
-        life.mask = 1U << index;
-        assert_int_equal(shard_case_open(&life), PYR_OK);
+        shard_case_init(&fixture, victim.disk, 90 + part);
+        fixture.is_small = victim.is_small;
+        fixture.mask = 1U << index;
+        assert_int_equal(shard_case_open(&fixture), PYR_OK);
         for (int batch = 0; batch < batches; batch++) {
-            assert_int_equal(shard_case_append(&life, index, 1 + (size_t)batch % 4), PYR_OK);
-            shard_case_turn(&life);
+            assert_int_equal(shard_case_append(&fixture, index, 1 + (size_t)batch % 4), PYR_OK);
+            shard_case_tick(&fixture);
         }
-        assert_int_equal(shard_case_settle(&life), PYR_OK);
+        assert_int_equal(shard_case_settle(&fixture), PYR_OK);
         for (int turn = 0; turn < 30; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&fixture);
         }
         if (index == KEYED) {
-            let_compact(&life);
+            let_compact(&fixture);
         }
-        victim.acked = life.logs[index]->offset_committed;
-        compacted += life.logs[index]->records_compacted;
+        victim.acked = fixture.logs[index]->offset_committed;
+        compacted += fixture.logs[index]->records_compacted;
         if (part == 1 && !is_closed) {
-            shard_case_abandon(&life);
+            shard_case_crash(&fixture);
         } else {
-            shard_case_end(&life);
+            shard_case_end(&fixture);
         }
     }
     assert_true(index != KEYED || compacted > 0);

@@ -58,7 +58,9 @@ struct trial {
     uint64_t number;
 };
 
-static bool complain(const struct trial *trial, const char *what, const struct pyr_error *error)
+static bool report_failure(const struct trial *trial,
+                           const char *what,
+                           const struct pyr_error *error)
 {
     (void)printf("# %s, %s %" PRIu64 ": %s: %s\n", trial->text,
                  trial->allocation ? "allocation" : kind_names[trial->fault.kind], trial->number,
@@ -66,10 +68,10 @@ static bool complain(const struct trial *trial, const char *what, const struct p
     return false;
 }
 
-static void acked_note(const struct shard_life *life, struct outcome *outcome)
+static void record_acked(const struct shard_fixture *fixture, struct outcome *outcome)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        int64_t acked = shard_case_acked(life, index);
+        int64_t acked = shard_case_acked(fixture, index);
         outcome->acked[index] = acked > outcome->acked[index] ? acked : outcome->acked[index];
     }
 }
@@ -82,76 +84,77 @@ static bool is_legal(enum pyr_err err)
 }
 
 /* Append, delete and advance time, continuing after errors. */
-static bool work(struct shard_life *life, struct outcome *outcome)
+static bool work(struct shard_fixture *fixture, struct outcome *outcome)
 {
     bool is_good = true;
     for (uint64_t round = 0; round < ROUNDS && is_good; round++) {
         size_t index = (size_t)(round % SHARD_CASE_LOGS);
-        enum pyr_err err = shard_case_append(life, index, 1 + (size_t)(round * round % 13));
+        enum pyr_err err = shard_case_append(fixture, index, 1 + (size_t)(round * round % 13));
         is_good = is_legal(err);
         outcome->work_err = outcome->work_err == PYR_OK ? err : outcome->work_err;
-        shard_case_turn(life);
-        acked_note(life, outcome);
+        shard_case_tick(fixture);
+        record_acked(fixture, outcome);
         if (round % 8 == 7) {
-            struct partition *log = life->logs[round / 8];
+            struct partition *log = fixture->logs[round / 8];
             int64_t half = (log->offset_start + log->offset_committed) / 2;
-            is_good = is_good && partition_delete_before(log, half, &life->error) == PYR_OK;
-            sim_advance(life->sim, RETENTION_LOOK_NS);
-            shard_checkpoint_request(life->shard);
+            is_good = is_good && partition_delete_before(log, half, &fixture->error) == PYR_OK;
+            sim_advance(fixture->sim, RETENTION_CHECK_NS);
+            shard_checkpoint_request(fixture->shard);
         }
     }
-    shard_sync_begin(life->shard);
+    shard_sync_start(fixture->shard);
     enum pyr_err err = PYR_OK;
     for (int turn = 0; turn < 60 && err == PYR_OK; turn++) {
-        shard_case_turn(life);
-        err = shard_health(life->shard, &life->error);
+        shard_case_tick(fixture);
+        err = shard_health(fixture->shard, &fixture->error);
     }
     outcome->work_err = outcome->work_err == PYR_OK ? err : outcome->work_err;
-    acked_note(life, outcome);
+    record_acked(fixture, outcome);
     return is_good && is_legal(err);
 }
 
 /* Reopen @disk without faults, verify it against @acked, and append to it. */
-static bool after_judge(const struct trial *trial,
-                        const char *when,
-                        struct sim_disk *disk,
-                        const int64_t *acked)
+static bool check_reopened(const struct trial *trial,
+                           const char *when,
+                           struct sim_disk *disk,
+                           const int64_t *acked)
 {
-    static struct shard_life life;
-    if (shard_case_begin(&life, disk, 1000 + trial->number) != PYR_OK) {
-        (void)complain(trial, when, &life.error);
-        shard_case_abandon(&life);
+    static struct shard_fixture fixture;
+    if (shard_case_begin(&fixture, disk, 1000 + trial->number) != PYR_OK) {
+        (void)report_failure(trial, when, &fixture.error);
+        shard_case_crash(&fixture);
         return false;
     }
     bool is_good = true;
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-        if (life.logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&life.error, PYR_ERR_CORRUPT,
+        if (fixture.logs[index]->offset_committed < acked[index]) {
+            (void)err_set(&fixture.error, PYR_ERR_CORRUPT,
                           "log %zu ends at %" PRId64 ", and %" PRId64 " was acknowledged", index,
-                          life.logs[index]->offset_committed, acked[index]);
+                          fixture.logs[index]->offset_committed, acked[index]);
             is_good = false;
         }
-        is_good = is_good && shard_case_check(&life, index, false);
-        is_good = is_good && shard_case_append(&life, index, 2) == PYR_OK;
+        is_good = is_good && shard_case_check(&fixture, index, false);
+        is_good = is_good && shard_case_append(&fixture, index, 2) == PYR_OK;
     }
-    is_good = is_good && shard_case_settle(&life) == PYR_OK;
+    is_good = is_good && shard_case_settle(&fixture) == PYR_OK;
     if (!is_good) {
-        (void)complain(trial, when, &life.error);
+        (void)report_failure(trial, when, &fixture.error);
     }
-    shard_case_abandon(&life);
+    shard_case_crash(&fixture);
     return is_good;
 }
 
 /* Check that every log either reads correctly or reports a resource error. */
-static bool reads_judge(const struct trial *trial, struct shard_life *life)
+static bool check_reads(const struct trial *trial, struct shard_fixture *fixture)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        life->error = (struct pyr_error){0};
-        bool is_good = shard_case_check(life, index, false);
-        bool may_fail = life->error.code == PYR_ERR_IO || life->error.code == PYR_ERR_NO_MEMORY ||
-                        life->error.code == PYR_ERR_DISK_FULL;
+        fixture->error = (struct pyr_error){0};
+        bool is_good = shard_case_check(fixture, index, false);
+        bool may_fail = fixture->error.code == PYR_ERR_IO ||
+                        fixture->error.code == PYR_ERR_NO_MEMORY ||
+                        fixture->error.code == PYR_ERR_DISK_FULL;
         if (!is_good && !may_fail) {
-            return complain(trial, "reading", &life->error);
+            return report_failure(trial, "reading", &fixture->error);
         }
     }
     return true;
@@ -159,54 +162,54 @@ static bool reads_judge(const struct trial *trial, struct shard_life *life)
 
 /* ENOSPC may fail a shard only on a synchronous WAL write, where it cannot be told apart from a
  * failed fsync (docs/guides/durability.md). */
-static bool failure_is_legal(const struct trial *trial, const struct shard_life *life)
+static bool failure_is_legal(const struct trial *trial, const struct shard_fixture *fixture)
 {
     bool is_full = trial->fault.nth > 0 && trial->fault.error == ENOSPC;
-    if (!is_full || !life->shard || shard_health(life->shard, NULL) == PYR_OK) {
+    if (!is_full || !fixture->shard || shard_health(fixture->shard, NULL) == PYR_OK) {
         return true;
     }
-    return trial->fault.kind == SIM_WRITE && strstr(life->shard->failure.message, ".wal'");
+    return trial->fault.kind == SIM_WRITE && strstr(fixture->shard->failure.message, ".wal'");
 }
 
 static bool trial_run(const struct trial *trial, struct outcome *outcome)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     struct sim_disk *disk = sim_disk_copy(trial->base);
     *outcome = (struct outcome){0};
-    shard_case_init(&life, disk, 5);
+    shard_case_init(&fixture, disk, 5);
     if (trial->fault.nth > 0) {
-        sim_fault_add(life.sim, &trial->fault);
+        sim_fault_add(fixture.sim, &trial->fault);
     }
-    uint64_t before = io_testing_allocations(life.io);
-    io_testing_fail_allocation(life.io, trial->allocation);
-    outcome->open_err = shard_case_open(&life);
-    bool is_good = outcome->open_err == PYR_OK || life.error.message[0] != '\0';
+    uint64_t before = io_testing_allocations(fixture.io);
+    io_testing_fail_allocation(fixture.io, trial->allocation);
+    outcome->open_err = shard_case_open(&fixture);
+    bool is_good = outcome->open_err == PYR_OK || fixture.error.message[0] != '\0';
     if (trial->fault.effect == SIM_SHORT && outcome->open_err != PYR_OK) {
-        is_good = complain(trial, "opening", &life.error);
+        is_good = report_failure(trial, "opening", &fixture.error);
     }
     if (outcome->open_err == PYR_OK) {
-        is_good = work(&life, outcome);
+        is_good = work(&fixture, outcome);
         is_good = is_good && (trial->fault.effect != SIM_SHORT || outcome->work_err == PYR_OK);
-        is_good = is_good || complain(trial, "working", &life.error);
-        is_good = is_good && reads_judge(trial, &life);
+        is_good = is_good || report_failure(trial, "working", &fixture.error);
+        is_good = is_good && check_reads(trial, &fixture);
     }
-    if (is_good && !failure_is_legal(trial, &life)) {
-        is_good = complain(trial, "shard failed on ENOSPC", &life.shard->failure);
+    if (is_good && !failure_is_legal(trial, &fixture)) {
+        is_good = report_failure(trial, "shard failed on ENOSPC", &fixture.shard->failure);
     }
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, trial->number);
     for (int kind = 0; kind < SIM_KIND_END; kind++) {
-        outcome->counts[kind] = sim_count(life.sim, (enum sim_kind)kind);
+        outcome->counts[kind] = sim_count(fixture.sim, (enum sim_kind)kind);
     }
-    outcome->allocations = io_testing_allocations(life.io) - before;
-    outcome->faults = sim_fault_count(life.sim);
-    shard_case_end(&life);
-    if (life.allocations_live != 0) {
-        is_good = complain(trial, "memory leak", &life.error);
+    outcome->allocations = io_testing_allocations(fixture.io) - before;
+    outcome->faults = sim_fault_count(fixture.sim);
+    shard_case_end(&fixture);
+    if (fixture.allocations_live != 0) {
+        is_good = report_failure(trial, "memory leak", &fixture.error);
     }
-    is_good = is_good && after_judge(trial, "after a crash", image, outcome->acked);
+    is_good = is_good && check_reopened(trial, "after a crash", image, outcome->acked);
     sim_disk_destroy(image);
     image = sim_disk_crash(disk, SIM_CRASH_NONE, trial->number);
-    is_good = is_good && after_judge(trial, "after closing", image, outcome->acked);
+    is_good = is_good && check_reopened(trial, "after closing", image, outcome->acked);
     sim_disk_destroy(image);
     sim_disk_destroy(disk);
     return is_good;
@@ -233,17 +236,17 @@ static void tally_print(const char *text, const struct tally *tally)
 /* Create a used disk: one clean run, then a crash that leaves many records only in the WAL. */
 static struct sim_disk *base_make(void)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     struct outcome outcome = {0};
     struct sim_disk *disk = sim_disk_create();
     for (uint64_t part = 0; part < 2; part++) {
-        assert_int_equal(shard_case_begin(&life, disk, 3 + part), PYR_OK);
-        assert_true(work(&life, &outcome));
+        assert_int_equal(shard_case_begin(&fixture, disk, 3 + part), PYR_OK);
+        assert_true(work(&fixture, &outcome));
         assert_int_equal(outcome.work_err, PYR_OK);
         if (part == 0) {
-            shard_case_end(&life);
+            shard_case_end(&fixture);
         } else {
-            shard_case_abandon(&life);
+            shard_case_crash(&fixture);
         }
     }
     return disk;
@@ -293,24 +296,24 @@ static void every_operation(const char *text, const struct sim_fault *fault, uin
 
 #define ALL_KINDS ((1U << SIM_KIND_END) - 1)
 
-TEST(failing, once_loses_nothing)
+TEST(failing, transient_eio_loses_nothing)
 {
     every_operation("EIO once", &(struct sim_fault){.effect = SIM_FAIL, .error = EIO}, ALL_KINDS);
 }
 
-TEST(failing, for_good_loses_nothing)
+TEST(failing, permanent_eio_loses_nothing)
 {
     every_operation("permanent EIO",
                     &(struct sim_fault){.effect = SIM_FAIL, .error = EIO, .times = UINT64_MAX},
                     ALL_KINDS);
 }
 
-TEST(failing, for_want_of_space_loses_nothing)
+TEST(failing, transient_enospc_loses_nothing)
 {
     every_operation("ENOSPC thrice",
                     &(struct sim_fault){.effect = SIM_FAIL, .error = ENOSPC, .times = 3},
                     1U << SIM_WRITE | 1U << SIM_ALLOCATE | 1U << SIM_OPEN | 1U << SIM_RENAME |
-                        1U << SIM_TRUNCATE | 1U << SIM_MAKE_FOLDER);
+                        1U << SIM_TRUNCATE | 1U << SIM_MAKE_DIR);
 }
 
 /* The kernel may transfer fewer bytes than requested at any time, which is not an error. */

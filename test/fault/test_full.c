@@ -27,19 +27,19 @@ struct tally {
     uint64_t fitted;
 };
 
-static void acked_note(const struct shard_life *life, int64_t *acked)
+static void record_acked(const struct shard_fixture *fixture, int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        acked[index] = shard_case_acked(life, index);
+        acked[index] = shard_case_acked(fixture, index);
     }
 }
 
-static bool all_right(struct shard_life *life, const int64_t *acked)
+static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        if (life->logs[index]->offset_committed < acked[index] ||
-            !shard_case_check(life, index, false)) {
-            (void)printf("# log %zu: %s\n", index, life->error.message);
+        if (fixture->logs[index]->offset_committed < acked[index] ||
+            !shard_case_check(fixture, index, false)) {
+            (void)printf("# log %zu: %s\n", index, fixture->error.message);
             return false;
         }
     }
@@ -47,79 +47,79 @@ static bool all_right(struct shard_life *life, const int64_t *acked)
 }
 
 /* Append until the disk is full. Return the first error other than PYR_ERR_BUSY. */
-static enum pyr_err fill(struct shard_life *life)
+static enum pyr_err fill(struct shard_fixture *fixture)
 {
     enum pyr_err err = PYR_OK;
     for (uint64_t round = 0; round < ROUNDS && err == PYR_OK; round++) {
-        err = shard_case_append(life, (size_t)(round % SHARD_CASE_LOGS), 1 + (size_t)round % 12);
-        shard_case_turn(life);
+        err = shard_case_append(fixture, (size_t)(round % SHARD_CASE_LOGS), 1 + (size_t)round % 12);
+        shard_case_tick(fixture);
     }
     return err;
 }
 
 /* Return whether every log accepts an append within five simulated seconds. */
-static bool resumes(struct shard_life *life)
+static bool resumes(struct shard_fixture *fixture)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         enum pyr_err err = PYR_ERR_DISK_FULL;
         for (int tries = 0; err == PYR_ERR_DISK_FULL && tries < RESUME_TRIES; tries++) {
-            sim_advance(life->sim, 100000000);
-            shard_case_turn(life);
-            err = shard_case_append(life, index, 2);
+            sim_advance(fixture->sim, 100000000);
+            shard_case_tick(fixture);
+            err = shard_case_append(fixture, index, 2);
         }
         if (err != PYR_OK) {
-            (void)printf("# does not resume: %s\n", life->error.message);
+            (void)printf("# does not resume: %s\n", fixture->error.message);
             return false;
         }
     }
-    return shard_case_settle(life) == PYR_OK;
+    return shard_case_settle(fixture) == PYR_OK;
 }
 
 /* Run with @blocks free blocks. The limit is set after opening if @is_late, otherwise before. */
 static bool run(uint64_t blocks, bool is_late, struct tally *tally)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     int64_t acked[SHARD_CASE_LOGS] = {0};
     struct sim_disk *disk = sim_disk_create();
     tally->runs++;
-    shard_case_init(&life, disk, 7 + blocks);
+    shard_case_init(&fixture, disk, 7 + blocks);
     if (!is_late) {
         sim_disk_set_space(disk, blocks);
     }
-    enum pyr_err err = shard_case_open(&life);
+    enum pyr_err err = shard_case_open(&fixture);
     bool is_good = err == PYR_OK || (!is_late && err == PYR_ERR_DISK_FULL);
     tally->refused += err != PYR_OK;
     if (err == PYR_OK) {
         sim_disk_set_space(disk, is_late ? blocks : UINT64_MAX);
-        err = fill(&life);
+        err = fill(&fixture);
         tally->full += err == PYR_ERR_DISK_FULL;
         tally->fitted += err == PYR_OK;
         is_good = err == PYR_OK || err == PYR_ERR_DISK_FULL;
-        acked_note(&life, acked);
-        is_good = is_good && all_right(&life, acked);
+        record_acked(&fixture, acked);
+        is_good = is_good && check_logs(&fixture, acked);
         sim_disk_set_space(disk, UINT64_MAX);
-        is_good = is_good && resumes(&life) && all_right(&life, acked);
-        acked_note(&life, acked);
+        is_good = is_good && resumes(&fixture) && check_logs(&fixture, acked);
+        record_acked(&fixture, acked);
     }
     if (!is_good) {
         (void)printf("# space for %" PRIu64 " blocks %s opening: error %d: %s\n", blocks,
-                     is_late ? "after" : "before", (int)err, life.error.message);
+                     is_late ? "after" : "before", (int)err, fixture.error.message);
     }
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, blocks);
-    shard_case_end(&life);
+    shard_case_end(&fixture);
     sim_disk_destroy(disk);
     sim_disk_set_space(image, UINT64_MAX);
-    bool is_back = shard_case_begin(&life, image, 8) == PYR_OK && all_right(&life, acked);
+    bool is_back = shard_case_begin(&fixture, image, 8) == PYR_OK && check_logs(&fixture, acked);
     if (!is_back) {
-        (void)printf("# after a crash, %" PRIu64 " blocks: %s\n", blocks, life.error.message);
+        (void)printf("# after a crash, %" PRIu64 " blocks: %s\n", blocks, fixture.error.message);
     }
-    shard_case_abandon(&life);
+    shard_case_crash(&fixture);
     sim_disk_destroy(image);
     return is_good && is_back;
 }
 
 /* The store recovers from a full disk no matter when it fills up. */
-TEST(full, disk_refuses_appends_and_takes_them_again)
+TEST(full, disk_rejects_appends_then_recovers)
 {
     struct tally tally = {0};
     bool is_good = true;
@@ -137,30 +137,30 @@ TEST(full, disk_refuses_appends_and_takes_them_again)
 
 /* If only checkpoints hit ENOSPC, the WAL fills up. Appends must then fail rather than wait forever
  * for a free WAL file, and resume once a checkpoint succeeds. */
-TEST(full, disk_without_room_for_a_checkpoint_refuses_appends)
+TEST(full, checkpoint_enospc_rejects_appends)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     int64_t acked[SHARD_CASE_LOGS] = {0};
     struct sim_disk *disk = sim_disk_create();
-    assert_int_equal(shard_case_begin(&life, disk, 7), PYR_OK);
+    assert_int_equal(shard_case_begin(&fixture, disk, 7), PYR_OK);
     const struct sim_fault fault = {.kind = SIM_WRITE,
                                     .name = "0/checkpoint",
                                     .times = UINT64_MAX,
                                     .effect = SIM_FAIL,
                                     .error = ENOSPC};
-    sim_fault_add(life.sim, &fault);
+    sim_fault_add(fixture.sim, &fault);
 
     enum pyr_err err = PYR_OK;
     for (int tries = 0; tries < 10 && err == PYR_OK; tries++) {
-        err = fill(&life);
+        err = fill(&fixture);
     }
 
     assert_int_equal(err, PYR_ERR_DISK_FULL);
-    acked_note(&life, acked);
-    CHECK(all_right(&life, acked));
-    sim_faults_clear(life.sim);
-    CHECK(resumes(&life));
-    CHECK(all_right(&life, acked));
-    shard_case_end(&life);
+    record_acked(&fixture, acked);
+    CHECK(check_logs(&fixture, acked));
+    sim_faults_clear(fixture.sim);
+    CHECK(resumes(&fixture));
+    CHECK(check_logs(&fixture, acked));
+    shard_case_end(&fixture);
     sim_disk_destroy(disk);
 }

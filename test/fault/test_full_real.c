@@ -15,17 +15,17 @@
 #include "lib/case.h"
 
 enum {
-    PATH_ROOM = 512,
+    PATH_CAPACITY = 512,
     APPENDS_MAX = 100000,
     RESUME_TRIES = 200,
     VALUE_BYTES = 4000,
 };
 
-/* Run @command in @folder. */
-static bool shell(const char *command, const char *folder)
+/* Run @command in @dir. */
+static bool shell(const char *command, const char *dir)
 {
-    char line[PATH_ROOM];
-    (void)snprintf(line, sizeof line, "cd '%s' && %s", folder, command);
+    char line[PATH_CAPACITY];
+    (void)snprintf(line, sizeof line, "cd '%s' && %s", dir, command);
     return system(line) == 0;
 }
 
@@ -84,14 +84,14 @@ static struct pyr_log *log_open(const char *path)
 }
 
 /* Fill the disk, read, free space, append again, reopen, and read. */
-static void life(const char *folder)
+static void fill_and_recover(const char *dir)
 {
-    char path[PATH_ROOM];
-    char ballast[PATH_ROOM];
+    char path[PATH_CAPACITY];
+    char ballast[PATH_CAPACITY];
     int64_t total = 0;
     struct pyr_error error = {0};
-    (void)snprintf(path, sizeof path, "%s/disk/data", folder);
-    (void)snprintf(ballast, sizeof ballast, "%s/disk/ballast", folder);
+    (void)snprintf(path, sizeof path, "%s/disk/data", dir);
+    (void)snprintf(ballast, sizeof ballast, "%s/disk/ballast", dir);
     int fd = open(ballast, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     assert_int_equal(posix_fallocate(fd, 0, 3 << 20), 0);
     (void)close(fd);
@@ -119,16 +119,16 @@ static void life(const char *folder)
     pyr_log_close(log);
 }
 
-TEST(full, real_file_system_refuses_appends_and_takes_them_again)
+TEST(full, real_file_system_rejects_appends_then_recovers)
 {
-    const char *folder = case_folder();
+    const char *dir = case_dir();
     if (geteuid() != 0) {
         case_skip("a loop device needs root");
     }
-    if (!shell("truncate -s 12M image && mkfs.ext4 -q -m 0 image", folder) ||
-        !shell("mkdir disk && mount -o loop image disk", folder)) {
+    if (!shell("truncate -s 12M image && mkfs.ext4 -q -m 0 image", dir) ||
+        !shell("mkdir disk && mount -o loop image disk", dir)) {
         case_skip("no loop device can be mounted here");
     }
-    life(folder);
-    assert_true(shell("umount disk", folder));
+    fill_and_recover(dir);
+    assert_true(shell("umount disk", dir));
 }

@@ -22,113 +22,115 @@
 
 /* -- The cases -- */
 
-static void nothing_send(void *ctx,
-                         const struct quorum_member *to,
-                         const struct member_letter *letter)
+static void nothing_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     (void)ctx;
     (void)to;
-    (void)letter;
+    (void)msg;
 }
 
 /* The basic path: elect a leader, append, commit on all replicas, and keep the record when all of
  * them crash. */
-TEST(replica, takes_an_append_to_all_disks)
+TEST(replica, replicates_an_append)
 {
-    members_begin(2, 0);
-    struct member_proposal proposal = {0};
-    int lead = members_lead_wait();
+    trio_init(2, 0);
+    struct replica_proposal proposal = {0};
+    int leader = trio_await_leader();
 
-    enum pyr_err err = members_append(lead, 1, &proposal);
+    enum pyr_err err = trio_append(leader, 1, &proposal);
     CHECK_INT(err, PYR_OK);
-    CHECK_INT(member_fate(members.nodes[lead].member, &proposal), MEMBER_FATE_OPEN);
-    members_level_wait();
+    CHECK_INT(replica_commit_status(trio.nodes[leader].replica, &proposal), COMMIT_STATUS_PENDING);
+    trio_await_sync();
 
-    CHECK_INT(member_fate(members.nodes[lead].member, &proposal), MEMBER_FATE_COMMITTED);
-    CHECK(member_lease_holds(members.nodes[lead].member));
-    CHECK_INT(members_append((lead + 1) % MEMBERS, 2, &proposal), PYR_ERR_NOT_LEADER);
-    members_check();
-    int64_t committed = members.nodes[lead].log->offset_committed;
-    for (int number = 0; number < MEMBERS; number++) {
-        members_stop(number, true);
+    CHECK_INT(replica_commit_status(trio.nodes[leader].replica, &proposal),
+              COMMIT_STATUS_COMMITTED);
+    CHECK(replica_lease_holds(trio.nodes[leader].replica));
+    CHECK_INT(trio_append((leader + 1) % REPLICAS, 2, &proposal), PYR_ERR_NOT_LEADER);
+    trio_check_equal();
+    int64_t committed = trio.nodes[leader].log->offset_committed;
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, true);
     }
-    for (int number = 0; number < MEMBERS; number++) {
-        members_start(number);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
     }
-    (void)members_lead_wait();
-    members_level_wait();
+    (void)trio_await_leader();
+    trio_await_sync();
     /* The new leader added an epoch start batch. */
-    CHECK(members.nodes[0].log->offset_committed > committed);
-    members_check();
-    members_end();
+    CHECK(trio.nodes[0].log->offset_committed > committed);
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* The monotonic clock stops during a system suspend, while the other replicas may elect a new
  * leader. */
-TEST(replica, believes_in_no_lease_from_before_a_suspend)
+TEST(replica, suspend_invalidates_lease)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    struct member *member = members.nodes[lead].member;
-    members_level_wait();
-    CHECK(member_lease_holds(member));
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    struct replica *replica = trio.nodes[leader].replica;
+    trio_await_sync();
+    CHECK(replica_lease_holds(replica));
 
-    sim_suspend(members.nodes[lead].life.sim, UINT64_C(3600000000000));
+    sim_suspend(trio.nodes[leader].fixture.sim, UINT64_C(3600000000000));
 
-    CHECK(!member_lease_holds(member));
-    CHECK(!member_lease_holds(member)); /* The lease stays invalid on a second check. */
-    for (int patience = 0; !member_lease_holds(member); patience++) {
+    CHECK(!replica_lease_holds(replica));
+    CHECK(!replica_lease_holds(replica)); /* The lease stays invalid on a second check. */
+    for (int patience = 0; !replica_lease_holds(replica); patience++) {
         CHECK(patience < 10000);
-        members_turn();
+        trio_tick();
     }
-    members_end();
+    trio_deinit();
 }
 
 /* Many small appends cost one message per follower and tick, not one per append. */
-TEST(replica, sends_what_a_turn_appends_in_one_letter)
+TEST(replica, coalesces_appends_per_tick)
 {
     enum { ROUNDS = 8, APPENDS = 8, CHUNKS = 5 };
 
-    members_begin(2, 4 << 20);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member_proposal proposal = {0};
-    const struct member_counts *counts = member_counts(members.nodes[lead].member);
-    uint64_t before = counts->letters_fed;
+    trio_init(2, 4 << 20);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct replica_proposal proposal = {0};
+    const struct replica_counts *counts = replica_counts(trio.nodes[leader].replica);
+    uint64_t before = counts->batch_msgs_sent;
 
     for (uint64_t round = 0; round < ROUNDS; round++) {
-        uint64_t sent = counts->letters_fed;
+        uint64_t sent = counts->batch_msgs_sent;
         for (uint64_t value = 0; value < APPENDS; value++) {
-            assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+            assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
         }
-        CHECK_INT(counts->letters_fed, sent);
-        member_step(members.nodes[lead].member);
-        CHECK(counts->letters_fed >= sent + MEMBERS - 1);
-        members_level_wait();
+        CHECK_INT(counts->batch_msgs_sent, sent);
+        replica_step(trio.nodes[leader].replica);
+        CHECK(counts->batch_msgs_sent >= sent + REPLICAS - 1);
+        trio_await_sync();
     }
 
     /* Batches that span two cache chunks need two messages. */
-    CHECK(counts->letters_fed - before <= UINT64_C(2) * (ROUNDS + CHUNKS));
-    members_check();
-    members_end();
+    CHECK(counts->batch_msgs_sent - before <= UINT64_C(2) * (ROUNDS + CHUNKS));
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* Build an APPEND message from @from to @to, with a newer epoch and one batch at @offset. */
-static struct member_letter letter_of_newer(int from, int to, int64_t offset, struct bytes_mut room)
+static struct peer_msg build_newer_epoch_append(int from,
+                                                int to,
+                                                int64_t offset,
+                                                struct bytes_mut space)
 {
-    const struct replica *replica = member_replica(members.nodes[to].member);
+    const struct consensus *consensus = replica_consensus(trio.nodes[to].replica);
     const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = 1};
-    const struct quorum_member *leader = &members.config.voters[from];
-    struct bytes_mut built = control_build(room, &control, 1);
+    const struct replica_id *leader = &trio.config.voters[from];
+    struct bytes_mut built = control_build(space, &control, 1);
     int32_t epoch = 0;
-    assert_int_equal(epoch_next(replica->promise, leader->node, &epoch), PYR_OK);
+    assert_int_equal(epoch_next(consensus->promised_epoch, leader->node, &epoch), PYR_OK);
     batch_set_offset_and_epoch(built, offset, epoch);
-    return (struct member_letter){
-        .envelope = {.log = replica->self.log, .from = *leader, .incarnation = 1, .run = 1},
-        .message = {.kind = REPLICA_APPEND,
+    return (struct peer_msg){
+        .envelope = {.log = consensus->self.log, .from = *leader, .incarnation = 1, .boot_id = 1},
+        .message = {.kind = CONSENSUS_APPEND,
                     .epoch = epoch,
-                    .promise = epoch,
-                    .as.batches = {.before = {epochs_before(&replica->epochs, offset), offset},
+                    .promised_epoch = epoch,
+                    .as.batches = {.before = {epochs_before(&consensus->epochs, offset), offset},
                                    .epoch = epoch,
                                    .offset_end = offset + 1}},
         .batches = {built.data, built.count}};
@@ -137,68 +139,68 @@ static struct member_letter letter_of_newer(int from, int to, int64_t offset, st
 /* Reserving space can append a clock record even if the reservation is then canceled. If the next
  * message deposes the leader, the consensus core must already know of that record in order to
  * truncate it (MEM-1). */
-TEST(replica, cuts_a_stamp_that_its_core_was_not_told_of)
+TEST(replica, truncates_unreported_clock_record)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member_node *node = &members.nodes[lead];
-    while (partition_now_ms(node->log) < node->log->clock_ms + 2 * CLOCK_STAMP_MS) {
-        members_turn();
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct test_replica *node = &trio.nodes[leader];
+    while (partition_now_ms(node->log) < node->log->clock_ms + 2 * CLOCK_RECORD_INTERVAL_MS) {
+        trio_tick();
     }
     int64_t offset_end = node->log->offset_end;
     uint8_t data[CONTROL_BATCH_BYTES_MAX];
-    struct bytes_mut room;
-    struct member_letter letter = letter_of_newer((lead + 1) % MEMBERS, lead, offset_end,
-                                                  (struct bytes_mut){data, sizeof data});
+    struct bytes_mut space;
+    struct peer_msg msg = build_newer_epoch_append((leader + 1) % REPLICAS, leader, offset_end,
+                                                   (struct bytes_mut){data, sizeof data});
 
-    assert_int_equal(member_reserve(node->member, 100, &room, NULL), PYR_OK);
-    member_unreserve(node->member);
+    assert_int_equal(replica_reserve(node->replica, 100, &space, NULL), PYR_OK);
+    replica_unreserve(node->replica);
     CHECK_INT(node->log->offset_end, offset_end + 1);
-    enum pyr_err err = member_receive(node->member, &letter, NULL);
+    enum pyr_err err = replica_receive(node->replica, &msg, NULL);
 
     CHECK_INT(err, PYR_OK);
-    CHECK_INT(member_health(node->member, NULL), PYR_OK);
-    CHECK_INT(member_counts(node->member)->cuts, 1);
+    CHECK_INT(replica_health(node->replica, NULL), PYR_OK);
+    CHECK_INT(replica_counts(node->replica)->truncations, 1);
     CHECK_INT(node->log->offset_end, offset_end + 1);
-    CHECK_INT(node->log->epoch_last, letter.message.epoch);
-    members_level_wait();
-    members_check();
-    members_end();
+    CHECK_INT(node->log->epoch_last, msg.message.epoch);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* An isolated leader's appends are truncated from its WAL and cache, and reported as lost. */
-TEST(replica, cuts_what_a_newer_leader_does_not_have)
+TEST(replica, truncates_divergent_tail)
 {
-    members_begin(2, 0);
-    struct member_proposal kept = {0};
-    struct member_proposal lost = {0};
-    int old = members_lead_wait();
-    assert_int_equal(members_append(old, 1, &kept), PYR_OK);
-    members_level_wait();
+    trio_init(2, 0);
+    struct replica_proposal kept = {0};
+    struct replica_proposal lost = {0};
+    int old = trio_await_leader();
+    assert_int_equal(trio_append(old, 1, &kept), PYR_OK);
+    trio_await_sync();
 
-    members.nodes[old].is_cut = true;
-    assert_int_equal(members_append(old, 2, &lost), PYR_OK);
-    CHECK_INT(member_fate(members.nodes[old].member, &lost), MEMBER_FATE_OPEN);
-    int new = members_lead_wait();
+    trio.nodes[old].is_isolated = true;
+    assert_int_equal(trio_append(old, 2, &lost), PYR_OK);
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &lost), COMMIT_STATUS_PENDING);
+    int new = trio_await_leader();
     CHECK(new != old);
-    assert_int_equal(members_append(new, 4, &kept), PYR_OK);
-    members.nodes[old].is_cut = false;
-    members_level_wait();
+    assert_int_equal(trio_append(new, 4, &kept), PYR_OK);
+    trio.nodes[old].is_isolated = false;
+    trio_await_sync();
 
-    CHECK_INT(member_fate(members.nodes[old].member, &lost), MEMBER_FATE_LOST);
-    CHECK_INT(member_fate(members.nodes[new].member, &kept), MEMBER_FATE_COMMITTED);
-    CHECK(member_counts(members.nodes[old].member)->cuts > 0);
-    members_check();
-    members_stop(old, true); /* The truncation must survive a crash. */
-    members_start(old);
-    members_level_wait();
-    members_check();
-    members_end();
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &lost), COMMIT_STATUS_LOST);
+    CHECK_INT(replica_commit_status(trio.nodes[new].replica, &kept), COMMIT_STATUS_COMMITTED);
+    CHECK(replica_counts(trio.nodes[old].replica)->truncations > 0);
+    trio_check_equal();
+    trio_stop(old, true); /* The truncation must survive a crash. */
+    trio_start(old);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* Return the size of the first quarantined file on @disk, or -1 if there is none. */
-static int64_t set_aside_bytes(const struct sim_disk *disk)
+static int64_t quarantined_bytes(const struct sim_disk *disk)
 {
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
         char path[PATH_BYTES_MAX];
@@ -213,147 +215,147 @@ static int64_t set_aside_bytes(const struct sim_disk *disk)
 
 /* With write quorum 1, a record on one disk is acknowledged but is not readable until two have it.
  * If an unclean election loses it, the replica that had it quarantines and counts it. */
-TEST(replica, puts_aside_what_an_unclean_election_has_missed)
+TEST(replica, quarantines_tail_after_unclean_election)
 {
-    members_begin_unclean();
-    struct member_proposal kept = {0};
-    struct member_proposal lost = {0};
-    int old = members_lead_wait();
-    assert_int_equal(members_append(old, 1, &kept), PYR_OK);
-    members_level_wait();
+    trio_init_unclean();
+    struct replica_proposal kept = {0};
+    struct replica_proposal lost = {0};
+    int old = trio_await_leader();
+    assert_int_equal(trio_append(old, 1, &kept), PYR_OK);
+    trio_await_sync();
 
-    members.nodes[old].is_cut = true;
-    assert_int_equal(members_append(old, 2, &lost), PYR_OK);
+    trio.nodes[old].is_isolated = true;
+    assert_int_equal(trio_append(old, 2, &lost), PYR_OK);
     for (int turn = 0; turn < 100; turn++) {
-        members_turn();
+        trio_tick();
     }
-    CHECK_INT(member_fate(members.nodes[old].member, &lost), MEMBER_FATE_ACKNOWLEDGED);
-    CHECK(members.nodes[old].log->offset_committed <= lost.offset);
-    int new = members_lead_wait();
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &lost), COMMIT_STATUS_ACKNOWLEDGED);
+    CHECK(trio.nodes[old].log->offset_committed <= lost.offset);
+    int new = trio_await_leader();
     CHECK(new != old);
-    assert_int_equal(members_append(new, 4, &kept), PYR_OK);
-    CHECK_INT(set_aside_bytes(members.nodes[old].disk), -1);
-    members.nodes[old].is_cut = false;
-    members_level_wait();
+    assert_int_equal(trio_append(new, 4, &kept), PYR_OK);
+    CHECK_INT(quarantined_bytes(trio.nodes[old].disk), -1);
+    trio.nodes[old].is_isolated = false;
+    trio_await_sync();
 
-    CHECK_INT(member_fate(members.nodes[old].member, &lost), MEMBER_FATE_LOST);
-    CHECK_INT(member_counts(members.nodes[old].member)->set_aside, 1);
-    CHECK(set_aside_bytes(members.nodes[old].disk) > 0);
-    CHECK_INT(member_counts(members.nodes[new].member)->set_aside, 0);
-    CHECK_INT(members.nodes[old].log->aside, 1);
-    members_stop(old, false);
-    members_start(old);
-    CHECK_INT(members.nodes[old].log->aside, 1); /* The count survives a restart. */
-    members_level_wait();
-    members_check();
-    members_end();
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &lost), COMMIT_STATUS_LOST);
+    CHECK_INT(replica_counts(trio.nodes[old].replica)->records_quarantined, 1);
+    CHECK(quarantined_bytes(trio.nodes[old].disk) > 0);
+    CHECK_INT(replica_counts(trio.nodes[new].replica)->records_quarantined, 0);
+    CHECK_INT(trio.nodes[old].log->quarantined, 1);
+    trio_stop(old, false);
+    trio_start(old);
+    CHECK_INT(trio.nodes[old].log->quarantined, 1); /* The count survives a restart. */
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* An append's status must be resolved even if the log never again reaches its offset: once a newer
  * epoch has committed, no record of an older epoch can follow. */
-TEST(replica, knows_the_fate_of_what_lay_behind_the_end_of_a_quiet_log)
+TEST(replica, reports_lost_appends_beyond_idle_log_end)
 {
-    members_begin(2, 0);
-    struct member_proposal first = {0};
-    struct member_proposal far = {0};
-    int old = members_lead_wait();
-    members_level_wait();
+    trio_init(2, 0);
+    struct replica_proposal first = {0};
+    struct replica_proposal far = {0};
+    int old = trio_await_leader();
+    trio_await_sync();
 
-    members.nodes[old].is_cut = true;
-    assert_int_equal(members_append(old, 8, &first), PYR_OK);
-    assert_int_equal(members_append(old, 1, &far), PYR_OK);
-    int new = members_lead_wait();
+    trio.nodes[old].is_isolated = true;
+    assert_int_equal(trio_append(old, 8, &first), PYR_OK);
+    assert_int_equal(trio_append(old, 1, &far), PYR_OK);
+    int new = trio_await_leader();
     CHECK(new != old);
-    members.nodes[old].is_cut = false;
-    members_level_wait();
+    trio.nodes[old].is_isolated = false;
+    trio_await_sync();
 
-    CHECK(members.nodes[old].log->offset_end <= far.offset);
-    CHECK_INT(member_fate(members.nodes[old].member, &first), MEMBER_FATE_LOST);
-    CHECK_INT(member_fate(members.nodes[old].member, &far), MEMBER_FATE_LOST);
-    members_end();
+    CHECK(trio.nodes[old].log->offset_end <= far.offset);
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &first), COMMIT_STATUS_LOST);
+    CHECK_INT(replica_commit_status(trio.nodes[old].replica, &far), COMMIT_STATUS_LOST);
+    trio_deinit();
 }
 
 TEST(replica, reports_committed_and_lost_appends_after_a_leader_change)
 {
-    members_begin(2, 0);
-    struct member_proposal proposals[8] = {0};
-    int old = members_lead_wait();
-    struct member *member = members.nodes[old].member;
+    trio_init(2, 0);
+    struct replica_proposal proposals[8] = {0};
+    int old = trio_await_leader();
+    struct replica *replica = trio.nodes[old].replica;
     for (uint64_t index = 0; index < 8; index++) {
-        members.nodes[old].is_cut = index >= 5;
-        assert_int_equal(members_append(old, index, &proposals[index]), PYR_OK);
-        while (index == 4 && member_fate(member, &proposals[4]) == MEMBER_FATE_OPEN) {
-            members_turn();
+        trio.nodes[old].is_isolated = index >= 5;
+        assert_int_equal(trio_append(old, index, &proposals[index]), PYR_OK);
+        while (index == 4 &&
+               replica_commit_status(replica, &proposals[4]) == COMMIT_STATUS_PENDING) {
+            trio_tick();
         }
     }
-    CHECK_INT(member_fate(member, &proposals[5]), MEMBER_FATE_OPEN);
-    (void)members_lead_wait();
-    members.nodes[old].is_cut = false;
-    members_level_wait();
+    CHECK_INT(replica_commit_status(replica, &proposals[5]), COMMIT_STATUS_PENDING);
+    (void)trio_await_leader();
+    trio.nodes[old].is_isolated = false;
+    trio_await_sync();
 
     for (int index = 0; index < 8; index++) {
-        CHECK_INT(member_fate(member, &proposals[index]),
-                  index < 5 ? MEMBER_FATE_COMMITTED : MEMBER_FATE_LOST);
+        CHECK_INT(replica_commit_status(replica, &proposals[index]),
+                  index < 5 ? COMMIT_STATUS_COMMITTED : COMMIT_STATUS_LOST);
     }
-    members_end();
+    trio_deinit();
 }
 
 /* A batch under construction when leadership is lost must not be appended in the new leader's
  * epoch. */
-TEST(replica, takes_the_room_back_with_the_lead)
+TEST(replica, leadership_loss_cancels_reservation)
 {
-    members_begin(2, 0);
-    int old = members_lead_wait();
-    struct bytes_mut room;
-    struct member_proposal proposal = {0};
-    members.nodes[old].is_cut = true;
-    assert_int_equal(members_append(old, 1, &proposal), PYR_OK);
-    assert_int_equal(member_reserve(members.nodes[old].member, 100, &room, NULL), PYR_OK);
-    (void)members_lead_wait();
+    trio_init(2, 0);
+    int old = trio_await_leader();
+    struct bytes_mut space;
+    struct replica_proposal proposal = {0};
+    trio.nodes[old].is_isolated = true;
+    assert_int_equal(trio_append(old, 1, &proposal), PYR_OK);
+    assert_int_equal(replica_reserve(trio.nodes[old].replica, 100, &space, NULL), PYR_OK);
+    (void)trio_await_leader();
 
-    members.nodes[old].is_cut = false;
-    members_level_wait();
+    trio.nodes[old].is_isolated = false;
+    trio_await_sync();
 
-    CHECK_INT(member_append(members.nodes[old].member, 100, 0, &proposal, NULL),
-              PYR_ERR_NOT_LEADER);
-    members_check();
-    members_end();
+    CHECK_INT(replica_append(trio.nodes[old].replica, 100, 0, &proposal, NULL), PYR_ERR_NOT_LEADER);
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* The leader reads from segments when a follower needs records that have left the cache. */
-TEST(replica, feeds_a_late_follower_from_segments)
+TEST(replica, replicates_from_segments)
 {
-    members_begin(2, 128 << 10);
-    int lead = members_lead_wait();
-    int late = (lead + 1) % MEMBERS;
-    members_stop(late, false);
-    struct member_proposal proposal = {0};
+    trio_init(2, 128 << 10);
+    int leader = trio_await_leader();
+    int late = (leader + 1) % REPLICAS;
+    trio_stop(late, false);
+    struct replica_proposal proposal = {0};
     for (uint64_t value = 0; value < 200; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
 
-    members_start(late);
-    members_level_wait();
+    trio_start(late);
+    trio_await_sync();
 
-    CHECK(member_counts(members.nodes[members_lead()].member)->segment_reads > 0);
-    CHECK_INT(member_counts(members.nodes[members_lead()].member)->segment_read_errors, 0);
-    CHECK(member_counts(members.nodes[late].member)->appends > 0);
-    members_check();
-    members_end();
+    CHECK(replica_counts(trio.nodes[trio_leader()].replica)->segment_reads > 0);
+    CHECK_INT(replica_counts(trio.nodes[trio_leader()].replica)->segment_read_errors, 0);
+    CHECK(replica_counts(trio.nodes[late].replica)->appends > 0);
+    trio_check_equal();
+    trio_deinit();
 }
 
 TEST(log_reader, grows_its_buffer_for_a_larger_batch)
 {
     static const uint8_t data[3 * BLOCK_BYTES];
     const struct record record = {.value = {data, sizeof data}};
-    members_begin(2, 128 << 10);
-    int lead = members_lead_wait();
-    struct partition *log = members.nodes[lead].log;
-    struct member_proposal first = {0};
-    struct member_proposal other = {0};
-    assert_int_equal(members_append_record(lead, &record, &first), PYR_OK);
+    trio_init(2, 128 << 10);
+    int leader = trio_await_leader();
+    struct partition *log = trio.nodes[leader].log;
+    struct replica_proposal first = {0};
+    struct replica_proposal other = {0};
+    assert_int_equal(trio_append_record(leader, &record, &first), PYR_OK);
     while (log->offset_written < first.offset_end) {
-        assert_int_equal(members_append(lead, 0, &other), PYR_OK);
+        assert_int_equal(trio_append(leader, 0, &other), PYR_OK);
     }
 
     for (int is_direct = 0; is_direct < 2; is_direct++) {
@@ -369,499 +371,502 @@ TEST(log_reader, grows_its_buffer_for_a_larger_batch)
         log_reader_deinit(&reader);
         segment_log_view_release(log->segments, &view);
     }
-    members_end();
+    trio_deinit();
 }
 
 /* Restart a follower that lags far behind and return how often its catch-up was throttled. With
  * @is_loaded, the leader keeps appending. */
-static uint64_t rests_of_return(bool is_loaded)
+static uint64_t count_catch_up_pauses(bool is_loaded)
 {
     enum { MISSED = 3000 };
 
-    members_begin(2, 128 << 10);
-    int lead = members_lead_wait();
-    int late = (lead + 1) % MEMBERS;
-    struct member_proposal proposal = {0};
-    members_stop(late, false);
+    trio_init(2, 128 << 10);
+    int leader = trio_await_leader();
+    int late = (leader + 1) % REPLICAS;
+    struct replica_proposal proposal = {0};
+    trio_stop(late, false);
     for (uint64_t value = 0; value < MISSED; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
-    members_level_wait();
-    const struct shard_life *life = &members.nodes[lead].life;
-    for (uint64_t end_ns = io_now_mono_ns(life->io) + UINT64_C(1000000000);
-         !is_loaded && io_now_mono_ns(life->io) < end_ns;) {
-        members_turn();
+    trio_await_sync();
+    const struct shard_fixture *fixture = &trio.nodes[leader].fixture;
+    for (uint64_t end_ns = io_now_mono_ns(fixture->io) + UINT64_C(1000000000);
+         !is_loaded && io_now_mono_ns(fixture->io) < end_ns;) {
+        trio_tick();
     }
 
-    members_start(late);
+    trio_start(late);
     bool knew_it = false;
-    for (int round = 0; members.nodes[late].log->offset_end < MISSED; round++) {
-        assert_true(round < MEMBERS_ROUNDS_MAX);
-        knew_it |= members.nodes[late].log->offset_awaited >= MISSED;
-        if (is_loaded && member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_OPEN) {
-            assert_int_equal(members_append(lead, 0, &proposal), PYR_OK);
+    for (int round = 0; trio.nodes[late].log->offset_end < MISSED; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        knew_it |= trio.nodes[late].log->offset_awaited >= MISSED;
+        if (is_loaded &&
+            replica_commit_status(trio.nodes[leader].replica, &proposal) != COMMIT_STATUS_PENDING) {
+            assert_int_equal(trio_append(leader, 0, &proposal), PYR_OK);
         }
-        members_turn();
+        trio_tick();
     }
-    members_level_wait();
+    trio_await_sync();
     CHECK(knew_it);
-    CHECK_INT(members.nodes[late].log->offset_awaited, 0);
-    uint64_t rests = member_counts(members.nodes[lead].member)->rests;
-    members_end();
+    CHECK_INT(trio.nodes[late].log->offset_awaited, 0);
+    uint64_t rests = replica_counts(trio.nodes[leader].replica)->throttles;
+    trio_deinit();
     return rests;
 }
 
 /* Catch-up is throttled only in favor of client appends (PAC-1). */
-TEST(replica, paces_a_late_follower_only_while_others_append)
+TEST(replica, throttles_catch_up_only_under_load)
 {
-    CHECK(rests_of_return(true) > 0);
-    CHECK_INT(rests_of_return(false), 0);
+    CHECK(count_catch_up_pauses(true) > 0);
+    CHECK_INT(count_catch_up_pauses(false), 0);
 }
 
 /* A follower with a full cache frees space by applying the high watermark from the same message. */
-TEST(replica, waits_for_room_and_goes_on)
+TEST(replica, resumes_after_cache_is_full)
 {
-    members_begin(3, 64 << 10);
-    int lead = members_lead_wait();
-    struct member_proposal proposal = {0};
+    trio_init(3, 64 << 10);
+    int leader = trio_await_leader();
+    struct replica_proposal proposal = {0};
     uint64_t waits = 0;
     for (uint64_t value = 0; value < 300; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
-    members_level_wait();
+    trio_await_sync();
 
-    for (int number = 0; number < MEMBERS; number++) {
-        waits += member_counts(members.nodes[number].member)->waits;
-        CHECK_INT(member_health(members.nodes[number].member, NULL), PYR_OK);
+    for (int number = 0; number < REPLICAS; number++) {
+        waits += replica_counts(trio.nodes[number].replica)->deferrals;
+        CHECK_INT(replica_health(trio.nodes[number].replica, NULL), PYR_OK);
     }
     (void)printf("# waited %" PRIu64 " times\n", waits);
-    CHECK_INT(member_fate(members.nodes[lead].member, &proposal), MEMBER_FATE_COMMITTED);
-    members_check();
-    members_end();
+    CHECK_INT(replica_commit_status(trio.nodes[leader].replica, &proposal),
+              COMMIT_STATUS_COMMITTED);
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* A quorum read at a follower sees all earlier acknowledged writes, and does not complete while no
  * quorum is reachable. */
 TEST(replica, reads_by_quorum_at_a_follower)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    int other = (lead + 1) % MEMBERS;
-    struct member_proposal proposal = {0};
-    struct member_read read;
-    assert_int_equal(members_append(lead, 1, &proposal), PYR_OK);
-    while (member_fate(members.nodes[lead].member, &proposal) == MEMBER_FATE_OPEN) {
-        members_turn();
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    int other = (leader + 1) % REPLICAS;
+    struct replica_proposal proposal = {0};
+    struct replica_read read;
+    assert_int_equal(trio_append(leader, 1, &proposal), PYR_OK);
+    while (replica_commit_status(trio.nodes[leader].replica, &proposal) == COMMIT_STATUS_PENDING) {
+        trio_tick();
     }
 
-    assert_int_equal(member_read_begin(members.nodes[other].member, &read, NULL), PYR_OK);
-    CHECK_INT(member_read_step(members.nodes[other].member, &read), READS_ASKING);
-    while (member_read_step(members.nodes[other].member, &read) != READS_DONE) {
-        members_turn();
+    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, NULL), PYR_OK);
+    CHECK_INT(replica_read_step(trio.nodes[other].replica, &read), QUORUM_READ_ASKING);
+    while (replica_read_step(trio.nodes[other].replica, &read) != QUORUM_READ_DONE) {
+        trio_tick();
     }
-    member_read_end(members.nodes[other].member, &read);
+    replica_read_end(trio.nodes[other].replica, &read);
 
-    CHECK(members.nodes[other].log->offset_committed >= proposal.offset_end);
-    members.nodes[lead].is_cut = true;
-    members.nodes[(lead + 2) % MEMBERS].is_cut = true;
-    assert_int_equal(member_read_begin(members.nodes[other].member, &read, NULL), PYR_OK);
+    CHECK(trio.nodes[other].log->offset_committed >= proposal.offset_end);
+    trio.nodes[leader].is_isolated = true;
+    trio.nodes[(leader + 2) % REPLICAS].is_isolated = true;
+    assert_int_equal(replica_read_start(trio.nodes[other].replica, &read, NULL), PYR_OK);
     for (int turn = 0; turn < 200; turn++) {
-        members_turn();
-        CHECK_INT(member_read_step(members.nodes[other].member, &read), READS_ASKING);
+        trio_tick();
+        CHECK_INT(replica_read_step(trio.nodes[other].replica, &read), QUORUM_READ_ASKING);
     }
-    member_read_end(members.nodes[other].member, &read);
-    members_end();
+    replica_read_end(trio.nodes[other].replica, &read);
+    trio_deinit();
 }
 
 /* A lagging follower can learn the high watermark before its log has space for the records. A read
  * must wait until the log has them. */
-TEST(replica, reads_nothing_old_while_its_log_waits_for_room)
+TEST(replica, no_stale_read_while_cache_is_full)
 {
-    members_begin(2, 64 << 10);
-    members.segment_bytes = 4 << 20; /* One segment read can then exceed the cache size. */
-    for (int number = 0; number < MEMBERS; number++) {
-        members_stop(number, false);
-        members_start(number);
+    trio_init(2, 64 << 10);
+    trio.segment_bytes = 4 << 20; /* One segment read can then exceed the cache size. */
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, false);
+        trio_start(number);
     }
-    int lead = members_lead_wait();
-    int late = (lead + 1) % MEMBERS;
-    members_stop(late, false);
-    struct member_proposal proposal = {0};
+    int leader = trio_await_leader();
+    int late = (leader + 1) % REPLICAS;
+    trio_stop(late, false);
+    struct replica_proposal proposal = {0};
     for (uint64_t value = 0; value < 60; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
-    while (member_fate(members.nodes[lead].member, &proposal) == MEMBER_FATE_OPEN) {
-        members_turn();
+    while (replica_commit_status(trio.nodes[leader].replica, &proposal) == COMMIT_STATUS_PENDING) {
+        trio_tick();
     }
-    members_start(late);
+    trio_start(late);
 
     for (int count = 0; count < 20; count++) {
-        struct member *member = members.nodes[late].member;
-        struct member_read read;
-        assert_int_equal(member_read_begin(member, &read, NULL), PYR_OK);
-        while (member_read_step(member, &read) != READS_DONE) {
-            members_turn();
+        struct replica *replica = trio.nodes[late].replica;
+        struct replica_read read;
+        assert_int_equal(replica_read_start(replica, &read, NULL), PYR_OK);
+        while (replica_read_step(replica, &read) != QUORUM_READ_DONE) {
+            trio_tick();
         }
-        member_read_end(member, &read);
-        CHECK(members.nodes[late].log->offset_committed >= proposal.offset_end);
-        members_turn();
+        replica_read_end(replica, &read);
+        CHECK(trio.nodes[late].log->offset_committed >= proposal.offset_end);
+        trio_tick();
     }
 
-    CHECK(member_counts(members.nodes[late].member)->waits > 0);
-    members_end();
+    CHECK(replica_counts(trio.nodes[late].replica)->deferrals > 0);
+    trio_deinit();
 }
 
 /* A follower that is waiting for cache space must still vote, because only a new leader's commit
  * can free that space. */
-TEST(replica, elects_while_it_waits_for_room)
+TEST(replica, votes_while_cache_is_full)
 {
-    members_begin(2, 1 << 20);
-    int lead = members_lead_wait();
-    members_level_wait();
-    int small = (lead + 1) % MEMBERS;
-    int third = (lead + 2) % MEMBERS;
-    struct member_proposal proposal = {0};
-    members_stop(small, false);
-    members_stop(third, false);
-    members.cache_bytes = 64 << 10;
-    members_start(small);
+    trio_init(2, 1 << 20);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    int small = (leader + 1) % REPLICAS;
+    int third = (leader + 2) % REPLICAS;
+    struct replica_proposal proposal = {0};
+    trio_stop(small, false);
+    trio_stop(third, false);
+    trio.cache_bytes = 64 << 10;
+    trio_start(small);
     for (int turn = 0; turn < 50; turn++) {
-        members_turn();
+        trio_tick();
     }
     for (uint64_t value = 0; value < 16; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
 
-    for (int turn = 0; turn < 2000 && member_counts(members.nodes[small].member)->waits == 0;
+    for (int turn = 0; turn < 2000 && replica_counts(trio.nodes[small].replica)->deferrals == 0;
          turn++) {
-        members_turn();
+        trio_tick();
     }
-    CHECK(member_counts(members.nodes[small].member)->waits > 0);
-    members_stop(lead, true);
-    members_start(third);
+    CHECK(replica_counts(trio.nodes[small].replica)->deferrals > 0);
+    trio_stop(leader, true);
+    trio_start(third);
 
-    int next = members_lead_wait();
-    CHECK(next != lead);
-    CHECK_INT(members_append(next, 99, &proposal), PYR_OK);
-    members_level_wait();
-    members_start(lead);
-    members_level_wait();
-    members_check();
-    members_end();
+    int next = trio_await_leader();
+    CHECK(next != leader);
+    CHECK_INT(trio_append(next, 99, &proposal), PYR_OK);
+    trio_await_sync();
+    trio_start(leader);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* Uncommitted records must be recovered and replicated even if they exceed the new cache limit. The
  * caches shrink back to the limit afterward. */
 TEST(replica, starts_with_a_smaller_cache_than_it_needs)
 {
-    members_begin(2, 1 << 20);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member_proposal proposal = {0};
-    members_stop((lead + 1) % MEMBERS, false);
-    members_stop((lead + 2) % MEMBERS, false);
+    trio_init(2, 1 << 20);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct replica_proposal proposal = {0};
+    trio_stop((leader + 1) % REPLICAS, false);
+    trio_stop((leader + 2) % REPLICAS, false);
     for (uint64_t value = 0; value < 60; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
     for (int turn = 0; turn < 20; turn++) {
-        members_turn(); /* Let the leader sync its WAL. */
+        trio_tick(); /* Let the leader sync its WAL. */
     }
-    int64_t end = members.nodes[lead].log->offset_end;
+    int64_t end = trio.nodes[leader].log->offset_end;
 
-    members_stop(lead, true);
-    members.cache_bytes = 64 << 10;
-    for (int number = 0; number < MEMBERS; number++) {
-        members_start(number);
+    trio_stop(leader, true);
+    trio.cache_bytes = 64 << 10;
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
     }
 
-    CHECK_INT(members.nodes[lead].log->offset_end, end);
-    members_level_wait();
-    members_check();
+    CHECK_INT(trio.nodes[leader].log->offset_end, end);
+    trio_await_sync();
+    trio_check_equal();
     for (int turn = 0; turn < 3000; turn++) {
-        members_turn(); /* Let the caches flush. */
+        trio_tick(); /* Let the caches flush. */
     }
-    for (int number = 0; number < MEMBERS; number++) {
-        CHECK_INT(members.nodes[number].life.shard->cache.bytes_max, 64 << 10);
+    for (int number = 0; number < REPLICAS; number++) {
+        CHECK_INT(trio.nodes[number].fixture.shard->cache.bytes_max, 64 << 10);
     }
-    members_end();
+    trio_deinit();
 }
 
 /* A read barrier confirms leadership without relying on clocks, using heartbeats sent after the
  * read started. An isolated leader never passes it. */
 TEST(replica, reads_behind_a_barrier)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    uint64_t since_ns = io_now_mono_ns(members.nodes[lead].life.io);
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    uint64_t since_ns = io_now_mono_ns(trio.nodes[leader].fixture.io);
 
-    CHECK(!member_barrier_holds(members.nodes[lead].member, since_ns + 1));
+    CHECK(!replica_barrier_holds(trio.nodes[leader].replica, since_ns + 1));
     for (int turn = 0; turn < 50; turn++) {
-        members_turn();
+        trio_tick();
     }
-    CHECK(member_barrier_holds(members.nodes[lead].member, since_ns + 1));
+    CHECK(replica_barrier_holds(trio.nodes[leader].replica, since_ns + 1));
 
-    members.nodes[lead].is_cut = true;
-    since_ns = io_now_mono_ns(members.nodes[lead].life.io);
+    trio.nodes[leader].is_isolated = true;
+    since_ns = io_now_mono_ns(trio.nodes[leader].fixture.io);
     for (int turn = 0; turn < 500; turn++) {
-        members_turn();
-        CHECK(!member_barrier_holds(members.nodes[lead].member, since_ns + 1));
+        trio_tick();
+        CHECK(!replica_barrier_holds(trio.nodes[leader].replica, since_ns + 1));
     }
-    members_end();
+    trio_deinit();
 }
 
 /* Replicas poll for heartbeats so that a node can host thousands. The lease must hold, commits must
  * propagate, and an idle replica must run only once or twice per election timeout. */
-TEST(replica, asks_for_beats_and_is_left_alone_otherwise)
+TEST(replica, idle_replica_rarely_runs)
 {
-    members_begin_asking(2);
-    int lead = members_lead_wait();
-    struct member_proposal proposal = {0};
-    assert_int_equal(members_append(lead, 1, &proposal), PYR_OK);
-    members_level_wait();
+    trio_init_polling(2);
+    int leader = trio_await_leader();
+    struct replica_proposal proposal = {0};
+    assert_int_equal(trio_append(leader, 1, &proposal), PYR_OK);
+    trio_await_sync();
     int32_t epoch = 0;
-    CHECK(member_leads(members.nodes[lead].member, &epoch));
-    uint64_t steps[MEMBERS];
-    uint32_t changes[MEMBERS];
-    for (int number = 0; number < MEMBERS; number++) {
-        steps[number] = member_counts(members.nodes[number].member)->steps;
-        changes[number] = members.nodes[number].changes;
+    CHECK(replica_leads(trio.nodes[leader].replica, &epoch));
+    uint64_t steps[REPLICAS];
+    uint32_t changes[REPLICAS];
+    for (int number = 0; number < REPLICAS; number++) {
+        steps[number] = replica_counts(trio.nodes[number].replica)->steps;
+        changes[number] = trio.nodes[number].changes;
     }
 
     for (int turn = 0; turn < 3000; turn++) { /* One second, or 20 election timeouts. */
-        members_turn();
-        CHECK(member_lease_holds(members.nodes[lead].member));
+        trio_tick();
+        CHECK(replica_lease_holds(trio.nodes[leader].replica));
     }
 
     int32_t epoch_now = 0;
-    CHECK(member_leads(members.nodes[lead].member, &epoch_now));
+    CHECK(replica_leads(trio.nodes[leader].replica, &epoch_now));
     CHECK_INT(epoch_now, epoch);
-    for (int number = 0; number < MEMBERS; number++) {
-        uint64_t count = member_counts(members.nodes[number].member)->steps - steps[number];
-        CHECK(count > 0 && count < (number == lead ? 100 : 50));
-        CHECK_INT(members.nodes[number].changes, changes[number]);
+    for (int number = 0; number < REPLICAS; number++) {
+        uint64_t count = replica_counts(trio.nodes[number].replica)->steps - steps[number];
+        CHECK(count > 0 && count < (number == leader ? 100 : 50));
+        CHECK_INT(trio.nodes[number].changes, changes[number]);
     }
-    members_end();
+    trio_deinit();
 }
 
 /* A follower must poll for recent heartbeats before it votes, because the leader's lease may rely
  * on them (MEM-5). */
-TEST(replica, asks_for_beats_before_it_votes)
+TEST(replica, polls_heartbeats_before_voting)
 {
-    members_begin_asking(2);
-    int lead = members_lead_wait();
-    int away = (lead + 1) % MEMBERS;
-    members_level_wait();
+    trio_init_polling(2);
+    int leader = trio_await_leader();
+    int away = (leader + 1) % REPLICAS;
+    trio_await_sync();
     int32_t epoch = 0;
-    CHECK(member_leads(members.nodes[lead].member, &epoch));
+    CHECK(replica_leads(trio.nodes[leader].replica, &epoch));
 
     for (int time = 0; time < 20; time++) {
-        members.nodes[away].is_cut = true;
+        trio.nodes[away].is_isolated = true;
         for (int turn = 0; turn < 400 + 7 * time; turn++) {
-            members_turn();
+            trio_tick();
         }
-        CHECK(member_replica(members.nodes[away].member)->role == REPLICA_CANDIDATE);
-        members.nodes[away].is_cut = false;
-        members.nodes[away].is_deaf = true; /* It requests votes but receives no heartbeats. */
+        CHECK(replica_consensus(trio.nodes[away].replica)->role == CONSENSUS_CANDIDATE);
+        trio.nodes[away].is_isolated = false;
+        trio.nodes[away].drops_heartbeats =
+            true; /* It requests votes but receives no heartbeats. */
         for (int turn = 0; turn < 600; turn++) {
-            members_turn();
+            trio_tick();
         }
-        members.nodes[away].is_deaf = false;
+        trio.nodes[away].drops_heartbeats = false;
     }
 
     int32_t epoch_now = 0;
-    CHECK(member_leads(members.nodes[lead].member, &epoch_now));
+    CHECK(replica_leads(trio.nodes[leader].replica, &epoch_now));
     CHECK_INT(epoch_now, epoch);
-    members_end();
+    trio_deinit();
 }
 
-TEST(replica, hands_over_when_its_disk_is_full)
+TEST(replica, transfers_leadership_when_disk_is_full)
 {
-    members_begin(2, 0);
-    int old = members_lead_wait();
-    struct member_proposal proposal = {0};
-    sim_disk_set_space(members.nodes[old].disk, 0);
+    trio_init(2, 0);
+    int old = trio_await_leader();
+    struct replica_proposal proposal = {0};
+    sim_disk_set_space(trio.nodes[old].disk, 0);
 
-    for (int turn = 0; turn < 5000 && members_lead() == old; turn++) {
+    for (int turn = 0; turn < 5000 && trio_leader() == old; turn++) {
         if (turn < 20) {
-            enum pyr_err err = members_append(old, (uint64_t)turn, &proposal);
+            enum pyr_err err = trio_append(old, (uint64_t)turn, &proposal);
             CHECK(err == PYR_OK || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NOT_LEADER);
         }
-        members_turn();
+        trio_tick();
     }
-    int new = members_lead_wait();
+    int new = trio_await_leader();
 
     CHECK(new != old);
-    CHECK_INT(members_append(new, 99, &proposal), PYR_OK);
-    for (int turn = 0;
-         turn < 5000 && member_fate(members.nodes[new].member, &proposal) == MEMBER_FATE_OPEN;
+    CHECK_INT(trio_append(new, 99, &proposal), PYR_OK);
+    for (int turn = 0; turn < 5000 && replica_commit_status(trio.nodes[new].replica, &proposal) ==
+                                          COMMIT_STATUS_PENDING;
          turn++) {
-        members_turn();
+        trio_tick();
     }
-    CHECK_INT(member_fate(members.nodes[new].member, &proposal), MEMBER_FATE_COMMITTED);
-    sim_disk_set_space(members.nodes[old].disk, UINT64_MAX);
-    members_level_wait();
-    members_check();
-    members_end();
+    CHECK_INT(replica_commit_status(trio.nodes[new].replica, &proposal), COMMIT_STATUS_COMMITTED);
+    sim_disk_set_space(trio.nodes[old].disk, UINT64_MAX);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* A message may arrive before the replica has noticed that its store failed. The replica must fail
  * with the store's error rather than abort the process. */
-TEST(replica, fails_when_a_letter_finds_its_store_failed)
+TEST(replica, fails_on_message_after_store_failure)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member_node *node = &members.nodes[(lead + 1) % MEMBERS];
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct test_replica *node = &trio.nodes[(leader + 1) % REPLICAS];
     struct pyr_error error = {0};
     (void)err_set(&error, PYR_ERR_IO, "the disk is gone");
-    struct member_proposal proposal = {0};
-    shard_fail(node->life.shard, &error);
+    struct replica_proposal proposal = {0};
+    shard_fail(node->fixture.shard, &error);
 
-    assert_int_equal(members_append(lead, 1, &proposal), PYR_OK);
-    member_step(members.nodes[lead].member);
-    for (uint32_t index = 0; index < members.letter_count; index++) {
-        if (members.letters[index].to == node->number) {
-            enum pyr_err err = member_receive(node->member, &members.letters[index].letter, NULL);
+    assert_int_equal(trio_append(leader, 1, &proposal), PYR_OK);
+    replica_step(trio.nodes[leader].replica);
+    for (uint32_t index = 0; index < trio.msg_count; index++) {
+        if (trio.msgs[index].to == node->number) {
+            enum pyr_err err = replica_receive(node->replica, &trio.msgs[index].msg, NULL);
             CHECK(err == PYR_OK || err == PYR_ERR_FAILED);
         }
     }
 
-    CHECK_INT(member_health(node->member, &error), PYR_ERR_FAILED);
+    CHECK_INT(replica_health(node->replica, &error), PYR_ERR_FAILED);
     CHECK(strstr(error.message, "the disk is gone"));
-    members_stop(node->number, true);
-    members_level_wait();
-    members_end();
+    trio_stop(node->number, true);
+    trio_await_sync();
+    trio_deinit();
 }
 
 /* MEM-3: a batch corrupted in transit is rejected and sent again. */
 TEST(replica, refuses_damaged_batches)
 {
-    members_begin(3, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    members.corrupt_next = 3;
-    struct member_proposal proposal = {0};
+    trio_init(3, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    trio.corrupt_next = 3;
+    struct replica_proposal proposal = {0};
 
-    assert_int_equal(members_append(lead, 1, &proposal), PYR_OK);
-    members_level_wait();
+    assert_int_equal(trio_append(leader, 1, &proposal), PYR_OK);
+    trio_await_sync();
 
     uint64_t bad = 0;
-    for (int number = 0; number < MEMBERS; number++) {
-        bad += member_counts(members.nodes[number].member)->letters_bad;
+    for (int number = 0; number < REPLICAS; number++) {
+        bad += replica_counts(trio.nodes[number].replica)->msgs_bad;
     }
     CHECK_INT(bad, 3);
-    members_check();
-    members_end();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* If an allocation fails, opening a replica leaks nothing and leaves the log unchanged. */
-TEST(replica, is_opened_whole_or_not_at_all)
+TEST(replica, open_survives_allocation_failure)
 {
-    members_begin(2, 0);
-    members_level_wait();
-    struct member_node *node = &members.nodes[0];
-    const struct member_options options = {.config = &members.config,
-                                           .self = members.config.voters[0],
-                                           .timeout_ns = 1000000,
-                                           .send = nothing_send};
-    member_stop(node->member);
-    member_close(node->member);
-    uint64_t live = io_testing_allocations_live(node->life.io);
+    trio_init(2, 0);
+    trio_await_sync();
+    struct test_replica *node = &trio.nodes[0];
+    const struct replica_options options = {.config = &trio.config,
+                                            .self = trio.config.voters[0],
+                                            .timeout_ns = 1000000,
+                                            .send = nothing_send};
+    replica_stop(node->replica);
+    replica_close(node->replica);
+    uint64_t live = io_testing_allocations_live(node->fixture.io);
     enum pyr_err err = PYR_ERR_NO_MEMORY;
     uint64_t failures = 0;
 
     while (err == PYR_ERR_NO_MEMORY) {
-        CHECK_INT(io_testing_allocations_live(node->life.io), live);
-        io_testing_fail_allocation(node->life.io, ++failures);
-        err = member_open(node->log, &options, &node->member, NULL);
+        CHECK_INT(io_testing_allocations_live(node->fixture.io), live);
+        io_testing_fail_allocation(node->fixture.io, ++failures);
+        err = replica_open(node->log, &options, &node->replica, NULL);
     }
-    io_testing_fail_allocation(node->life.io, 0);
+    io_testing_fail_allocation(node->fixture.io, 0);
 
     CHECK_INT(err, PYR_OK);
     CHECK(failures > 4);
-    CHECK(member_replica(node->member)->committed > 0);
-    members_end();
+    CHECK(replica_consensus(node->replica)->committed > 0);
+    trio_deinit();
 }
 
 /* A replicated log cannot be opened as an unreplicated one, under another id, or with unsupported
  * options. */
-TEST(replica, is_not_opened_alone_or_as_another_log)
+TEST(replica, rejects_incompatible_open_options)
 {
-    members_begin(2, 0);
-    members_level_wait();
-    members_stop(0, false);
-    struct shard_life *life = &members.nodes[0].life;
-    shard_case_init(life, members.nodes[0].disk, 5);
-    life->mask = 0;
-    assert_int_equal(shard_case_open(life), PYR_OK);
+    trio_init(2, 0);
+    trio_await_sync();
+    trio_stop(0, false);
+    struct shard_fixture *fixture = &trio.nodes[0].fixture;
+    shard_case_init(fixture, trio.nodes[0].disk, 5);
+    fixture->mask = 0;
+    assert_int_equal(shard_case_open(fixture), PYR_OK);
     struct partition *log = NULL;
     struct partition_options options = {.is_cached = true};
 
-    enum pyr_err alone = shard_partition_open(life->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err alone = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
     options.is_replicated = true;
-    enum pyr_err foreign = shard_partition_open(life->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err foreign = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
     options.id.value[0] = 7;
     options.id.value[1] = 7;
     options.policy = PARTITION_POLICY_OS;
-    enum pyr_err unsynced = shard_partition_open(life->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err unsynced = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
     options.policy = PARTITION_POLICY_ALWAYS;
     options.is_cached = false;
-    enum pyr_err uncached = shard_partition_open(life->shard, "replica-0", &options, &log, NULL);
+    enum pyr_err uncached = shard_partition_open(fixture->shard, "replica-0", &options, &log, NULL);
 
     CHECK_INT(alone, PYR_ERR_INVALID);
     CHECK_INT(foreign, PYR_ERR_FOREIGN);
     CHECK_INT(unsynced, PYR_ERR_UNSUPPORTED);
     CHECK_INT(uncached, PYR_ERR_UNSUPPORTED);
-    shard_case_end(life);
-    members_end();
+    shard_case_end(fixture);
+    trio_deinit();
 }
 
 /* A deleted and restored replica keeps its uncommitted batches, which commit once there is a
  * quorum. */
-TEST(replica, comes_back_from_its_deletion_with_all_it_had)
+TEST(replica, restore_keeps_uncommitted_batches)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member_node *node = &members.nodes[lead];
-    struct shard *shard = node->life.shard;
-    members_stop((lead + 1) % MEMBERS, true);
-    members_stop((lead + 2) % MEMBERS, true);
-    struct member_proposal proposal = {0};
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct test_replica *node = &trio.nodes[leader];
+    struct shard *shard = node->fixture.shard;
+    trio_stop((leader + 1) % REPLICAS, true);
+    trio_stop((leader + 2) % REPLICAS, true);
+    struct replica_proposal proposal = {0};
     for (uint64_t value = 0; value < 10; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
     CHECK_INT(shard_partition_delete(shard, "replica-0", NULL), PYR_ERR_BUSY);
-    member_stop(node->member);
-    while (!member_is_quiet(node->member)) {
-        shard_case_turn(&node->life);
+    replica_stop(node->replica);
+    while (!replica_is_idle(node->replica)) {
+        shard_case_tick(&node->fixture);
     }
-    member_close(node->member);
-    node->member = NULL;
+    replica_close(node->replica);
+    node->replica = NULL;
     shard_partition_release(node->log);
 
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < MEMBERS_ROUNDS_MAX; turn++) {
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < GROUP_TICKS_MAX; turn++) {
         err = shard_partition_delete(shard, "replica-0", NULL);
-        shard_case_turn(&node->life);
+        shard_case_tick(&node->fixture);
     }
     CHECK_INT(err, PYR_OK);
     err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < MEMBERS_ROUNDS_MAX; turn++) {
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < GROUP_TICKS_MAX; turn++) {
         err = shard_partition_restore(shard, "replica-0", NULL, NULL);
-        shard_case_turn(&node->life);
+        shard_case_tick(&node->fixture);
     }
     CHECK_INT(err, PYR_OK);
-    shard_case_end(&node->life);
-    members_start(lead);
-    members_start((lead + 1) % MEMBERS);
+    shard_case_end(&node->fixture);
+    trio_start(leader);
+    trio_start((leader + 1) % REPLICAS);
 
     CHECK_INT(node->log->offset_end, proposal.offset_end);
     CHECK(node->log->offset_committed < proposal.offset_end);
-    CHECK_INT(members_lead_wait(), lead);
-    members_level_wait();
-    CHECK_INT(member_fate(node->member, &proposal), MEMBER_FATE_COMMITTED);
-    members_check();
-    members_end();
+    CHECK_INT(trio_await_leader(), leader);
+    trio_await_sync();
+    CHECK_INT(replica_commit_status(node->replica, &proposal), COMMIT_STATUS_COMMITTED);
+    trio_check_equal();
+    trio_deinit();
 }

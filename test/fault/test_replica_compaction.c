@@ -19,7 +19,7 @@ enum {
     NO_VALUE = -1,
     SEGMENT_BYTES = 8192,
     VALUE_BYTES = 100,
-    BATCH_ROOM = 1200,
+    BATCH_CAPACITY = 1200,
     WITHOUT_KEY = 5
 };
 
@@ -31,9 +31,9 @@ struct written {
     int64_t unkeyed; /* Number of records without a key. All must be retained. */
 };
 
-static struct member_node *node_of(int number)
+static struct test_replica *node_of(int number)
 {
-    return &members.nodes[number];
+    return &trio.nodes[number];
 }
 
 /* Start three replicas of a compacted log and return the leader. */
@@ -41,43 +41,43 @@ static int begin(struct written *keys)
 {
     *keys = (struct written){.prng = prng_of(3, 0)};
     memset(keys->newest, 0xff, sizeof keys->newest);
-    members_begin(2, 0);
-    for (int number = 0; number < MEMBERS; number++) {
-        members_stop(number, false);
+    trio_init(2, 0);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, false);
     }
-    members.segment_bytes = SEGMENT_BYTES;
-    members.is_compacted = true;
-    for (int number = 0; number < MEMBERS; number++) {
-        members_start(number);
+    trio.segment_bytes = SEGMENT_BYTES;
+    trio.is_compacted = true;
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
     }
-    return members_lead_wait();
+    return trio_await_leader();
 }
 
 /* Run one tick, forcing the retention check that normally runs once per second. */
-static void turn(void)
+static void tick(void)
 {
-    for (int number = 0; number < MEMBERS; number++) {
-        if (node_of(number)->member) {
-            node_of(number)->life.shard->retention_due_ns = 0;
+    for (int number = 0; number < REPLICAS; number++) {
+        if (node_of(number)->replica) {
+            node_of(number)->fixture.shard->retention_due_ns = 0;
         }
     }
-    members_turn();
+    trio_tick();
 }
 
-/* Append one batch of random writes and tombstones on @lead. */
-static void write(struct written *keys, int lead)
+/* Append one batch of random writes and tombstones on @leader. */
+static void write(struct written *keys, int leader)
 {
-    struct member *member = node_of(lead)->member;
-    struct member_proposal proposal;
-    struct bytes_mut room;
+    struct replica *replica = node_of(leader)->replica;
+    struct replica_proposal proposal;
+    struct bytes_mut space;
     struct builder builder;
-    enum pyr_err err = member_reserve(member, BATCH_ROOM, &room, NULL);
+    enum pyr_err err = replica_reserve(replica, BATCH_CAPACITY, &space, NULL);
     while (err == PYR_ERR_BUSY) {
-        turn();
-        err = member_reserve(member, BATCH_ROOM, &room, NULL);
+        tick();
+        err = replica_reserve(replica, BATCH_CAPACITY, &space, NULL);
     }
     assert_int_equal(err, PYR_OK);
-    builder_init(&builder, room);
+    builder_init(&builder, space);
     for (uint64_t count = 1 + prng_below(&keys->prng, 3); count > 0; count--) {
         uint8_t value[VALUE_BYTES] = {0};
         bool is_cold = prng_below(&keys->prng, 10) == 0; /* Most keys are seldom written. */
@@ -96,168 +96,170 @@ static void write(struct written *keys, int lead)
         keys->unkeyed += !has_key;
         keys->count++;
     }
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
-    err = member_append(member, bytes, 0, &proposal, NULL);
+    err = replica_append(replica, bytes, 0, &proposal, NULL);
     assert_int_equal(err, PYR_OK);
 }
 
 /* The state obtained by replaying a log. */
-struct folded {
+struct replayed {
     int64_t newest[KEYS];
     int64_t unkeyed;
 };
 
-static void fold_batch(struct folded *folded, const struct batch_header *header, struct bytes batch)
+static void replay_batch(struct replayed *applied,
+                         const struct batch_header *header,
+                         struct bytes batch)
 {
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, header, batch_records(batch, header));
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, header, batch_records(batch, header));
+    while (record_iter_next(&walk, &view)) {
         if (record_is_null(view.key)) {
-            folded->unkeyed++;
+            applied->unkeyed++;
             continue;
         }
         int64_t value = view.value.data ? (int64_t)get_le64(view.value.data) : NO_VALUE;
         CHECK(value == NO_VALUE || value == view.timestamp);
-        folded->newest[view.key.data[0]] = value;
+        applied->newest[view.key.data[0]] = value;
     }
 }
 
 /* Replay the log of replica @number and compare it with @keys (CMP-2, CMP-3, SEG-14). */
-static void fold_check(const struct written *keys, int number)
+static void check_replica(const struct written *keys, int number)
 {
-    struct folded folded = {.unkeyed = 0};
+    struct replayed applied = {.unkeyed = 0};
     size_t count = 0;
-    memset(folded.newest, 0xff, sizeof folded.newest);
-    uint8_t *data = members_read(number, &count);
+    memset(applied.newest, 0xff, sizeof applied.newest);
+    uint8_t *data = trio_read(number, &count);
     for (size_t at = 0; at < count;) {
         struct batch_header header;
         struct bytes batch = {data + at, count - at};
         assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
         at += header.bytes;
         if (!batch_is_control(&header)) {
-            fold_batch(&folded, &header, batch);
+            replay_batch(&applied, &header, batch);
         }
     }
     free(data);
     for (int key = 0; key < KEYS; key++) {
-        CHECK_INT(folded.newest[key], keys->newest[key]);
+        CHECK_INT(applied.newest[key], keys->newest[key]);
     }
-    CHECK(folded.unkeyed >= keys->unkeyed);
+    CHECK(applied.unkeyed >= keys->unkeyed);
 }
 
-static bool begin_alike(void)
+static bool log_starts_match(void)
 {
     int64_t start = NO_VALUE;
-    for (int number = 0; number < MEMBERS; number++) {
-        const struct member_node *node = node_of(number);
-        if (node->member && start != NO_VALUE && node->log->offset_start != start) {
+    for (int number = 0; number < REPLICAS; number++) {
+        const struct test_replica *node = node_of(number);
+        if (node->replica && start != NO_VALUE && node->log->offset_start != start) {
             return false;
         }
-        start = node->member ? node->log->offset_start : start;
+        start = node->replica ? node->log->offset_start : start;
     }
     return true;
 }
 
-static void folds_check(const struct written *keys)
+static void check_replicas(const struct written *keys)
 {
-    members_level_wait();
-    for (int round = 0; !begin_alike(); round++) {
-        assert_true(round < MEMBERS_ROUNDS_MAX);
-        members_turn();
+    trio_await_sync();
+    for (int round = 0; !log_starts_match(); round++) {
+        assert_true(round < GROUP_TICKS_MAX);
+        trio_tick();
     }
-    members_check();
-    for (int number = 0; number < MEMBERS; number++) {
-        if (node_of(number)->member) {
-            fold_check(keys, number);
+    trio_check_equal();
+    for (int number = 0; number < REPLICAS; number++) {
+        if (node_of(number)->replica) {
+            check_replica(keys, number);
         }
     }
 }
 
-/* Write on @lead until the log start offset of replica @number is at least @start. */
-static void write_until(struct written *keys, int lead, int number, int64_t start)
+/* Write on @leader until the log start offset of replica @number is at least @start. */
+static void write_until(struct written *keys, int leader, int number, int64_t start)
 {
     for (int round = 0; node_of(number)->log->offset_start < start; round++) {
-        assert_true(round < MEMBERS_ROUNDS_MAX);
-        write(keys, lead);
-        turn();
+        assert_true(round < GROUP_TICKS_MAX);
+        write(keys, leader);
+        tick();
     }
 }
 
 /* Under concurrent writes, each key keeps its newest value, deleted keys stay deleted, and the log
- * size stays bounded (mutants carry_unchecked, carry_too_little). */
-TEST(replica_compaction, keeps_what_counts_and_no_more)
+ * size stays bounded (mutants copy_forward_unchecked, copy_forward_too_little). */
+TEST(replica_compaction, keeps_only_live_records)
 {
     struct written keys;
-    int lead = begin(&keys);
+    int leader = begin(&keys);
     for (int64_t start = 1000; start <= 6000; start += 1000) {
-        write_until(&keys, lead, lead, start);
-        folds_check(&keys);
+        write_until(&keys, leader, leader, start);
+        check_replicas(&keys);
     }
     for (int round = 0; round < 2000; round++) {
-        turn();
+        tick();
     }
 
-    for (int number = 0; number < MEMBERS; number++) {
+    for (int number = 0; number < REPLICAS; number++) {
         const struct partition *log = node_of(number)->log;
         CHECK(log->offset_end - log->offset_start < 3000);
         CHECK(segment_log_bytes(log->segments) < 400000);
     }
-    folds_check(&keys);
-    members_end();
+    check_replicas(&keys);
+    trio_deinit();
 }
 
 /* A follower that was down for long is reset and reaches the same state, without the keys deleted
  * meanwhile. */
-TEST(replica_compaction, leaves_nothing_old_with_one_that_was_away)
+TEST(replica_compaction, reset_follower_drops_deleted_keys)
 {
     struct written keys;
-    int lead = begin(&keys);
-    int away = (lead + 1) % MEMBERS;
-    write_until(&keys, lead, lead, 500);
-    members_level_wait();
-    members_stop(away, true);
-    int64_t end = node_of(lead)->log->offset_end;
-    for (int round = 0; node_of(lead)->log->offset_start <= end; round++) {
-        assert_true(round < MEMBERS_ROUNDS_MAX);
+    int leader = begin(&keys);
+    int away = (leader + 1) % REPLICAS;
+    write_until(&keys, leader, leader, 500);
+    trio_await_sync();
+    trio_stop(away, true);
+    int64_t end = node_of(leader)->log->offset_end;
+    for (int round = 0; node_of(leader)->log->offset_start <= end; round++) {
+        assert_true(round < GROUP_TICKS_MAX);
         /* Expire the wait for the missing follower. */
-        if (node_of(lead)->member->start_waits_ns > 0) {
-            node_of(lead)->member->start_waits_ns =
-                io_now_mono_ns(node_of(lead)->life.io) - START_WAIT_NS - 1;
+        if (node_of(leader)->replica->start_waits_ns > 0) {
+            node_of(leader)->replica->start_waits_ns =
+                io_now_mono_ns(node_of(leader)->fixture.io) - START_WAIT_NS - 1;
         }
-        write(&keys, lead);
-        turn();
+        write(&keys, leader);
+        tick();
     }
 
-    members_start(away);
-    members_level_wait();
+    trio_start(away);
+    trio_await_sync();
 
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 1);
-    folds_check(&keys);
-    members_end();
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
+    check_replicas(&keys);
+    trio_deinit();
 }
 
 /* A new leader takes over in the middle of a compaction. Copying a record twice is harmless. */
-TEST(replica_compaction, may_be_left_in_the_middle)
+TEST(replica_compaction, survives_leader_change)
 {
     struct written keys;
-    int lead = begin(&keys);
+    int leader = begin(&keys);
     for (int round = 0; round < 12; round++) {
-        for (int batch = 0; batch < 150 || !node_of(lead)->member->carry; batch++) {
-            assert_true(batch < MEMBERS_ROUNDS_MAX);
-            write(&keys, lead);
-            turn();
+        for (int batch = 0; batch < 150 || !node_of(leader)->replica->copy_forward; batch++) {
+            assert_true(batch < GROUP_TICKS_MAX);
+            write(&keys, leader);
+            tick();
         }
-        int next = (lead + 1) % MEMBERS;
-        member_hand_over(node_of(lead)->member, &members.config.voters[next]);
-        for (int wait = 0; wait < MEMBERS_ROUNDS_MAX && members_lead() != next; wait++) {
-            turn();
+        int next = (leader + 1) % REPLICAS;
+        replica_transfer_leadership(node_of(leader)->replica, &trio.config.voters[next]);
+        for (int wait = 0; wait < GROUP_TICKS_MAX && trio_leader() != next; wait++) {
+            tick();
         }
-        lead = members_lead_wait();
-        folds_check(&keys);
+        leader = trio_await_leader();
+        check_replicas(&keys);
     }
-    write_until(&keys, lead, lead, node_of(lead)->log->offset_end);
-    folds_check(&keys);
-    members_end();
+    write_until(&keys, leader, leader, node_of(leader)->log->offset_end);
+    check_replicas(&keys);
+    trio_deinit();
 }

@@ -13,51 +13,51 @@
 
 enum { RECORDS = 150, SEGMENT_BYTES = 4096, TOKEN = 42 };
 
-static struct member_node *node_of(int number)
+static struct test_replica *node_of(int number)
 {
-    return &members.nodes[number];
+    return &trio.nodes[number];
 }
 
 /* Start three replicas with small segments, set a fencing token, and append @records records.
  * Return the leader. */
 static int begin(uint64_t records)
 {
-    int lead = members_begin_small(SEGMENT_BYTES);
-    members_level_wait();
-    struct member_answer answer;
-    assert_int_equal(member_raise_token(node_of(lead)->member, TOKEN, &answer, NULL), PYR_OK);
-    struct member_proposal proposal;
+    int leader = trio_init_small(SEGMENT_BYTES);
+    trio_await_sync();
+    struct replica_response response;
+    assert_int_equal(replica_raise_token(node_of(leader)->replica, TOKEN, &response, NULL), PYR_OK);
+    struct replica_proposal proposal;
     for (uint64_t value = 0; value < records; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
-    members_level_wait();
-    return lead;
+    trio_await_sync();
+    return leader;
 }
 
 /* Delete the records below @offset, and wait until all live replicas start there. */
-static void delete_before(int lead, int64_t offset)
+static void delete_before(int leader, int64_t offset)
 {
-    struct member_proposal proposal;
+    struct replica_proposal proposal;
     struct pyr_error error = {0};
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int round = 0; err == PYR_ERR_BUSY && round < MEMBERS_ROUNDS_MAX; round++) {
-        err = member_delete_before(node_of(lead)->member, offset, &proposal, &error);
-        members_turn();
+    for (int round = 0; err == PYR_ERR_BUSY && round < GROUP_TICKS_MAX; round++) {
+        err = replica_delete_before(node_of(leader)->replica, offset, &proposal, &error);
+        trio_tick();
     }
     if (err != PYR_OK) {
         fail_msg("%s", error.message);
     }
     CHECK(proposal.offset_end > offset);
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX; round++) {
+    for (int round = 0; round < GROUP_TICKS_MAX; round++) {
         bool is_there = true;
-        for (int number = 0; number < MEMBERS; number++) {
-            is_there &= !node_of(number)->member || node_of(number)->log->offset_start == offset;
+        for (int number = 0; number < REPLICAS; number++) {
+            is_there &= !node_of(number)->replica || node_of(number)->log->offset_start == offset;
         }
         if (is_there) {
             return;
         }
-        members_turn();
+        trio_tick();
     }
     fail_msg("the log does not begin at %lld everywhere", (long long)offset);
 }
@@ -65,233 +65,237 @@ static void delete_before(int lead, int64_t offset)
 /* Wait until all replicas have deleted the segments entirely below their log start offset. */
 static void segments_wait(void)
 {
-    for (int number = 0; number < MEMBERS; number++) {
+    for (int number = 0; number < REPLICAS; number++) {
         const struct partition *log = node_of(number)->log;
-        for (int round = 0; node_of(number)->member && round < MEMBERS_ROUNDS_MAX &&
-                            segment_log_base(log->segments, 0).offset < member_floor(log).end;
+        for (int round = 0;
+             node_of(number)->replica && round < GROUP_TICKS_MAX &&
+             segment_log_base(log->segments, 0).offset < replica_first_position(log).end;
              round++) {
-            members_turn();
+            trio_tick();
         }
-        bool is_up = node_of(number)->member != NULL;
-        CHECK(!is_up || segment_log_base(log->segments, 0).offset == member_floor(log).end);
+        bool is_up = node_of(number)->replica != NULL;
+        CHECK(!is_up ||
+              segment_log_base(log->segments, 0).offset == replica_first_position(log).end);
     }
 }
 
-static bool is_alike(int number, int lead)
+static bool has_converged(int number, int leader)
 {
-    const struct member_node *node = node_of(number);
-    return !node->member || (member_fold(node->member)->is_known &&
-                             node->log->offset_start == node_of(lead)->log->offset_start);
+    const struct test_replica *node = node_of(number);
+    return !node->replica || (replica_partition_state(node->replica)->is_known &&
+                              node->log->offset_start == node_of(leader)->log->offset_start);
 }
 
 /* Wait for the replicas to converge, and check that their logs and state machines match, including
  * the fencing token. */
-static void folds_check(int lead)
+static void check_replicas(int leader)
 {
-    const struct fold *first = member_fold(node_of(lead)->member);
-    for (int number = 0; number < MEMBERS; number++) {
-        for (int round = 0; round < MEMBERS_ROUNDS_MAX && !is_alike(number, lead); round++) {
-            members_turn();
+    const struct partition_state *first = replica_partition_state(node_of(leader)->replica);
+    for (int number = 0; number < REPLICAS; number++) {
+        for (int round = 0; round < GROUP_TICKS_MAX && !has_converged(number, leader); round++) {
+            trio_tick();
         }
-        assert_true(is_alike(number, lead));
+        assert_true(has_converged(number, leader));
     }
-    members_check();
+    trio_check_equal();
     CHECK_INT(first->conditions.token, TOKEN);
-    for (int number = 0; number < MEMBERS; number++) {
-        const struct member_node *node = node_of(number);
-        CHECK(!node->member || fold_equal(member_fold(node->member), first));
+    for (int number = 0; number < REPLICAS; number++) {
+        const struct test_replica *node = node_of(number);
+        CHECK(!node->replica ||
+              partition_state_equal(replica_partition_state(node->replica), first));
     }
 }
 
 /* STR-1, STR-2: all replicas delete the prefix but keep the state derived from it, even across a
  * crash. */
-TEST(replica_log_start, moves_everywhere_and_keeps_what_is_known)
+TEST(replica_log_start, advances_everywhere_and_keeps_state)
 {
-    int lead = begin(RECORDS);
-    int64_t start = node_of(lead)->log->offset_committed / 2;
+    int leader = begin(RECORDS);
+    int64_t start = node_of(leader)->log->offset_committed / 2;
 
-    delete_before(lead, start);
+    delete_before(leader, start);
     segments_wait();
 
-    struct cache_place place = {0};
+    struct cache_cursor place = {0};
     struct partition_view view;
-    CHECK_INT(partition_view_take(node_of(lead)->log, start - 1, &place, &view, NULL),
+    CHECK_INT(partition_view_acquire(node_of(leader)->log, start - 1, &place, &view, NULL),
               PYR_ERR_OUT_OF_RANGE);
-    folds_check(lead);
-    for (int number = 0; number < MEMBERS; number++) {
-        members_stop(number, true);
+    check_replicas(leader);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, true);
     }
-    for (int number = 0; number < MEMBERS; number++) {
-        members_start(number);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
         CHECK_INT(node_of(number)->log->offset_start, start);
     }
-    lead = members_lead_wait();
-    members_level_wait();
-    folds_check(lead);
-    members_end();
+    leader = trio_await_leader();
+    trio_await_sync();
+    check_replicas(leader);
+    trio_deinit();
 }
 
 /* Only the leader can advance the log start offset, and not past the high watermark. */
-TEST(replica_log_start, is_the_leaders_to_say)
+TEST(replica_log_start, is_advanced_only_by_the_leader)
 {
-    int lead = begin(3);
-    struct member_proposal proposal;
-    struct member *member = node_of(lead)->member;
-    int64_t committed = node_of(lead)->log->offset_committed;
+    int leader = begin(3);
+    struct replica_proposal proposal;
+    struct replica *replica = node_of(leader)->replica;
+    int64_t committed = node_of(leader)->log->offset_committed;
 
-    CHECK_INT(member_delete_before(node_of((lead + 1) % MEMBERS)->member, 1, &proposal, NULL),
+    CHECK_INT(replica_delete_before(node_of((leader + 1) % REPLICAS)->replica, 1, &proposal, NULL),
               PYR_ERR_NOT_LEADER);
-    CHECK_INT(member_delete_before(member, committed + 1, &proposal, NULL), PYR_ERR_OUT_OF_RANGE);
-    CHECK_INT(member_delete_before(member, 0, &proposal, NULL), PYR_OK);
+    CHECK_INT(replica_delete_before(replica, committed + 1, &proposal, NULL), PYR_ERR_OUT_OF_RANGE);
+    CHECK_INT(replica_delete_before(replica, 0, &proposal, NULL), PYR_OK);
     CHECK_INT(proposal.offset_end, 0);
-    CHECK_INT(node_of(lead)->log->offset_end, committed);
-    members_end();
+    CHECK_INT(node_of(leader)->log->offset_end, committed);
+    trio_deinit();
 }
 
 /* Crash a follower, then advance the log start past its log end. Return that follower. */
-static int leave_behind(int lead)
+static int leave_behind(int leader)
 {
-    int away = (lead + 1) % MEMBERS;
-    members_stop(away, true);
-    struct member_proposal proposal;
+    int away = (leader + 1) % REPLICAS;
+    trio_stop(away, true);
+    struct replica_proposal proposal;
     for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
-    members_level_wait();
-    delete_before(lead, node_of(lead)->log->offset_committed - 20);
+    trio_await_sync();
+    delete_before(leader, node_of(leader)->log->offset_committed - 20);
     segments_wait();
     return away;
 }
 
 /* RPL-10: a follower behind the log start is reset and catches up. The reset survives crashes
  * before and after the next checkpoint. */
-TEST(replica_log_start, passes_one_that_is_away_and_begins_anew)
+TEST(replica_log_start, resets_follower_behind_log_start)
 {
-    int lead = begin(RECORDS);
-    int away = leave_behind(lead);
+    int leader = begin(RECORDS);
+    int away = leave_behind(leader);
 
-    members_start(away);
-    members_level_wait();
+    trio_start(away);
+    trio_await_sync();
 
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 1);
-    folds_check(lead);
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
+    check_replicas(leader);
     for (int round = 0; round < 3; round++) {
-        members_stop(away, true);
-        members_start(away);
-        members_level_wait();
-        CHECK_INT(member_counts(node_of(away)->member)->restarts, 0);
-        folds_check(lead);
-        delete_before(lead, node_of(lead)->log->offset_committed - 10 + round);
+        trio_stop(away, true);
+        trio_start(away);
+        trio_await_sync();
+        CHECK_INT(replica_counts(node_of(away)->replica)->resets, 0);
+        check_replicas(leader);
+        delete_before(leader, node_of(leader)->log->offset_committed - 10 + round);
     }
     segments_wait();
-    members_end();
+    trio_deinit();
 }
 
 /* The consensus core accepts the reset at once, but the log cannot apply it until the disk has
  * space. */
-TEST(replica_log_start, begins_anew_when_its_full_disk_has_room)
+TEST(replica_log_start, reset_waits_for_disk_space)
 {
-    int lead = begin(RECORDS);
-    int away = leave_behind(lead);
-    members_start(away);
+    int leader = begin(RECORDS);
+    int away = leave_behind(leader);
+    trio_start(away);
     sim_disk_set_space(node_of(away)->disk, 0);
 
     for (int round = 0;
-         round < MEMBERS_ROUNDS_MAX && member_counts(node_of(away)->member)->waits == 0; round++) {
-        members_turn();
+         round < GROUP_TICKS_MAX && replica_counts(node_of(away)->replica)->deferrals == 0;
+         round++) {
+        trio_tick();
     }
-    CHECK(member_counts(node_of(away)->member)->waits > 0);
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 0);
+    CHECK(replica_counts(node_of(away)->replica)->deferrals > 0);
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 0);
     for (int round = 0; round < 100; round++) {
-        members_turn();
+        trio_tick();
     }
     sim_disk_set_space(node_of(away)->disk, UINT64_MAX);
-    members_level_wait();
+    trio_await_sync();
 
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 1);
-    folds_check(lead);
-    members_end();
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
+    check_replicas(leader);
+    trio_deinit();
 }
 
 /* Until the next checkpoint, the reset is recorded only in the WAL and must be replayed after a
  * crash. */
-TEST(replica_log_start, begins_anew_once_though_it_falls_at_once)
+TEST(replica_log_start, reset_survives_immediate_crash)
 {
-    int lead = begin(RECORDS);
-    int away = leave_behind(lead);
-    members_start(away);
-    node_of(away)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
+    int leader = begin(RECORDS);
+    int away = leave_behind(leader);
+    trio_start(away);
+    node_of(away)->fixture.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
     struct partition *log = node_of(away)->log;
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX &&
+    for (int round = 0; round < GROUP_TICKS_MAX &&
                         (log->offset_durable <= log->offset_start || log->offset_start == 0);
          round++) {
-        members_turn();
+        trio_tick();
     }
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 1);
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
     CHECK(log->start_durable < log->offset_start); /* The reset is in no checkpoint yet. */
     int64_t end = log->offset_durable;
 
-    members_stop(away, true);
-    members_start(away);
+    trio_stop(away, true);
+    trio_start(away);
 
     CHECK(node_of(away)->log->offset_end >= end);
-    members_level_wait();
-    CHECK_INT(member_counts(node_of(away)->member)->restarts, 0);
-    folds_check(lead);
-    members_end();
+    trio_await_sync();
+    CHECK_INT(replica_counts(node_of(away)->replica)->resets, 0);
+    check_replicas(leader);
+    trio_deinit();
 }
 
-TEST(replica_log_start, lets_lead_who_began_anew)
+TEST(replica_log_start, reset_follower_can_become_leader)
 {
-    int lead = begin(RECORDS);
-    int away = leave_behind(lead);
-    members_start(away);
-    members_level_wait();
+    int leader = begin(RECORDS);
+    int away = leave_behind(leader);
+    trio_start(away);
+    trio_await_sync();
     int64_t committed = node_of(away)->log->offset_committed;
 
-    members_stop(lead, true);
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX && members_lead() != away; round++) {
-        int other = members_lead();
+    trio_stop(leader, true);
+    for (int round = 0; round < GROUP_TICKS_MAX && trio_leader() != away; round++) {
+        int other = trio_leader();
         if (other >= 0 && other != away) {
-            member_hand_over(node_of(other)->member, &members.config.voters[away]);
+            replica_transfer_leadership(node_of(other)->replica, &trio.config.voters[away]);
         }
-        members_turn();
+        trio_tick();
     }
-    CHECK_INT(members_lead(), away);
-    members_level_wait();
+    CHECK_INT(trio_leader(), away);
+    trio_await_sync();
 
     CHECK(node_of(away)->log->offset_committed > committed);
-    folds_check(away);
-    members_start(lead);
-    members_level_wait();
-    folds_check(away);
-    members_end();
+    check_replicas(away);
+    trio_start(leader);
+    trio_await_sync();
+    check_replicas(away);
+    trio_deinit();
 }
 
 /* Retention waits for the slowest follower, up to a time limit. */
 TEST(replica_log_start, waits_for_the_slowest_by_retention)
 {
-    int lead = begin(RECORDS);
-    struct member_node *node = node_of(lead);
-    int away = (lead + 1) % MEMBERS;
-    members_stop(away, true);
-    struct member_proposal proposal;
+    int leader = begin(RECORDS);
+    struct test_replica *node = node_of(leader);
+    int away = (leader + 1) % REPLICAS;
+    trio_stop(away, true);
+    struct replica_proposal proposal;
     for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
-    members_level_wait();
+    trio_await_sync();
     int64_t wanted = node->log->offset_committed / 4 * 3;
 
-    CHECK(member_start_limit(node->member, wanted) < wanted);
-    node->member->start_waits_ns -= START_WAIT_NS + 1; /* Expire the wait. */
-    CHECK_INT(member_start_limit(node->member, wanted), wanted);
-    members_start(away);
-    members_level_wait();
-    CHECK_INT(member_start_limit(node->member, wanted), wanted);
-    CHECK_INT(node->member->start_waits_ns, 0);
-    members_end();
+    CHECK(replica_start_limit(node->replica, wanted) < wanted);
+    node->replica->start_waits_ns -= START_WAIT_NS + 1; /* Expire the wait. */
+    CHECK_INT(replica_start_limit(node->replica, wanted), wanted);
+    trio_start(away);
+    trio_await_sync();
+    CHECK_INT(replica_start_limit(node->replica, wanted), wanted);
+    CHECK_INT(node->replica->start_waits_ns, 0);
+    trio_deinit();
 }
 
 /* -- Replicas that cannot read their configuration -- */
@@ -312,29 +316,29 @@ static void flip(int number, const char *name)
     fail_msg("member %d has no %s", number, name);
 }
 
-static bool is_blind(int number)
+static bool is_config_unknown(int number)
 {
-    return node_of(number)->member->is_blind;
+    return node_of(number)->replica->is_config_unknown;
 }
 
-static void told_wait(int number)
+static void await_config(int number)
 {
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX && is_blind(number); round++) {
-        members_turn();
+    for (int round = 0; round < GROUP_TICKS_MAX && is_config_unknown(number); round++) {
+        trio_tick();
     }
-    CHECK(!is_blind(number));
-    CHECK_INT(member_counts(node_of(number)->member)->blind_told, 1);
+    CHECK(!is_config_unknown(number));
+    CHECK_INT(replica_counts(node_of(number)->replica)->configs_recovered, 1);
 }
 
 /* Change the read quorum, so that the configuration differs from the initial one. */
-static void members_change(int lead)
+static void change_config(int leader)
 {
-    struct quorum_config wanted = members.config;
-    wanted.rules.read_quorum = MEMBERS;
+    struct quorum_config wanted = trio.config;
+    wanted.rules.read_quorum = REPLICAS;
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int round = 0; err == PYR_ERR_BUSY && round < MEMBERS_ROUNDS_MAX; round++) {
-        err = member_change(node_of(lead)->member, &wanted, -1, NULL);
-        members_turn();
+    for (int round = 0; err == PYR_ERR_BUSY && round < GROUP_TICKS_MAX; round++) {
+        err = replica_reconfigure(node_of(leader)->replica, &wanted, -1, NULL);
+        trio_tick();
     }
     CHECK_INT(err, PYR_OK);
 }
@@ -349,62 +353,62 @@ static void members_change(int lead)
  *   4. It restarts without a configuration and receives one from a peer.
  *   5. The leader resets its log.
  */
-TEST(replica_log_start, tells_the_members_to_who_cannot_read_them)
+TEST(replica_log_start, recovers_config_from_peer)
 {
-    int lead = begin(0);
-    members_change(lead);
-    struct member_proposal proposal;
+    int leader = begin(0);
+    change_config(leader);
+    struct replica_proposal proposal;
     for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
-    members_level_wait();
-    int64_t end = node_of(lead)->log->offset_end;
-    int one = leave_behind(lead);
+    trio_await_sync();
+    int64_t end = node_of(leader)->log->offset_end;
+    int one = leave_behind(leader);
     flip(one, "replica-0/00000000000000000000.log");
 
-    members_start(one);
-    CHECK(is_blind(one));
+    trio_start(one);
+    CHECK(is_config_unknown(one));
     /* No configuration matches yet. */
-    CHECK(!member_has_config(node_of(one)->member, &members.config));
-    told_wait(one);
+    CHECK(!replica_has_config(node_of(one)->replica, &trio.config));
+    await_config(one);
 
-    struct member_config config;
-    member_config(node_of(one)->member, &config);
-    CHECK_INT(config.config.rules.read_quorum, MEMBERS);
+    struct replica_config config;
+    replica_config(node_of(one)->replica, &config);
+    CHECK_INT(config.config.rules.read_quorum, REPLICAS);
     CHECK_INT(node_of(one)->log->offset_end, end);
-    CHECK_INT(member_counts(node_of(one)->member)->restarts, 0);
+    CHECK_INT(replica_counts(node_of(one)->replica)->resets, 0);
 
-    members_level_wait();
-    CHECK_INT(member_counts(node_of(one)->member)->restarts, 1);
-    folds_check(lead);
-    members_end();
+    trio_await_sync();
+    CHECK_INT(replica_counts(node_of(one)->replica)->resets, 1);
+    check_replicas(leader);
+    trio_deinit();
 }
 
 /* The configuration was only in a snapshot that is now corrupt. That must not force the operator to
  * wipe the node. */
 TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
 {
-    int lead = begin(RECORDS);
-    int one = (lead + 1) % MEMBERS;
-    members_change(lead);
-    delete_before(lead, node_of(lead)->log->offset_committed);
+    int leader = begin(RECORDS);
+    int one = (leader + 1) % REPLICAS;
+    change_config(leader);
+    delete_before(leader, node_of(leader)->log->offset_committed);
     segments_wait();
-    members_stop(one, false);
+    trio_stop(one, false);
     flip(one, "replica-0/fold");
 
-    members_start(one);
+    trio_start(one);
     CHECK(node_of(one)->log->offset_start > 0);
-    CHECK(is_blind(one));
-    told_wait(one);
+    CHECK(is_config_unknown(one));
+    await_config(one);
 
-    members_level_wait();
-    struct member_config config;
-    member_config(node_of(one)->member, &config);
-    CHECK_INT(config.config.rules.read_quorum, MEMBERS);
-    CHECK_INT(member_counts(node_of(one)->member)->restarts, 0);
-    folds_check(lead);
-    members_end();
+    trio_await_sync();
+    struct replica_config config;
+    replica_config(node_of(one)->replica, &config);
+    CHECK_INT(config.config.rules.read_quorum, REPLICAS);
+    CHECK_INT(replica_counts(node_of(one)->replica)->resets, 0);
+    check_replicas(leader);
+    trio_deinit();
 }
 
 /*
@@ -416,40 +420,40 @@ TEST(replica_log_start, replaces_a_snapshot_that_is_damaged)
  *   3. `one` crashes, restarts with that segment corrupt, and gets the configuration from a peer.
  *   4. The leader crashes. `one` must be elected, with the 10 records.
  */
-TEST(replica_log_start, keeps_the_end_of_a_log_whose_begin_cannot_be_read)
+TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
 {
-    int lead = begin(RECORDS);
-    int one = (lead + 1) % MEMBERS;
-    int behind = (lead + 2) % MEMBERS;
-    while (node_of(one)->life.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
-        members_turn();
+    int leader = begin(RECORDS);
+    int one = (leader + 1) % REPLICAS;
+    int behind = (leader + 2) % REPLICAS;
+    while (node_of(one)->fixture.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+        trio_tick();
     }
-    node_of(one)->life.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
-    delete_before(lead, node_of(lead)->log->offset_committed / 2);
-    node_of(behind)->is_cut = true;
-    struct member_proposal proposal;
+    node_of(one)->fixture.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
+    delete_before(leader, node_of(leader)->log->offset_committed / 2);
+    node_of(behind)->is_isolated = true;
+    struct replica_proposal proposal;
     for (uint64_t value = 0; value < 10; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
-    while (member_fate(node_of(lead)->member, &proposal) != MEMBER_FATE_COMMITTED) {
-        members_turn();
+    while (replica_commit_status(node_of(leader)->replica, &proposal) != COMMIT_STATUS_COMMITTED) {
+        trio_tick();
     }
-    members_stop(one, true);
+    trio_stop(one, true);
     flip(one, "replica-0/00000000000000000000.log");
     flip(one, "replica-0/fold");
 
-    members_start(one);
+    trio_start(one);
     CHECK_INT(node_of(one)->log->offset_start, 0);
-    CHECK(is_blind(one));
-    told_wait(one);
+    CHECK(is_config_unknown(one));
+    await_config(one);
     CHECK(node_of(one)->log->offset_end >= proposal.offset_end);
-    members_stop(lead, true);
-    node_of(behind)->is_cut = false;
+    trio_stop(leader, true);
+    node_of(behind)->is_isolated = false;
 
-    CHECK_INT(members_lead_wait(), one);
-    members_level_wait();
+    CHECK_INT(trio_await_leader(), one);
+    trio_await_sync();
     CHECK(node_of(behind)->log->offset_committed > proposal.offset_end);
-    CHECK_INT(member_counts(node_of(one)->member)->restarts, 0);
-    folds_check(one);
-    members_end();
+    CHECK_INT(replica_counts(node_of(one)->replica)->resets, 0);
+    check_replicas(one);
+    trio_deinit();
 }

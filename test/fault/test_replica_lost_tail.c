@@ -13,29 +13,29 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TURNS = 8000, DIGEST_START = 40 };
+enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TICKS = 8000, DIGEST_START = 40 };
 
-static void append(int lead, uint64_t first, uint64_t count)
+static void append(int leader, uint64_t first, uint64_t count)
 {
-    struct member_proposal proposal;
+    struct replica_proposal proposal;
     for (uint64_t value = first; value < first + count; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
 }
 
 /* Write a checkpoint on replica @number that records the current end of its segments. */
 static void checkpoint(int number)
 {
-    struct shard *shard = members.nodes[number].life.shard;
+    struct shard *shard = trio.nodes[number].fixture.shard;
     /* A checkpoint in progress has an older end. */
     while (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
-        members_turn();
+        trio_tick();
     }
     uint64_t before = shard->checkpoints;
     shard_checkpoint_request(shard);
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX && shard->checkpoints == before; round++) {
-        members_turn();
+    for (int round = 0; round < GROUP_TICKS_MAX && shard->checkpoints == before; round++) {
+        trio_tick();
     }
     CHECK(shard->checkpoints > before);
 }
@@ -43,17 +43,17 @@ static void checkpoint(int number)
 /* Start three in-sync replicas with small segments and return the leader. */
 static int begin(void)
 {
-    int lead = members_begin_small(SEGMENT_BYTES);
-    append(lead, 0, RECORDS);
-    members_level_wait();
-    return lead;
+    int leader = trio_init_small(SEGMENT_BYTES);
+    append(leader, 0, RECORDS);
+    trio_await_sync();
+    return leader;
 }
 
 /* Flip a bit in replica @number's file whose path contains @name, at @position or, if negative, a
  * quarter of the way in. */
 static void flip(int number, const char *name, int64_t position)
 {
-    struct sim_disk *disk = members.nodes[number].disk;
+    struct sim_disk *disk = trio.nodes[number].disk;
     char path[PATH_BYTES_MAX];
     for (size_t index = 0; index < sim_disk_file_count(disk); index++) {
         int64_t bytes =
@@ -77,96 +77,96 @@ static void damage(int number, int64_t base)
     flip(number, name, DIGEST_START);
 }
 
-TEST(replica_lost_tail, starts_without_its_newest_segment_and_is_given_it_back)
+TEST(replica_lost_tail, recovers_newest_segment_from_leader)
 {
-    int lead = begin();
-    int one = (lead + 1) % MEMBERS;
+    int leader = begin();
+    int one = (leader + 1) % REPLICAS;
     checkpoint(one);
-    int64_t base = segment_log_synced(members.nodes[one].log->segments).segment;
+    int64_t base = segment_log_synced(trio.nodes[one].log->segments).segment;
     CHECK(base > 0);
-    members_stop(one, true);
+    trio_stop(one, true);
     damage(one, base);
 
-    members_start(one); /* The leader still considers this replica in sync. */
-    CHECK_INT(members.nodes[one].log->offset_end, base);
-    CHECK(members.nodes[one].log->had.end > base);
-    members_level_wait();
+    trio_start(one); /* The leader still considers this replica in sync. */
+    CHECK_INT(trio.nodes[one].log->offset_end, base);
+    CHECK(trio.nodes[one].log->previous_log_end.end > base);
+    trio_await_sync();
     checkpoint(one);
-    CHECK_INT(member_health(members.nodes[one].member, NULL), PYR_OK);
-    members_check();
+    CHECK_INT(replica_health(trio.nodes[one].replica, NULL), PYR_OK);
+    trio_check_equal();
 
-    members_stop(one, true);
-    members_start(one);
-    CHECK_INT(members.nodes[one].log->had.end, 0);
-    members_level_wait();
-    members_end();
+    trio_stop(one, true);
+    trio_start(one);
+    CHECK_INT(trio.nodes[one].log->previous_log_end.end, 0);
+    trio_await_sync();
+    trio_deinit();
 }
 
 /* A checkpoint copies the last block from the segment file, including any corruption. After the
  * file is repaired, recovery must not restore the corrupt copy. */
-TEST(replica_lost_tail, keeps_a_last_block_that_is_better_than_its_copy)
+TEST(replica_lost_tail, prefers_valid_block_to_corrupt_checkpoint_copy)
 {
-    int one = (begin() + 1) % MEMBERS;
+    int one = (begin() + 1) % REPLICAS;
     checkpoint(one);
-    struct partition *log = members.nodes[one].log;
+    struct partition *log = trio.nodes[one].log;
     int64_t end = log->offset_synced;
     CHECK(log->tail_bytes > 0);
     uint8_t good = log->tail[log->tail_bytes - 1];
     log->tail[log->tail_bytes - 1] ^= 1;
     checkpoint(one);
     CHECK_INT(log->offset_synced, end);
-    members_stop(one, true);
+    trio_stop(one, true);
 
-    members_start(one);
+    trio_start(one);
 
-    log = members.nodes[one].log;
+    log = trio.nodes[one].log;
     CHECK_INT(log->offset_synced, end);
     CHECK_INT(log->tail[log->tail_bytes - 1], good); /* The file's version wins. */
-    members_level_wait();
-    members_check();
-    members_end();
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* Committed records are on two replicas, one down and one corrupt. No leader may be elected until
  * the first returns. */
-TEST(replica_lost_tail, elects_nobody_who_has_less_than_it_had)
+TEST(replica_lost_tail, blocks_election_that_would_lose_records)
 {
-    int lead = begin();
-    int one = (lead + 1) % MEMBERS;
-    int behind = (lead + 2) % MEMBERS;
-    members.nodes[behind].is_cut = true;
+    int leader = begin();
+    int one = (leader + 1) % REPLICAS;
+    int behind = (leader + 2) % REPLICAS;
+    trio.nodes[behind].is_isolated = true;
     /* Leaves two batches in the newest segment; the checkpoint has a copy of only one. */
-    append(lead, RECORDS, 11);
-    struct member_proposal proposal;
-    assert_int_equal(members_append(lead, RECORDS + 11, &proposal), PYR_OK);
-    while (members.nodes[one].log->offset_committed < proposal.offset_end) {
-        members_turn();
+    append(leader, RECORDS, 11);
+    struct replica_proposal proposal;
+    assert_int_equal(trio_append(leader, RECORDS + 11, &proposal), PYR_OK);
+    while (trio.nodes[one].log->offset_committed < proposal.offset_end) {
+        trio_tick();
     }
     checkpoint(one);
-    int64_t base = segment_log_synced(members.nodes[one].log->segments).segment;
-    for (int number = 0; number < MEMBERS; number++) {
-        members_stop(number, true);
+    int64_t base = segment_log_synced(trio.nodes[one].log->segments).segment;
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_stop(number, true);
     }
     damage(one, base);
 
     /* The second start learns of the lost tail from the checkpoint. */
-    for (int life = 0; life < 2; life++) {
-        members_start(one);
-        members_start(behind);
-        CHECK_INT(members.nodes[one].log->offset_end, base);
-        for (int turn = 0; turn < LONG_TURNS; turn++) {
-            members_turn();
-            CHECK_INT(members_lead(), -1);
+    for (int attempt = 0; attempt < 2; attempt++) {
+        trio_start(one);
+        trio_start(behind);
+        CHECK_INT(trio.nodes[one].log->offset_end, base);
+        for (int turn = 0; turn < LONG_TICKS; turn++) {
+            trio_tick();
+            CHECK_INT(trio_leader(), -1);
         }
-        members_stop(one, true);
-        members_stop(behind, true);
+        trio_stop(one, true);
+        trio_stop(behind, true);
     }
-    for (int number = 0; number < MEMBERS; number++) {
-        members_start(number);
+    for (int number = 0; number < REPLICAS; number++) {
+        trio_start(number);
     }
-    (void)members_lead_wait();
-    members_level_wait();
-    CHECK(members.nodes[behind].log->offset_committed >= proposal.offset_end);
-    members_check();
-    members_end();
+    (void)trio_await_leader();
+    trio_await_sync();
+    CHECK(trio.nodes[behind].log->offset_committed >= proposal.offset_end);
+    trio_check_equal();
+    trio_deinit();
 }

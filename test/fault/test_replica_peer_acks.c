@@ -11,161 +11,163 @@
 #include "partition/replica/internal.h"
 
 enum {
-    NOTES_TURNS = 3000, /* Enough for the commit hints to reach the WAL. */
-    LATE_TURNS = 300,   /* Enough for the other replicas to campaign if they were allowed to. */
+    HINT_TICKS = 3000, /* Enough for the commit hints to reach the WAL. */
+    LATE_TICKS = 300,  /* Enough for the other replicas to campaign if they were allowed to. */
 };
 
-static void append(int lead, uint64_t first, uint64_t count)
+static void append(int leader, uint64_t first, uint64_t count)
 {
-    struct member_proposal proposal;
+    struct replica_proposal proposal;
     for (uint64_t value = first; value < first + count; value++) {
-        assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-        members_turn();
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
     }
 }
 
-static struct sim_disk *disk_keep(int number)
+static struct sim_disk *snapshot_disk(int number)
 {
-    return sim_disk_crash(members.nodes[number].disk, SIM_CRASH_NONE, 0);
+    return sim_disk_crash(trio.nodes[number].disk, SIM_CRASH_NONE, 0);
 }
 
 /* Crash all replicas, roll replica @number back to @disk, and restart them, @last after a delay. */
 static void power_cut(int number, struct sim_disk *disk, int last)
 {
-    for (int node = 0; node < MEMBERS; node++) {
-        members_stop(node, true);
+    for (int node = 0; node < REPLICAS; node++) {
+        trio_stop(node, true);
     }
-    sim_disk_destroy(members.nodes[number].disk);
-    members.nodes[number].disk = disk;
-    for (int node = 0; node < MEMBERS; node++) {
+    sim_disk_destroy(trio.nodes[number].disk);
+    trio.nodes[number].disk = disk;
+    for (int node = 0; node < REPLICAS; node++) {
         if (node != last) {
-            members_start(node);
+            trio_start(node);
         }
     }
-    for (int turn = 0; turn < LATE_TURNS; turn++) {
-        members_turn();
+    for (int turn = 0; turn < LATE_TICKS; turn++) {
+        trio_tick();
     }
-    members_start(last);
+    trio_start(last);
 }
 
 /* RPL-11: the acknowledgements must be recovered from disk. */
-TEST(replica_peer_acks, knows_after_a_power_cut_what_one_disk_had)
+TEST(replica_peer_acks, detects_rollback_after_power_loss)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    int one = (lead + 1) % MEMBERS;
-    append(lead, 0, 10);
-    members_level_wait();
-    struct sim_disk *before = disk_keep(one);
-    append(lead, 10, 10);
-    members_level_wait();
-    for (int turn = 0; turn < NOTES_TURNS; turn++) {
-        members_turn();
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    int one = (leader + 1) % REPLICAS;
+    append(leader, 0, 10);
+    trio_await_sync();
+    struct sim_disk *before = snapshot_disk(one);
+    append(leader, 10, 10);
+    trio_await_sync();
+    for (int turn = 0; turn < HINT_TICKS; turn++) {
+        trio_tick();
     }
 
-    power_cut(one, before, lead);
-    (void)members_lead_wait();
-    for (int turn = 0; turn < NOTES_TURNS; turn++) {
-        members_turn();
+    power_cut(one, before, leader);
+    (void)trio_await_leader();
+    for (int turn = 0; turn < HINT_TICKS; turn++) {
+        trio_tick();
     }
 
     struct pyr_error error = {0};
-    CHECK_INT(member_health(members.nodes[one].member, &error), PYR_ERR_CORRUPT);
+    CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);
     CHECK(strstr(error.message, "forgotten"));
-    CHECK_INT(member_health(members.nodes[lead].member, &error), PYR_OK);
-    members_end();
+    CHECK_INT(replica_health(trio.nodes[leader].replica, &error), PYR_OK);
+    trio_deinit();
 }
 
 /* A very recent commit is in no persisted hint, so the only replica that still has it must be
  * elected. */
-TEST(replica_peer_acks, waits_for_who_has_more_where_nobody_knows)
+TEST(replica_peer_acks, waits_for_longest_log_without_hints)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    int one = (lead + 1) % MEMBERS;
-    int behind = (lead + 2) % MEMBERS;
-    append(lead, 0, 10);
-    members_level_wait();
-    struct sim_disk *before = disk_keep(one);
-    members.nodes[behind].is_cut = true;
-    struct member_proposal proposal;
-    assert_int_equal(members_append(lead, 10, &proposal), PYR_OK);
-    while (member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_COMMITTED) {
-        members_turn();
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    int one = (leader + 1) % REPLICAS;
+    int behind = (leader + 2) % REPLICAS;
+    append(leader, 0, 10);
+    trio_await_sync();
+    struct sim_disk *before = snapshot_disk(one);
+    trio.nodes[behind].is_isolated = true;
+    struct replica_proposal proposal;
+    assert_int_equal(trio_append(leader, 10, &proposal), PYR_OK);
+    while (replica_commit_status(trio.nodes[leader].replica, &proposal) !=
+           COMMIT_STATUS_COMMITTED) {
+        trio_tick();
     }
 
-    power_cut(one, before, lead);
-    CHECK_INT(members_lead_wait(), lead);
-    members_level_wait();
+    power_cut(one, before, leader);
+    CHECK_INT(trio_await_leader(), leader);
+    trio_await_sync();
 
-    CHECK(partition_durable_end(members.nodes[one].log) >= proposal.offset_end);
-    members_check();
-    members_end();
+    CHECK(partition_durable_end(trio.nodes[one].log) >= proposal.offset_end);
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* Change the voters to @one and @other, and wait until the change is durable on @one. */
-static void strike_off(int lead, int one, int other)
+static void remove_leader(int leader, int one, int other)
 {
     const struct quorum_config wanted = {
         .rules = {.voter_count = 2, .write_quorum = 2, .read_quorum = 1},
-        .voters = {members.nodes[one].self, members.nodes[other].self}};
-    struct member_config config = {0};
+        .voters = {trio.nodes[one].self, trio.nodes[other].self}};
+    struct replica_config config = {0};
     while (config.is_changing || config.config.rules.voter_count != 2 ||
-           partition_durable_end(members.nodes[one].log) < config.offset_end) {
-        enum pyr_err err = member_change(members.nodes[lead].member, &wanted, -1, NULL);
+           partition_durable_end(trio.nodes[one].log) < config.offset_end) {
+        enum pyr_err err = replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL);
         CHECK(err == PYR_OK || err == PYR_ERR_BUSY);
-        members_turn();
-        member_config(members.nodes[one].member, &config);
+        trio_tick();
+        replica_config(trio.nodes[one].replica, &config);
     }
 }
 
-static void commit(int lead, uint64_t value)
+static void commit(int leader, uint64_t value)
 {
-    struct member_proposal proposal;
-    assert_int_equal(members_append(lead, value, &proposal), PYR_OK);
-    while (member_fate(members.nodes[lead].member, &proposal) != MEMBER_FATE_COMMITTED) {
-        members_turn();
+    struct replica_proposal proposal;
+    assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+    while (replica_commit_status(trio.nodes[leader].replica, &proposal) !=
+           COMMIT_STATUS_COMMITTED) {
+        trio_tick();
     }
 }
 
 /* RPL-11: a removed leader keeps leading for a while, even after its removal is committed, so only
  * it knows what was acknowledged then. */
-TEST(replica_peer_acks, asks_a_leader_that_leaves_what_one_disk_had)
+TEST(replica_peer_acks, removed_leader_detects_rollback)
 {
     for (int known = 0; known < 2; known++) {
-        members_begin(2, 0);
-        int lead = members_lead_wait();
-        int one = (lead + 1) % MEMBERS;
-        append(lead, 0, 10);
-        members_level_wait();
-        strike_off(lead, one, (lead + 2) % MEMBERS);
-        struct member_config config = {0};
+        trio_init(2, 0);
+        int leader = trio_await_leader();
+        int one = (leader + 1) % REPLICAS;
+        append(leader, 0, 10);
+        trio_await_sync();
+        remove_leader(leader, one, (leader + 2) % REPLICAS);
+        struct replica_config config = {0};
         while (known > 0 && !config.is_committed) {
-            members_turn();
-            member_config(members.nodes[one].member, &config);
+            trio_tick();
+            replica_config(trio.nodes[one].replica, &config);
         }
         if (known > 0) { /* A clean shutdown persists the high watermark. */
-            members_stop(one, false);
-            members_start(one);
+            trio_stop(one, false);
+            trio_start(one);
         }
-        struct sim_disk *before = disk_keep(one);
-        commit(lead, 10);
+        struct sim_disk *before = snapshot_disk(one);
+        commit(leader, 10);
 
-        members_stop(one, true);
-        sim_disk_destroy(members.nodes[one].disk);
-        members.nodes[one].disk = before;
+        trio_stop(one, true);
+        sim_disk_destroy(trio.nodes[one].disk);
+        trio.nodes[one].disk = before;
         int32_t epoch;
-        while (member_leads(members.nodes[lead].member, &epoch)) {
-            members_turn();
+        while (replica_leads(trio.nodes[leader].replica, &epoch)) {
+            trio_tick();
         }
-        members_start(one);
-        for (int turn = 0; turn < LATE_TURNS; turn++) {
-            members_turn();
+        trio_start(one);
+        for (int turn = 0; turn < LATE_TICKS; turn++) {
+            trio_tick();
         }
 
         struct pyr_error error = {0};
-        CHECK_INT(member_health(members.nodes[one].member, &error), PYR_ERR_CORRUPT);
+        CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);
         CHECK(strstr(error.message, "forgotten"));
-        members_end();
+        trio_deinit();
     }
 }

@@ -11,168 +11,169 @@
 static void change_wait(const struct quorum_config *wanted)
 {
     enum pyr_err err = PYR_ERR_BUSY;
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX && err != PYR_OK; round++) {
-        int lead = members_lead();
-        if (lead >= 0) {
-            err = member_change(members.nodes[lead].member, wanted, -1, NULL);
+    for (int round = 0; round < GROUP_TICKS_MAX && err != PYR_OK; round++) {
+        int leader = trio_leader();
+        if (leader >= 0) {
+            err = replica_reconfigure(trio.nodes[leader].replica, wanted, -1, NULL);
         }
-        members_turn();
+        trio_tick();
     }
     CHECK_INT(err, PYR_OK);
 }
 
-static struct member_config config_of(int number)
+static struct replica_config config_of(int number)
 {
-    struct member_config config;
-    member_config(members.nodes[number].member, &config);
+    struct replica_config config;
+    replica_config(trio.nodes[number].replica, &config);
     return config;
 }
 
 /* Return the configuration in which replica @number has its new storage id. */
 static struct quorum_config replaced(int number)
 {
-    struct quorum_config wanted = members.config;
-    wanted.voters[number] = members.nodes[number].self;
+    struct quorum_config wanted = trio.config;
+    wanted.voters[number] = trio.nodes[number].self;
     return wanted;
 }
 
 /* A replica with a replaced disk catches up as a learner and becomes a voter. The new configuration
  * survives crashes and clean restarts. */
-TEST(config, takes_an_emptied_disk_back)
+TEST(config, readmits_replica_with_new_disk)
 {
-    members_begin(2, 0);
-    members.fold_save_bytes = 4096;
-    struct member_proposal proposal = {0};
+    trio_init(2, 0);
+    trio.state_save_bytes = 4096;
+    struct replica_proposal proposal = {0};
     for (uint64_t value = 0; value < 20; value++) {
-        CHECK_INT(members_append(members_lead_wait(), value, &proposal), PYR_OK);
+        CHECK_INT(trio_append(trio_await_leader(), value, &proposal), PYR_OK);
     }
-    members_stop(2, true);
-    members_disk_replace(2);
-    members_start(2);
+    trio_stop(2, true);
+    trio_replace_disk(2);
+    trio_start(2);
     const struct quorum_config wanted = replaced(2);
 
     change_wait(&wanted);
-    members_level_wait();
+    trio_await_sync();
 
-    for (int life = 0; life < 2; life++) {
-        for (int number = 0; number < MEMBERS; number++) {
-            struct member_config config = config_of(number);
+    for (int attempt = 0; attempt < 2; attempt++) {
+        for (int number = 0; number < REPLICAS; number++) {
+            struct replica_config config = config_of(number);
             CHECK(!config.is_changing);
-            CHECK(quorum_member_equal(&config.config.voters[2], &members.nodes[2].self));
+            CHECK(replica_id_equal(&config.config.voters[2], &trio.nodes[2].self));
             CHECK_INT(config.config.learner_count, 0);
-            members_stop(number, life == 0);
-            members_start(number);
+            trio_stop(number, attempt == 0);
+            trio_start(number);
         }
-        (void)members_lead_wait();
-        members_level_wait();
+        (void)trio_await_leader();
+        trio_await_sync();
     }
-    members_stop(0, true); /* The quorum now needs the new voter. */
-    CHECK_INT(members_append(members_lead_wait(), 99, &proposal), PYR_OK);
-    members_level_wait();
-    members_check();
-    members_end();
+    trio_stop(0, true); /* The quorum now needs the new voter. */
+    CHECK_INT(trio_append(trio_await_leader(), 99, &proposal), PYR_OK);
+    trio_await_sync();
+    trio_check_equal();
+    trio_deinit();
 }
 
 /* A learner that is down is not promoted (MEM-7), and appends continue without it. */
-TEST(config, makes_no_voter_of_who_is_not_there)
+TEST(config, does_not_promote_absent_learner)
 {
-    members_begin(2, 0);
-    (void)members_lead_wait();
-    members_level_wait();
-    members_stop(2, true);
-    members_disk_replace(2);
+    trio_init(2, 0);
+    (void)trio_await_leader();
+    trio_await_sync();
+    trio_stop(2, true);
+    trio_replace_disk(2);
     const struct quorum_config wanted = replaced(2);
-    struct member_proposal proposal = {0};
+    struct replica_proposal proposal = {0};
 
     for (int round = 0; round < 500; round++) {
-        int lead = members_lead();
-        if (lead >= 0) {
-            CHECK_INT(member_change(members.nodes[lead].member, &wanted, -1, NULL), PYR_ERR_BUSY);
+        int leader = trio_leader();
+        if (leader >= 0) {
+            CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL),
+                      PYR_ERR_BUSY);
         }
-        members_turn();
+        trio_tick();
     }
 
-    int lead = members_lead_wait();
-    CHECK(!config_of(lead).is_changing);
-    CHECK_INT(config_of(lead).config.learner_count, 1);
-    CHECK_INT(members_append(lead, 1, &proposal), PYR_OK);
-    members_level_wait();
-    members_start(2);
+    int leader = trio_await_leader();
+    CHECK(!config_of(leader).is_changing);
+    CHECK_INT(config_of(leader).config.learner_count, 1);
+    CHECK_INT(trio_append(leader, 1, &proposal), PYR_OK);
+    trio_await_sync();
+    trio_start(2);
     change_wait(&wanted);
-    members_end();
+    trio_deinit();
 }
 
 /* Truncating a configuration record restores the previous configuration (MBS-1). */
-TEST(config, goes_back_with_a_cut)
+TEST(config, reverts_on_truncation)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct quorum_config wanted = members.config;
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct quorum_config wanted = trio.config;
     wanted.rules.write_quorum = 3;
 
-    for (int round = 0; round < 500 && !config_of(lead).is_changing; round++) {
-        members_turn();
-        CHECK_INT(member_change(members.nodes[lead].member, &wanted, -1, NULL), PYR_ERR_BUSY);
+    for (int round = 0; round < 500 && !config_of(leader).is_changing; round++) {
+        trio_tick();
+        CHECK_INT(replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL), PYR_ERR_BUSY);
     }
-    members.nodes[lead].is_cut = true; /* The record has not been replicated yet. */
+    trio.nodes[leader].is_isolated = true; /* The record has not been replicated yet. */
 
-    CHECK(config_of(lead).is_changing);
-    CHECK_INT(member_replica(members.nodes[lead].member)->set.half_count, 2);
-    struct member_proposal proposal = {0};
-    CHECK_INT(members_append(members_lead_wait(), 1, &proposal), PYR_OK);
-    members.nodes[lead].is_cut = false;
-    members_level_wait();
-    CHECK(!config_of(lead).is_changing);
-    CHECK_INT(config_of(lead).config.rules.write_quorum, 2);
-    CHECK_INT(member_replica(members.nodes[lead].member)->set.half_count, 1);
-    members_end();
+    CHECK(config_of(leader).is_changing);
+    CHECK_INT(replica_consensus(trio.nodes[leader].replica)->set.half_count, 2);
+    struct replica_proposal proposal = {0};
+    CHECK_INT(trio_append(trio_await_leader(), 1, &proposal), PYR_OK);
+    trio.nodes[leader].is_isolated = false;
+    trio_await_sync();
+    CHECK(!config_of(leader).is_changing);
+    CHECK_INT(config_of(leader).config.rules.write_quorum, 2);
+    CHECK_INT(replica_consensus(trio.nodes[leader].replica)->set.half_count, 1);
+    trio_deinit();
 }
 
 /* An invalid change returns a specific error and has no effect. */
-TEST(config, refuses_what_cannot_be)
+TEST(config, rejects_invalid_changes)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
-    members_level_wait();
-    struct member *member = members.nodes[lead].member;
-    struct member *other = members.nodes[(lead + 1) % MEMBERS].member;
-    struct quorum_config wanted = members.config;
+    trio_init(2, 0);
+    int leader = trio_await_leader();
+    trio_await_sync();
+    struct replica *replica = trio.nodes[leader].replica;
+    struct replica *other = trio.nodes[(leader + 1) % REPLICAS].replica;
+    struct quorum_config wanted = trio.config;
     struct pyr_error error;
 
     /* Already the current configuration. */
-    CHECK_INT(member_change(member, &wanted, -1, &error), PYR_OK);
+    CHECK_INT(replica_reconfigure(replica, &wanted, -1, &error), PYR_OK);
     wanted.rules.write_quorum = 3;
-    CHECK_INT(member_change(other, &wanted, -1, &error), PYR_ERR_NOT_LEADER);
-    CHECK_INT(member_change(member, &wanted, 7, &error), PYR_ERR_CONDITION);
+    CHECK_INT(replica_reconfigure(other, &wanted, -1, &error), PYR_ERR_NOT_LEADER);
+    CHECK_INT(replica_reconfigure(replica, &wanted, 7, &error), PYR_ERR_CONDITION);
     CHECK_TEXT(error.message, "log 'replica-0': its configuration ends at offset 0, not at 7");
     wanted.rules.write_quorum = 4;
-    CHECK_INT(member_change(member, &wanted, 0, &error), PYR_ERR_INVALID);
-    CHECK_INT(config_of(lead).offset_end, 0);
-    members_end();
+    CHECK_INT(replica_reconfigure(replica, &wanted, 0, &error), PYR_ERR_INVALID);
+    CHECK_INT(config_of(leader).offset_end, 0);
+    trio_deinit();
 }
 
 /* Shrinks to one voter, removing the leader, then grows back with a different write quorum. */
-TEST(config, changes_everything_in_turn)
+TEST(config, shrinks_and_grows)
 {
-    members_begin(2, 0);
-    int lead = members_lead_wait();
+    trio_init(2, 0);
+    int leader = trio_await_leader();
     struct quorum_config one = {.rules = {1, 1, 1, false}};
-    one.voters[0] = members.nodes[(lead + 1) % MEMBERS].self;
-    struct quorum_config all = members.config;
+    one.voters[0] = trio.nodes[(leader + 1) % REPLICAS].self;
+    struct quorum_config all = trio.config;
     all.rules.write_quorum = 3;
-    struct member_proposal proposal = {0};
+    struct replica_proposal proposal = {0};
 
     change_wait(&one);
-    int last = (lead + 1) % MEMBERS;
-    for (int round = 0; round < MEMBERS_ROUNDS_MAX && members_lead() != last; round++) {
-        members_turn();
+    int last = (leader + 1) % REPLICAS;
+    for (int round = 0; round < GROUP_TICKS_MAX && trio_leader() != last; round++) {
+        trio_tick();
     }
-    CHECK_INT(members_append(last, 1, &proposal), PYR_OK);
+    CHECK_INT(trio_append(last, 1, &proposal), PYR_OK);
     change_wait(&all);
-    CHECK_INT(members_append(members_lead_wait(), 2, &proposal), PYR_OK);
-    members_level_wait();
+    CHECK_INT(trio_append(trio_await_leader(), 2, &proposal), PYR_OK);
+    trio_await_sync();
 
-    members_check();
-    members_end();
+    trio_check_equal();
+    trio_deinit();
 }

@@ -28,14 +28,14 @@ enum {
     MARKS_MAX = 256,
     BASE_ROUNDS = 60,
     ROUNDS = 12,
-    CUTS = 12,           /* Number of crash variants. A normal run uses one per event. */
-    CUT_STEP = 5,        /* Coprime with the number of variants, so that all get used. */
+    CRASH_VARIANTS = 12, /* Number of crash variants. A normal run uses one per event. */
+    VARIANT_STEP = 5,    /* Coprime with the number of variants, so that all get used. */
     TRIALS_OF_KIND = 12, /* Maximum number of failures injected per kind of operation. */
     TRIALS_ALLOCATION = 40,
 };
 
 /* Expected state from a mark on: the acknowledged offsets and the two valid shard counts. */
-struct page {
+struct expected {
     int64_t acked[SHARD_CASE_LOGS];
     uint32_t shards_before;
     uint32_t shards_after;
@@ -43,7 +43,7 @@ struct page {
 
 struct ledger {
     size_t count;
-    struct page pages[MARKS_MAX];
+    struct expected entries[MARKS_MAX];
 };
 
 static void ledger_mark(struct ledger *ledger,
@@ -53,158 +53,161 @@ static void ledger_mark(struct ledger *ledger,
                         uint32_t after)
 {
     assert_true(ledger->count < MARKS_MAX);
-    struct page *page = &ledger->pages[ledger->count];
-    memcpy(page->acked, acked, sizeof page->acked);
-    page->shards_before = before;
-    page->shards_after = after;
+    struct expected *expected = &ledger->entries[ledger->count];
+    memcpy(expected->acked, acked, sizeof expected->acked);
+    expected->shards_before = before;
+    expected->shards_after = after;
     sim_record_mark(disk, ledger->count++);
 }
 
-static void acked_note(const struct shard_life *life, int64_t *acked)
+static void record_acked(const struct shard_fixture *fixture, int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        acked[index] = shard_case_acked(life, index);
+        acked[index] = shard_case_acked(fixture, index);
     }
 }
 
 /* Append to all logs in turn; @ledger may be NULL. */
-static void life_work(struct shard_life *life, uint64_t rounds, struct ledger *ledger)
+static void run_workload(struct shard_fixture *fixture, uint64_t rounds, struct ledger *ledger)
 {
-    uint32_t shards = life->folder.shards;
+    uint32_t shards = fixture->dir.shards;
     int64_t acked[SHARD_CASE_LOGS];
     for (uint64_t round = 0; round < rounds; round++) {
         size_t index = (size_t)(round % SHARD_CASE_LOGS);
-        assert_int_equal(shard_case_append(life, index, 1 + (size_t)(round * round % 13)), PYR_OK);
-        shard_case_turn(life);
+        assert_int_equal(shard_case_append(fixture, index, 1 + (size_t)(round * round % 13)),
+                         PYR_OK);
+        shard_case_tick(fixture);
         if (ledger) {
-            acked_note(life, acked);
-            ledger_mark(ledger, life->disk, acked, shards, shards);
+            record_acked(fixture, acked);
+            ledger_mark(ledger, fixture->disk, acked, shards, shards);
         }
     }
 }
 
-static enum pyr_err life_begin(struct shard_life *life,
-                               struct sim_disk *disk,
-                               uint32_t shards,
-                               uint64_t seed)
+static enum pyr_err open_with_shards(struct shard_fixture *fixture,
+                                     struct sim_disk *disk,
+                                     uint32_t shards,
+                                     uint64_t seed)
 {
-    shard_case_init(life, disk, seed);
-    life->shards_wanted = shards;
-    return shard_case_open(life);
+    shard_case_init(fixture, disk, seed);
+    fixture->shards_wanted = shards;
+    return shard_case_open(fixture);
 }
 
 /* Create a one-shard store that crashed under load, and set @acked to its acknowledged offsets. */
 static struct sim_disk *base_make(int64_t *acked)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     struct sim_disk *disk = sim_disk_create();
-    assert_int_equal(life_begin(&life, disk, 1, 3), PYR_OK);
-    life_work(&life, BASE_ROUNDS, NULL);
-    struct partition *log = life.logs[2];
-    assert_int_equal(partition_delete_before(log, log->offset_committed / 2, &life.error), PYR_OK);
-    shard_case_end(&life);
-    assert_int_equal(life_begin(&life, disk, 0, 4), PYR_OK);
-    life_work(&life, BASE_ROUNDS, NULL);
-    acked_note(&life, acked);
-    shard_case_abandon(&life);
+    assert_int_equal(open_with_shards(&fixture, disk, 1, 3), PYR_OK);
+    run_workload(&fixture, BASE_ROUNDS, NULL);
+    struct partition *log = fixture.logs[2];
+    assert_int_equal(partition_delete_before(log, log->offset_committed / 2, &fixture.error),
+                     PYR_OK);
+    shard_case_end(&fixture);
+    assert_int_equal(open_with_shards(&fixture, disk, 0, 4), PYR_OK);
+    run_workload(&fixture, BASE_ROUNDS, NULL);
+    record_acked(&fixture, acked);
+    shard_case_crash(&fixture);
     return disk;
 }
 
 /* Record the I/O of both shard count changes on @disk. */
 static void changes_record(struct sim_disk *disk, int64_t *acked, struct ledger *ledger)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     ledger->count = 0;
     sim_record_start(disk);
     ledger_mark(ledger, disk, acked, 1, 3);
-    assert_int_equal(life_begin(&life, disk, 3, 5), PYR_OK);
-    CHECK_INT(life.folder.shards, 3);
-    acked_note(&life, acked);
+    assert_int_equal(open_with_shards(&fixture, disk, 3, 5), PYR_OK);
+    CHECK_INT(fixture.dir.shards, 3);
+    record_acked(&fixture, acked);
     ledger_mark(ledger, disk, acked, 3, 3);
-    life_work(&life, ROUNDS, ledger);
-    acked_note(&life, acked);
-    shard_case_abandon(&life);
+    run_workload(&fixture, ROUNDS, ledger);
+    record_acked(&fixture, acked);
+    shard_case_crash(&fixture);
     ledger_mark(ledger, disk, acked, 3, 2);
-    assert_int_equal(life_begin(&life, disk, 2, 6), PYR_OK);
-    CHECK_INT(life.folder.shards, 2);
-    acked_note(&life, acked);
+    assert_int_equal(open_with_shards(&fixture, disk, 2, 6), PYR_OK);
+    CHECK_INT(fixture.dir.shards, 2);
+    record_acked(&fixture, acked);
     ledger_mark(ledger, disk, acked, 2, 2);
-    life_work(&life, ROUNDS, ledger);
-    shard_case_end(&life);
+    run_workload(&fixture, ROUNDS, ledger);
+    shard_case_end(&fixture);
     sim_record_stop(disk);
 }
 
 /* Return whether wal/ holds exactly one WAL of the current generation per shard. */
-static bool journals_judge(struct shard_life *life)
+static bool check_wals(struct shard_fixture *fixture)
 {
     struct io_entries entries;
     char prefix[32];
-    int prefix_bytes = snprintf(prefix, sizeof prefix, "%" PRIu32 ".", life->folder.journals);
-    if (io_list(life->io, "/data/wal", &entries) != 0) {
+    int prefix_bytes = snprintf(prefix, sizeof prefix, "%" PRIu32 ".", fixture->dir.wal_generation);
+    if (io_list(fixture->io, "/data/wal", &entries) != 0) {
         return false;
     }
-    bool is_good = entries.count == life->folder.shards;
+    bool is_good = entries.count == fixture->dir.shards;
     for (size_t index = 0; index < entries.count; index++) {
         is_good &= strncmp(entries.rows[index].name, prefix, (size_t)prefix_bytes) == 0;
     }
-    io_entries_free(life->io, &entries);
+    io_entries_free(fixture->io, &entries);
     if (!is_good) {
-        (void)err_set(&life->error, PYR_ERR_CORRUPT, "wal/ has missing or unexpected WALs");
+        (void)err_set(&fixture->error, PYR_ERR_CORRUPT, "wal/ has missing or unexpected WALs");
     }
     return is_good;
 }
 
 /* Verify all logs, and that they reach the @acked offsets. */
-static bool life_judge(struct shard_life *life, const int64_t *acked)
+static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        if (life->logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&life->error, PYR_ERR_CORRUPT,
+        if (fixture->logs[index]->offset_committed < acked[index]) {
+            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
                           "log %zu: %" PRId64 " was acknowledged, and it ends at %" PRId64, index,
-                          acked[index], life->logs[index]->offset_committed);
+                          acked[index], fixture->logs[index]->offset_committed);
             return false;
         }
-        if (!shard_case_check(life, index, false)) {
+        if (!shard_case_check(fixture, index, false)) {
             return false;
         }
     }
-    return life->report.quarantined == 0 && journals_judge(life);
+    return fixture->report.quarantined == 0 && check_wals(fixture);
 }
 
 /* Append to each log, and read that back. */
-static bool life_extend(struct shard_life *life)
+static bool append_and_check(struct shard_fixture *fixture)
 {
     bool is_good = true;
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-        life->salt = 2;
-        is_good = shard_case_append(life, index, 3) == PYR_OK;
+        fixture->salt = 2;
+        is_good = shard_case_append(fixture, index, 3) == PYR_OK;
     }
-    is_good = is_good && shard_case_settle(life) == PYR_OK;
+    is_good = is_good && shard_case_settle(fixture) == PYR_OK;
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
-        is_good = shard_case_check_from(life, index, life->ends[index], false);
+        is_good = shard_case_check_from(fixture, index, fixture->ends[index], false);
     }
     return is_good;
 }
 
-/* Open @image with @wanted shards (0 keeps the count) and verify it against @page. */
-static bool image_judge(struct sim_disk *image,
-                        const struct page *page,
+/* Open @image with @wanted shards (0 keeps the count) and verify it against @expected. */
+static bool check_image(struct sim_disk *image,
+                        const struct expected *expected,
                         uint32_t wanted,
                         uint64_t seed,
                         struct pyr_error *error)
 {
-    static struct shard_life life;
-    bool is_good = life_begin(&life, image, wanted, seed) == PYR_OK;
-    uint32_t found = life.folder.shards;
-    if (is_good && wanted == 0 && found != page->shards_before && found != page->shards_after) {
-        (void)err_set(&life.error, PYR_ERR_CORRUPT, "%" PRIu32 " shards", found);
+    static struct shard_fixture fixture;
+    bool is_good = open_with_shards(&fixture, image, wanted, seed) == PYR_OK;
+    uint32_t found = fixture.dir.shards;
+    if (is_good && wanted == 0 && found != expected->shards_before &&
+        found != expected->shards_after) {
+        (void)err_set(&fixture.error, PYR_ERR_CORRUPT, "%" PRIu32 " shards", found);
         is_good = false;
     }
     is_good = is_good && (wanted == 0 || found == wanted);
-    is_good = is_good && life_judge(&life, page->acked);
-    is_good = is_good && life_extend(&life);
-    *error = life.error;
-    shard_case_abandon(&life);
+    is_good = is_good && check_logs(&fixture, expected->acked);
+    is_good = is_good && append_and_check(&fixture);
+    *error = fixture.error;
+    shard_case_crash(&fixture);
     return is_good;
 }
 
@@ -218,7 +221,7 @@ static enum sim_crash crash_of(uint64_t seed)
 
 /* RSH-1: after a power loss at any point, the directory opens with either count, can be resharded
  * again, and has every acknowledged record. */
-TEST(reshard, cut_at_every_point_loses_nothing_acknowledged)
+TEST(reshard, crash_at_every_point_loses_nothing)
 {
     static struct ledger ledger;
     int64_t acked[SHARD_CASE_LOGS];
@@ -231,12 +234,12 @@ TEST(reshard, cut_at_every_point_loses_nothing_acknowledged)
     uint64_t done = 0;
     for (uint64_t number = 0; done < images; number += step, done++) {
         size_t event = (size_t)(number % events);
-        uint64_t seed = (event + number / events * CUT_STEP) % CUTS;
+        uint64_t seed = (event + number / events * VARIANT_STEP) % CRASH_VARIANTS;
         uint64_t mark = 0;
         struct sim_disk *image = sim_record_image(disk, event, crash_of(seed), seed, &mark);
         uint32_t wanted = (uint32_t)(number % 7 % 4); /* 0 (unchanged), 1, 2 or 3. */
         struct pyr_error error;
-        bool is_good = image_judge(image, &ledger.pages[mark], wanted, 1 + number, &error);
+        bool is_good = check_image(image, &ledger.entries[mark], wanted, 1 + number, &error);
         if (!is_good) {
             (void)printf(
                 "# image %" PRIu64 ", wanted %" PRIu32 ": crash after event %zu of %zu (%s): %s\n",
@@ -265,34 +268,34 @@ struct trial {
 
 /* Check that the next process recovers everything from @disk, and that its own appends survive any
  * power loss (FLD-4). */
-static bool after_judge(struct trial *trial, struct sim_disk *disk)
+static bool check_reopened(struct trial *trial, struct sim_disk *disk)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
 
-    static const enum sim_crash cuts[] = {SIM_CRASH_NONE, SIM_CRASH_DATA, SIM_CRASH_NAMES};
-    struct page page = {.shards_before = 1, .shards_after = 3};
-    bool is_good = life_begin(&life, disk, 0, 9) == PYR_OK;
-    is_good = is_good && life_judge(&life, trial->acked) && life_extend(&life);
-    acked_note(&life, page.acked);
-    page.shards_before = page.shards_after = life.folder.shards;
+    static const enum sim_crash crashes[] = {SIM_CRASH_NONE, SIM_CRASH_DATA, SIM_CRASH_NAMES};
+    struct expected expected = {.shards_before = 1, .shards_after = 3};
+    bool is_good = open_with_shards(&fixture, disk, 0, 9) == PYR_OK;
+    is_good = is_good && check_logs(&fixture, trial->acked) && append_and_check(&fixture);
+    record_acked(&fixture, expected.acked);
+    expected.shards_before = expected.shards_after = fixture.dir.shards;
     int64_t ends[SHARD_CASE_LOGS];
-    memcpy(ends, life.ends, sizeof ends);
-    struct sim_disk *images[sizeof cuts / sizeof *cuts];
-    for (size_t at = 0; at < sizeof cuts / sizeof *cuts; at++) {
-        images[at] = sim_disk_crash(disk, cuts[at], 0);
+    memcpy(ends, fixture.ends, sizeof ends);
+    struct sim_disk *images[sizeof crashes / sizeof *crashes];
+    for (size_t at = 0; at < sizeof crashes / sizeof *crashes; at++) {
+        images[at] = sim_disk_crash(disk, crashes[at], 0);
     }
-    (void)snprintf(trial->text, sizeof trial->text, "opened again: %s", life.error.message);
-    shard_case_abandon(&life);
-    for (size_t at = 0; at < sizeof cuts / sizeof *cuts; at++) {
+    (void)snprintf(trial->text, sizeof trial->text, "opened again: %s", fixture.error.message);
+    shard_case_crash(&fixture);
+    for (size_t at = 0; at < sizeof crashes / sizeof *crashes; at++) {
         if (is_good) {
-            is_good = life_begin(&life, images[at], 0, 10) == PYR_OK;
-            is_good = is_good && life.folder.shards == page.shards_after;
-            life.salt = 2;
-            memcpy(life.ends, ends, sizeof ends);
-            is_good = is_good && life_judge(&life, page.acked);
+            is_good = open_with_shards(&fixture, images[at], 0, 10) == PYR_OK;
+            is_good = is_good && fixture.dir.shards == expected.shards_after;
+            fixture.salt = 2;
+            memcpy(fixture.ends, ends, sizeof ends);
+            is_good = is_good && check_logs(&fixture, expected.acked);
             (void)snprintf(trial->text, sizeof trial->text, "after crash %zu: %s", at,
-                           life.error.message);
-            shard_case_abandon(&life);
+                           fixture.error.message);
+            shard_case_crash(&fixture);
         }
         sim_disk_destroy(images[at]);
     }
@@ -301,28 +304,28 @@ static bool after_judge(struct trial *trial, struct sim_disk *disk)
 
 static bool trial_run(struct trial *trial)
 {
-    static struct shard_life life;
+    static struct shard_fixture fixture;
     struct sim_disk *disk = sim_disk_copy(trial->base);
-    shard_case_init(&life, disk, 8);
-    life.shards_wanted = 3;
+    shard_case_init(&fixture, disk, 8);
+    fixture.shards_wanted = 3;
     if (trial->fault.nth > 0) {
-        sim_fault_add(life.sim, &trial->fault);
+        sim_fault_add(fixture.sim, &trial->fault);
     }
-    uint64_t before = io_testing_allocations(life.io);
-    io_testing_fail_allocation(life.io, trial->allocation);
-    trial->err = shard_case_open(&life);
-    bool is_good = trial->err == PYR_OK || life.error.message[0] != '\0';
+    uint64_t before = io_testing_allocations(fixture.io);
+    io_testing_fail_allocation(fixture.io, trial->allocation);
+    trial->err = shard_case_open(&fixture);
+    bool is_good = trial->err == PYR_OK || fixture.error.message[0] != '\0';
     for (int kind = 0; kind < SIM_KIND_END; kind++) {
-        trial->counts[kind] = sim_count(life.sim, (enum sim_kind)kind);
+        trial->counts[kind] = sim_count(fixture.sim, (enum sim_kind)kind);
     }
-    trial->allocations = io_testing_allocations(life.io) - before;
-    sim_faults_clear(life.sim);
-    shard_case_abandon(&life);
-    if (!is_good || life.allocations_live != 0) {
+    trial->allocations = io_testing_allocations(fixture.io) - before;
+    sim_faults_clear(fixture.sim);
+    shard_case_crash(&fixture);
+    if (!is_good || fixture.allocations_live != 0) {
         (void)snprintf(trial->text, sizeof trial->text, "empty error message or memory leak");
         is_good = false;
     }
-    is_good = is_good && after_judge(trial, disk);
+    is_good = is_good && check_reopened(trial, disk);
     sim_disk_destroy(disk);
     return is_good;
 }
@@ -335,7 +338,7 @@ static uint64_t step_of(uint64_t count, uint64_t trials)
 /* Return whether operations of @kind are resharding steps, which are tested exhaustively. */
 static bool is_step(int kind)
 {
-    return kind == SIM_RENAME || kind == SIM_SYNC_FOLDER || kind == SIM_MAKE_FOLDER;
+    return kind == SIM_RENAME || kind == SIM_SYNC_DIR || kind == SIM_MAKE_DIR;
 }
 
 /* Number of runs, and of runs in which opening failed. */
@@ -382,17 +385,17 @@ static void every_operation(int error)
 }
 
 /* Resharding is atomic under I/O errors, and under a kill followed by a power loss. */
-TEST(reshard, failing_at_any_operation_leaves_one_number_or_the_other)
+TEST(reshard, is_atomic_under_eio)
 {
     every_operation(EIO);
 }
 
-TEST(reshard, finding_no_space_at_any_operation_leaves_one_number_or_the_other)
+TEST(reshard, is_atomic_under_enospc)
 {
     every_operation(ENOSPC);
 }
 
-TEST(reshard, without_memory_at_any_place_leaves_one_number_or_the_other)
+TEST(reshard, is_atomic_under_allocation_failure)
 {
     int64_t acked[SHARD_CASE_LOGS];
     struct sim_disk *base = base_make(acked);

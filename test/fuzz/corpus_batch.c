@@ -20,9 +20,9 @@ enum { MEMORY_BYTES = 1 << 16, RECORD_COUNT = 12 };
 static void file_write(const char *name, struct bytes data)
 {
     char path[4096];
-    const char *folder = getenv("CORPUS_DIR");
-    CHECK(folder);
-    (void)snprintf(path, sizeof path, "%s/%s", folder, name);
+    const char *dir = getenv("CORPUS_DIR");
+    CHECK(dir);
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
     FILE *file = fopen(path, "wb");
     CHECK(file);
     CHECK_INT(fwrite(data.data, 1, data.count, file), data.count);
@@ -52,9 +52,9 @@ static void records_add(struct builder *builder)
  * clients use. */
 TEST(corpus, is_written)
 {
-    static const char *const names[PACK_WAY_END] = {"gzip",     "snappy_raw", "snappy_java",
-                                                    "lz4_java", "lz4_linked", "lz4_checked",
-                                                    "zstd",     "zstd_stream"};
+    static const char *const names[PACK_FORMAT_COUNT] = {"gzip",     "snappy_raw", "snappy_java",
+                                                         "lz4_java", "lz4_linked", "lz4_checked",
+                                                         "zstd",     "zstd_stream"};
     static uint8_t memory[MEMORY_BYTES];
     if (!getenv("CORPUS_DIR")) {
         case_skip("writes only if CORPUS_DIR is set");
@@ -66,17 +66,17 @@ TEST(corpus, is_written)
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     records_add(&builder);
     struct bytes records = builder_records(&builder);
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     stamp.producer_id = 4242;
     stamp.producer_epoch = 1;
     stamp.base_sequence = 7;
-    for (enum pack_way way = 0; way < PACK_WAY_END; way++) {
+    for (enum pack_format way = 0; way < PACK_FORMAT_COUNT; way++) {
         struct bytes_mut packed = pack(way, records);
         struct bytes_mut batch = {.count = BATCH_HEADER_BYTES + packed.count};
         batch.data = malloc(batch.count);
         CHECK(batch.data);
         memcpy(batch.data + BATCH_HEADER_BYTES, packed.data, packed.count);
-        builder_seal_packed(&builder, &stamp, (enum batch_codec)pack_codec(way), batch);
+        builder_seal_compressed(&builder, &stamp, (enum batch_codec)pack_codec(way), batch);
         file_write(names[way], (struct bytes){batch.data, batch.count});
         free(batch.data);
         free(packed.data);

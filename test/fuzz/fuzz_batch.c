@@ -21,7 +21,7 @@
 #include "record/iterator.h"
 
 /* Enough for every path, small enough to be fast. */
-enum { UNPACKED_BYTES_MAX = 1 << 20 };
+enum { DECOMPRESSED_BYTES_MAX = 1 << 20 };
 
 static void headers_visit(const struct record_view *view)
 {
@@ -39,7 +39,7 @@ static void headers_visit(const struct record_view *view)
     }
 }
 
-static void inside(struct bytes part, struct bytes whole)
+static void assert_within(struct bytes part, struct bytes whole)
 {
     if (part.data) {
         ASSERT(part.data >= whole.data);
@@ -56,21 +56,21 @@ static void walk_and_build(const struct batch_header *header, struct bytes recor
     ASSERT(memory.data);
     struct builder builder;
     builder_init_from(&builder, memory, header);
-    struct walk walk;
-    walk_init(&walk, header, records);
+    struct record_iter walk;
+    record_iter_init(&walk, header, records);
     struct record_view view;
-    while (walk_next(&walk, &view)) {
-        inside(view.encoded, records);
-        inside(view.key, view.encoded);
-        inside(view.value, view.encoded);
+    while (record_iter_next(&walk, &view)) {
+        assert_within(view.encoded, records);
+        assert_within(view.key, view.encoded);
+        assert_within(view.value, view.encoded);
         headers_visit(&view);
         enum pyr_err err =
             builder_add_encoded(&builder, view.encoded, view.offset_delta, view.timestamp, NULL);
         ASSERT(err == PYR_OK);
     }
-    if (walk_end(&walk, NULL) == PYR_OK) {
+    if (record_iter_end(&walk, NULL) == PYR_OK) {
         ASSERT(bytes_equal(builder_records(&builder), records));
-        struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+        struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct bytes data = {.data = batch.data, .count = batch.count};
         struct batch_header again;
         ASSERT(batch_header_read(data, &again, NULL) == PYR_OK);
@@ -81,22 +81,22 @@ static void walk_and_build(const struct batch_header *header, struct bytes recor
     free(memory.data);
 }
 
-static void unpack_and_walk(const struct batch_header *header, struct bytes packed)
+static void decompress_and_walk(const struct batch_header *header, struct bytes compressed)
 {
     enum batch_codec codec = batch_codec(header);
-    size_t room = 0;
-    if (compress_unpacked_bytes_max(codec, packed, &room, NULL) != PYR_OK) {
+    size_t space = 0;
+    if (compress_decoded_bytes_max(codec, compressed, &space, NULL) != PYR_OK) {
         return;
     }
-    bool is_whole = room <= UNPACKED_BYTES_MAX;
-    struct bytes_mut out = {.count = is_whole ? room : UNPACKED_BYTES_MAX};
+    bool is_whole = space <= DECOMPRESSED_BYTES_MAX;
+    struct bytes_mut out = {.count = is_whole ? space : DECOMPRESSED_BYTES_MAX};
     out.data = malloc(out.count);
-    struct bytes_mut workspace = {.count = compress_unpack_workspace_bytes(codec)};
+    struct bytes_mut workspace = {.count = compress_decode_workspace_bytes(codec)};
     workspace.data = malloc(workspace.count + 1);
     ASSERT(out.data);
     ASSERT(workspace.data);
     size_t bytes = 0;
-    enum pyr_err err = compress_unpack(codec, packed, workspace, out, &bytes, NULL);
+    enum pyr_err err = compress_decode(codec, compressed, workspace, out, &bytes, NULL);
     if (err == PYR_OK) {
         walk_and_build(header, (struct bytes){.data = out.data, .count = bytes});
     }
@@ -118,7 +118,7 @@ static void batch_visit(struct bytes data)
     if (batch_codec(&header) == BATCH_CODEC_NONE) {
         walk_and_build(&header, records);
     } else {
-        unpack_and_walk(&header, records);
+        decompress_and_walk(&header, records);
     }
 }
 

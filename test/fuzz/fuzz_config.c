@@ -27,7 +27,7 @@ struct reading {
 
 static void problems_check(const struct config_problems *problems, const char *start)
 {
-    for (size_t index = 0; index < config_problems_kept(problems); index++) {
+    for (size_t index = 0; index < config_problems_stored(problems); index++) {
         const char *message = problems->list[index].message;
         ASSERT(memchr(message, '\0', CONFIG_PROBLEM_BYTES_MAX));
         ASSERT(!strchr(message, '\n'));
@@ -36,9 +36,9 @@ static void problems_check(const struct config_problems *problems, const char *s
 }
 
 /* Apply the last line of @input as a --set option and as an environment variable. */
-static void line_take(struct config_target *target,
-                      struct bytes input,
-                      struct config_problems *problems)
+static void apply_last_line(struct config_target *target,
+                            struct bytes input,
+                            struct config_problems *problems)
 {
     size_t first = input.count;
     while (first > 0 && input.data[first - 1] != '\n') {
@@ -55,7 +55,7 @@ static void line_take(struct config_target *target,
     line[sizeof prefix - 1 + count] = '\0';
     config_override(target, line + sizeof prefix - 1, problems);
     const char *const environment[] = {line, NULL};
-    config_environment(target, environment, problems);
+    config_apply_environment(target, environment, problems);
     free(line);
 }
 
@@ -63,17 +63,17 @@ static struct reading *reading_new(struct bytes input)
 {
     struct reading *reading = calloc(1, sizeof *reading);
     ASSERT(reading);
-    struct config_target target = config_begin(&reading->loaded);
+    struct config_target target = config_init(&reading->loaded);
     enum pyr_err err =
         config_read(&target, "c.json", input, &reading->scan, &reading->problems, NULL);
     ASSERT(err == PYR_OK);
     problems_check(&reading->problems, "c.json:");
-    line_take(&target, input, &reading->problems);
+    apply_last_line(&target, input, &reading->problems);
     problems_check(&reading->problems, "");
-    config_settle(&target, &reading->problems);
+    config_validate(&target, &reading->problems);
     struct text shown = text_of(reading->shown, sizeof reading->shown);
     config_put_values(&target, &shown);
-    ASSERT(!shown.is_cut);
+    ASSERT(!shown.is_truncated);
     return reading;
 }
 

@@ -40,14 +40,14 @@ static void try_point(struct bytes data)
 {
     struct segment_identity identity = {.offset_base = 0};
     struct segment_digest_header header;
-    struct segment_point point;
-    uint8_t again[SEGMENT_POINT_BYTES];
+    struct digest_entry point;
+    uint8_t again[DIGEST_ENTRY_BYTES];
     if (data.count >= SEGMENT_DIGEST_HEADER_BYTES) {
         (void)!segment_digest_header_get(data.data, &identity, &header);
     }
-    if (data.count >= SEGMENT_POINT_BYTES &&
-        segment_point_get(data.data, &identity, 3, &point)) { /* SEG-1 */
-        segment_point_put(again, &identity, 3, &point);
+    if (data.count >= DIGEST_ENTRY_BYTES &&
+        digest_entry_get(data.data, &identity, 3, &point)) { /* SEG-1 */
+        digest_entry_put(again, &identity, 3, &point);
     }
 }
 

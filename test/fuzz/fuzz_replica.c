@@ -44,30 +44,28 @@ struct world {
     struct sim *sim;
     struct io *io;
     struct io_loop *loop;
-    struct folder folder;
+    struct dir dir;
     struct shard *shard;
     struct partition *log;
     struct quorum_config config;
-    struct member *member;
-    struct member_read read;
+    struct replica *replica;
+    struct replica_read read;
     bool is_reading;
     int64_t committed; /* Largest high watermark seen so far. */
 };
 
-static void send_nowhere(void *ctx,
-                         const struct quorum_member *to,
-                         const struct member_letter *letter)
+static void send_nowhere(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
     (void)ctx;
     ASSERT(to);
-    ASSERT(letter->message.kind < REPLICA_MESSAGE_KINDS);
+    ASSERT(msg->message.kind < CONSENSUS_MESSAGE_KINDS);
 }
 
 static void world_open(struct world *world)
 {
     struct shard_report report;
-    const struct folder_options folder = {.path = "/data"};
-    struct shard_options options = {.folder = &world->folder,
+    const struct dir_options dir = {.path = "/data"};
+    struct shard_options options = {.dir = &world->dir,
                                     .cache_bytes_max = CACHE_BYTES,
                                     .buffer_time_ns = BUFFER_NS,
                                     .wal_file_bytes = 64 << 10,
@@ -81,33 +79,33 @@ static void world_open(struct world *world)
     world->sim = sim_create(&(struct sim_options){.disk = world->disk, .seed = 1});
     world->io = sim_io(world->sim);
     ASSERT(io_loop_create(world->io, &(struct io_loop_options){.ops_max = 64}, &world->loop) == 0);
-    ASSERT(folder_open(world->loop, &folder, &world->folder, NULL) == PYR_OK);
+    ASSERT(dir_open(world->loop, &dir, &world->dir, NULL) == PYR_OK);
     ASSERT(shard_open(world->loop, &options, &world->shard, &report, NULL) == PYR_OK);
-    ASSERT(folder_set_ready(&world->folder, NULL) == PYR_OK);
+    ASSERT(dir_set_ready(&world->dir, NULL) == PYR_OK);
     ASSERT(shard_partition_open(world->shard, "replica-0", &log, &world->log, NULL) == PYR_OK);
     world->config = (struct quorum_config){
         .rules = {.voter_count = MEMBERS, .write_quorum = 2, .read_quorum = 2}};
     for (int number = 0; number < MEMBERS; number++) {
         world->config.voters[number] =
-            (struct quorum_member){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
+            (struct replica_id){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
     }
-    const struct member_options member = {.config = &world->config,
-                                          .self = world->config.voters[0],
-                                          .incarnation = 1,
-                                          .run = 1,
-                                          .timeout_ns = TIMEOUT_NS,
-                                          .seed = 1,
-                                          .send = send_nowhere};
-    ASSERT(member_open(world->log, &member, &world->member, NULL) == PYR_OK);
+    const struct replica_options member = {.config = &world->config,
+                                           .self = world->config.voters[0],
+                                           .incarnation = 1,
+                                           .boot_id = 1,
+                                           .timeout_ns = TIMEOUT_NS,
+                                           .seed = 1,
+                                           .send = send_nowhere};
+    ASSERT(replica_open(world->log, &member, &world->replica, NULL) == PYR_OK);
 }
 
-static void world_turn(struct world *world)
+static void world_tick(struct world *world)
 {
     shard_kick(world->shard);
     io_loop_wait(world->loop, io_now_mono_ns(world->io) + 1000000);
     (void)io_loop_dispatch(world->loop);
     shard_step(world->shard);
-    member_step(world->member);
+    replica_step(world->replica);
     ASSERT(world->log->offset_committed >= world->committed);
     world->committed = world->log->offset_committed;
 }
@@ -115,18 +113,18 @@ static void world_turn(struct world *world)
 static void world_close(struct world *world)
 {
     for (int turn = 0; turn < 20; turn++) { /* Let flushes and checkpoints process the input. */
-        world_turn(world);
+        world_tick(world);
     }
     if (world->is_reading) {
-        member_read_end(world->member, &world->read);
+        replica_read_end(world->replica, &world->read);
     }
-    member_stop(world->member);
-    while (!member_is_quiet(world->member)) {
-        world_turn(world);
+    replica_stop(world->replica);
+    while (!replica_is_idle(world->replica)) {
+        world_tick(world);
     }
-    member_close(world->member);
+    replica_close(world->replica);
     shard_close(world->shard);
-    folder_close(&world->folder);
+    dir_close(&world->dir);
     io_loop_destroy(world->loop);
     sim_destroy(world->sim);
     sim_disk_destroy(world->disk);
@@ -134,13 +132,13 @@ static void world_close(struct world *world)
 
 /* -- Mapping input bytes to field values -- */
 
-static struct quorum_member pick_member(const struct world *world, uint8_t byte)
+static struct replica_id pick_member(const struct world *world, uint8_t byte)
 {
     if (byte % 8 < 6) {
         return world->config.voters[byte % 8 % MEMBERS];
     }
     int32_t node = byte < 128 ? byte % 64 - 6 : -byte; /* An invalid or unknown node id. */
-    return (struct quorum_member){.node = {node}, .storage = {{(uint8_t)(byte / 32)}}};
+    return (struct replica_id){.node = {node}, .storage = {{(uint8_t)(byte / 32)}}};
 }
 
 static int32_t pick_epoch(const struct world *world, uint8_t byte, struct node_id node)
@@ -201,16 +199,16 @@ static int64_t batches_build(uint8_t *data,
     bool is_far = offset < 0 || offset > INT64_MAX / 2;
     for (int batch = 0; !is_far && batch < byte % 4; batch++) {
         struct builder builder;
-        struct bytes_mut room = {data + *ret_bytes, BATCHES_BYTES_MAX / 4};
-        builder_init(&builder, room);
+        struct bytes_mut space = {data + *ret_bytes, BATCHES_BYTES_MAX / 4};
+        builder_init(&builder, space);
         for (int number = 0; number <= (byte >> (2 + 2 * batch)) % 4; number++) {
             const struct record record = {.timestamp = 1, .value = {data, 10}};
             ASSERT(builder_add(&builder, &record, NULL) == PYR_OK);
             offset++;
         }
         int64_t first = offset - (byte >> (2 + 2 * batch)) % 4 - 1;
-        size_t bytes = builder_seal(&builder, &BATCH_STAMP_NONE).count;
-        batch_set_offset_and_epoch((struct bytes_mut){room.data, bytes}, first,
+        size_t bytes = builder_seal(&builder, &BATCH_IDENTITY_NONE).count;
+        batch_set_offset_and_epoch((struct bytes_mut){space.data, bytes}, first,
                                    epoch < -1 ? -1 : epoch);
         *ret_bytes += bytes;
     }
@@ -219,22 +217,21 @@ static int64_t batches_build(uint8_t *data,
 
 /* -- Operations -- */
 
-static void letter_give(struct world *world, const uint8_t *bytes)
+static void deliver_message(struct world *world, const uint8_t *bytes)
 {
     uint8_t data[BATCHES_BYTES_MAX] = {0};
-    struct member_letter letter = {
-        .envelope = {.log = fuzz_log, .incarnation = 1, .run = bytes[1]}};
-    struct replica_message *message = &letter.message;
-    letter.envelope.from = pick_member(world, bytes[1]);
-    struct node_id node = letter.envelope.from.node;
-    message->kind = (enum replica_message_kind)(bytes[0] / 8 % (REPLICA_MESSAGE_KINDS + 1));
+    struct peer_msg msg = {.envelope = {.log = fuzz_log, .incarnation = 1, .boot_id = bytes[1]}};
+    struct consensus_message *message = &msg.message;
+    msg.envelope.from = pick_member(world, bytes[1]);
+    struct node_id node = msg.envelope.from.node;
+    message->kind = (enum consensus_message_kind)(bytes[0] / 8 % (CONSENSUS_MESSAGE_KINDS + 1));
     message->epoch = pick_epoch(world, bytes[2], node);
-    message->promise = pick_epoch(world, bytes[3], node);
+    message->promised_epoch = pick_epoch(world, bytes[3], node);
     message->config_end = pick_offset(world, bytes[11]);
     int64_t place = pick_offset(world, bytes[4]);
     int32_t place_epoch = pick_epoch(world, bytes[5], node);
-    if (message->kind == REPLICA_APPEND) {
-        struct replica_batches *batches = &message->as.batches;
+    if (message->kind == CONSENSUS_APPEND) {
+        struct consensus_batches *batches = &message->as.batches;
         size_t count = 0;
         batches->before = (struct quorum_position){place_epoch, place};
         batches->epoch = pick_epoch(world, bytes[6], node);
@@ -243,92 +240,96 @@ static void letter_give(struct world *world, const uint8_t *bytes)
         if (bytes[9] == 255 && batches->offset_end <= INT64_MAX - UINT8_MAX) {
             batches->offset_end += bytes[10];
         }
-        letter.batches = (struct bytes){data, count};
-    } else if (message->kind == REPLICA_APPEND_ANSWER) {
-        message->as.answer =
-            (struct replica_answer){.outcome = bytes[6] % 5,
-                                    .place = place,
-                                    .durable = pick_offset(world, bytes[7]),
-                                    .fork = {place_epoch, pick_offset(world, bytes[8])}};
-    } else if (message->kind == REPLICA_PREVOTE || message->kind == REPLICA_VOTE) {
-        message->as.candidacy =
-            (struct replica_candidacy){.log = {place_epoch, place},
-                                       .handed_over = pick_epoch(world, bytes[6], node)};
-    } else if (message->kind == REPLICA_HEAD) {
-        message->as.head = (struct replica_head){.place = {place_epoch, place},
-                                                 .committed = pick_offset(world, bytes[6])};
-    } else if (message->kind == REPLICA_TAIL || message->kind == REPLICA_TAIL_ANSWER) {
+        msg.batches = (struct bytes){data, count};
+    } else if (message->kind == CONSENSUS_APPEND_RESPONSE) {
+        message->as.response = (struct consensus_append_response){
+            .outcome = bytes[6] % 5,
+            .position = place,
+            .durable = pick_offset(world, bytes[7]),
+            .epoch_end = {place_epoch, pick_offset(world, bytes[8])}};
+    } else if (message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE) {
+        message->as.vote_request =
+            (struct consensus_vote_request){.log = {place_epoch, place},
+                                            .transfer_epoch = pick_epoch(world, bytes[6], node)};
+    } else if (message->kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        message->as.install_snapshot =
+            (struct consensus_install_snapshot){.position = {place_epoch, place},
+                                                .committed = pick_offset(world, bytes[6])};
+    } else if (message->kind == CONSENSUS_GET_LOG_END ||
+               message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
         uint64_t number = bytes[6] % 4 == 0 ? bytes[6] : world->read.inner.number;
-        message->as.tail = (struct replica_tail){.run = 1,
-                                                 .number = number,
-                                                 .log = {place_epoch, place},
-                                                 .seen = {place_epoch, place}};
+        message->as.log_end = (struct consensus_log_end){.boot_id = 1,
+                                                         .number = number,
+                                                         .log = {place_epoch, place},
+                                                         .reported = {place_epoch, place}};
     } else {
-        message->as.ballot.is_granted = bytes[6] % 4 != 0;
+        message->as.vote_response.is_granted = bytes[6] % 4 != 0;
     }
-    enum pyr_err err = member_receive(world->member, &letter, NULL);
+    enum pyr_err err = replica_receive(world->replica, &msg, NULL);
     (void)err;
 }
 
-static void append_give(struct world *world, const uint8_t *bytes)
+static void propose_append(struct world *world, const uint8_t *bytes)
 {
-    struct bytes_mut room;
-    struct member_proposal proposal;
-    if (member_reserve(world->member, 256, &room, NULL) != PYR_OK) {
+    struct bytes_mut space;
+    struct replica_proposal proposal;
+    if (replica_reserve(world->replica, 256, &space, NULL) != PYR_OK) {
         return;
     }
     size_t count = 0;
     uint8_t data[BATCHES_BYTES_MAX] = {0};
     (void)batches_build(data, &count, 0, 0, (uint8_t)(bytes[1] / 4 * 4 + 1));
-    memcpy(room.data, data, count);
-    enum pyr_err err = member_append(world->member, count, 0, &proposal, NULL);
-    ASSERT(err != PYR_OK || member_fate(world->member, &proposal) <= MEMBER_FATE_UNKNOWN);
-    member_unreserve(world->member);
+    memcpy(space.data, data, count);
+    enum pyr_err err = replica_append(world->replica, count, 0, &proposal, NULL);
+    ASSERT(err != PYR_OK ||
+           replica_commit_status(world->replica, &proposal) <= COMMIT_STATUS_UNKNOWN);
+    replica_unreserve(world->replica);
 }
 
 /* Start a quorum read, or poll the one in progress. */
-static void read_go(struct world *world)
+static void poll_read(struct world *world)
 {
-    ASSERT(world->member);
+    ASSERT(world->replica);
 
     if (!world->is_reading) {
-        world->is_reading = member_read_begin(world->member, &world->read, NULL) == PYR_OK;
-    } else if (member_read_step(world->member, &world->read) == READS_DONE) {
-        member_read_end(world->member, &world->read);
+        world->is_reading = replica_read_start(world->replica, &world->read, NULL) == PYR_OK;
+    } else if (replica_read_step(world->replica, &world->read) == QUORUM_READ_DONE) {
+        replica_read_end(world->replica, &world->read);
         world->is_reading = false;
     }
 }
 
 static void operation_do(struct world *world, const uint8_t *bytes)
 {
-    struct quorum_member from = pick_member(world, bytes[1]);
+    struct replica_id from = pick_member(world, bytes[1]);
     int32_t epoch = pick_epoch(world, bytes[2], from.node);
     switch (bytes[0] % 8) {
     case 0:
         for (int turn = 0; turn <= bytes[1] % 16; turn++) {
-            world_turn(world);
+            world_tick(world);
         }
         return;
     case 1:
-        (void)member_heard(world->member, &from, epoch, pick_offset(world, bytes[3]));
+        (void)replica_on_heartbeat(world->replica, &from, epoch, pick_offset(world, bytes[3]));
         return;
     case 2:
-        member_confirmed(world->member, &from, epoch, io_now_mono_ns(world->io) - bytes[3]);
+        replica_on_heartbeat_confirmed(world->replica, &from, epoch,
+                                       io_now_mono_ns(world->io) - bytes[3]);
         return;
     case 3:
-        append_give(world, bytes);
+        propose_append(world, bytes);
         return;
     case 4:
         if (bytes[1] % 4 == 0) {
-            member_hand_over(world->member, &from);
+            replica_transfer_leadership(world->replica, &from);
         } else if (bytes[1] % 4 == 1) {
             shard_checkpoint_request(world->shard);
         } else {
-            read_go(world);
+            poll_read(world);
         }
         return;
     default:
-        letter_give(world, bytes);
+        deliver_message(world, bytes);
         return;
     }
 }

@@ -20,25 +20,25 @@
 #include "segment/verify.h"
 #include "sim/io/io.h"
 
-enum { CHANGE_BYTES = 5, BATCHES = 40, SEGMENT_BYTES = 9000, ROOM = 1 << 16 };
+enum { CHANGE_BYTES = 5, BATCHES = 40, SEGMENT_BYTES = 9000, BUFFER_BYTES = 1 << 16 };
 
 static const struct log_id fuzz_log = {{1, 2, 3}};
 
 static struct segment_log *open_log(struct io *io,
-                                    struct segment_files *files,
-                                    const struct segment_claim *claim,
+                                    struct file_cache *files,
+                                    const struct recovery_point *claim,
                                     bool use_mmap)
 {
     struct segment_log_options options = {
         .io = io,
         .files = files,
-        .folder = "/log",
+        .dir = "/log",
         .log = fuzz_log,
         .segment_bytes_max = SEGMENT_BYTES,
         .use_mmap = use_mmap,
     };
     struct segment_log *log = NULL;
-    segment_files_init(files, io, 4);
+    file_cache_init(files, io, 4);
     return segment_log_open(&options, claim, NULL, &log, NULL) == PYR_OK ? log : NULL;
 }
 
@@ -48,7 +48,7 @@ static void append_batch(struct segment_log *log, int64_t offset)
     static const uint8_t value[600] = {1};
     struct builder builder;
     struct segment_append job;
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     stamp.base_offset = offset;
     stamp.epoch = (int32_t)(offset / 16);
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
@@ -66,13 +66,13 @@ static void append_batch(struct segment_log *log, int64_t offset)
 }
 
 /* Create the valid log and return its recovery point. */
-static struct segment_claim make(struct sim_disk *disk)
+static struct recovery_point make(struct sim_disk *disk)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct io *io = sim_io(sim);
     struct segment_metadata metadata = {.log = fuzz_log};
-    struct segment_claim claim = {.epoch = -1, .has_end_point = true};
-    struct segment_files files;
+    struct recovery_point claim = {.epoch = -1, .has_end_digest = true};
+    struct file_cache files;
     struct segment_sync sync;
     ASSERT(segment_log_create(io, "/log", &metadata, NULL) == PYR_OK);
     struct segment_log *log = open_log(io, &files, &claim, false);
@@ -88,7 +88,7 @@ static struct segment_claim make(struct sim_disk *disk)
     claim.digest = end.digest;
     claim.epoch = end.epoch;
     segment_log_close(log);
-    segment_files_deinit(&files);
+    file_cache_deinit(&files);
     sim_destroy(sim);
     return claim;
 }
@@ -106,7 +106,7 @@ static void change(struct sim_disk *disk, const uint8_t *data, size_t count)
         if (kind % 4 == 0) {
             (void)sim_disk_flip(disk, path, position, kind / 4 % 8);
         } else if (kind % 4 == 1) {
-            (void)sim_disk_cut(disk, path, position);
+            (void)sim_disk_truncate(disk, path, position);
         } else {
             (void)sim_disk_poke(disk, path, position, (struct bytes){data + at + 3, 2});
         }
@@ -116,7 +116,7 @@ static void change(struct sim_disk *disk, const uint8_t *data, size_t count)
 /* Read the whole log, checking that each read returns either correct data or an error. */
 static void read_all(struct segment_log *log, bool is_claimed)
 {
-    static uint8_t memory[ROOM];
+    static uint8_t memory[BUFFER_BYTES];
     int64_t offset = segment_log_start(log);
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offset < segment_log_end(log).offset) {
@@ -125,7 +125,7 @@ static void read_all(struct segment_log *log, bool is_claimed)
         struct segment_read want = {.offset = offset,
                                     .offset_end = INT64_MAX,
                                     .bytes_max = 3000,
-                                    .buffer = {memory, ROOM}};
+                                    .buffer = {memory, BUFFER_BYTES}};
         err = segment_log_view(log, offset, &view, NULL);
         if (err != PYR_OK) {
             break;
@@ -152,8 +152,8 @@ static void read_all(struct segment_log *log, bool is_claimed)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     static struct sim_disk *good;
-    static struct segment_claim claim;
-    static struct segment_verdict verdict;
+    static struct recovery_point claim;
+    static struct segment_verify_result verdict;
     if (!good) {
         good = sim_disk_create();
         claim = make(good);
@@ -166,20 +166,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct sim_disk *disk = sim_disk_copy(good);
     change(disk, data, count);
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
-    struct segment_files files;
-    struct segment_claim now = claim;
+    struct file_cache files;
+    struct recovery_point now = claim;
     if (data[0] & 0x80) {
-        now = (struct segment_claim){.may_scan = true};
+        now = (struct recovery_point){.may_scan = true};
     }
     if (data[1] % 32 == 0) { /* Verification allocates a large buffer, so run it rarely. */
-        (void)!segment_verify_folder(sim_io(sim), "/log", -1, -1, &verdict, NULL);
+        (void)!segment_verify_dir(sim_io(sim), "/log", -1, -1, &verdict, NULL);
     }
     struct segment_log *log = open_log(sim_io(sim), &files, &now, data[0] & 0x40);
     if (log) {
         read_all(log, !now.may_scan);
         segment_log_close(log);
     }
-    segment_files_deinit(&files);
+    file_cache_deinit(&files);
     sim_destroy(sim);
     sim_disk_destroy(disk);
     return 0;

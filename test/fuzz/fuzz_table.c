@@ -18,16 +18,16 @@
 
 static void try_head(struct bytes input)
 {
-    uint8_t data[KV_SAVED_HEAD_BYTES] = {0};
-    uint8_t again[KV_SAVED_HEAD_BYTES];
-    struct kv_saved_head head;
+    uint8_t data[KV_SNAPSHOT_HEADER_BYTES] = {0};
+    uint8_t again[KV_SNAPSHOT_HEADER_BYTES];
+    struct kv_snapshot_header head;
 
-    enum { CHECKED = KV_SAVED_HEAD_BYTES - 4 };
+    enum { CHECKED = KV_SNAPSHOT_HEADER_BYTES - 4 };
 
     memcpy(data, input.data, input.count < CHECKED ? input.count : CHECKED);
     put_le32(data + CHECKED, checksum_crc32c(0, (struct bytes){data, CHECKED}));
-    if (kv_saved_head_get(data, &head) == PYR_OK) {
-        kv_saved_head_put(again, &head);
+    if (kv_snapshot_header_decode(data, &head) == PYR_OK) {
+        kv_snapshot_header_encode(again, &head);
         ASSERT(memcmp(again, data, sizeof data) == 0);
     }
 }
@@ -45,7 +45,7 @@ static void try_entries(struct bytes input, uint32_t count, bool is_ordered)
                                              .is_ordered = is_ordered};
     err = kv_table_create(&options, &table, NULL);
     ASSERT(err == PYR_OK);
-    if (kv_saved_take(table, input, count, OFFSET_END) == PYR_OK) {
+    if (kv_snapshot_load_entries(table, input, count, OFFSET_END) == PYR_OK) {
         struct kv_table_stat stat;
         kv_table_stat(table, &stat);
         ASSERT(stat.keys == count);

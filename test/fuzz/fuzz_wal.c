@@ -24,11 +24,11 @@ enum {
     FILE_BYTES = 64 << 10,
     CHANGE_BYTES = 6,
     CHANGES_MAX = 64,
-    TURNS_MAX = 1000,
+    TICKS_MAX = 1000,
 };
 
 /* An open WAL and its simulated environment. */
-struct life {
+struct fixture {
     struct sim *sim;
     struct io *io;
     struct io_loop *loop;
@@ -39,14 +39,15 @@ static const struct wal_identity identity = {.storage_id = {7},
                                              .shard = 1,
                                              .file_bytes = FILE_BYTES};
 
-static enum pyr_err life_begin(struct life *life, struct sim_disk *disk)
+static enum pyr_err fixture_open(struct fixture *fixture, struct sim_disk *disk)
 {
-    *life = (struct life){.sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1})};
-    life->io = sim_io(life->sim);
-    int error = io_loop_create(life->io, &(struct io_loop_options){.ops_max = 8}, &life->loop);
+    *fixture = (struct fixture){.sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1})};
+    fixture->io = sim_io(fixture->sim);
+    int error =
+        io_loop_create(fixture->io, &(struct io_loop_options){.ops_max = 8}, &fixture->loop);
     ASSERT(error == 0);
     struct wal_options options = {
-        .folder = "/0",
+        .dir = "/0",
         .storage_id = {7},
         .shard = 1,
         .may_create = true,
@@ -54,11 +55,11 @@ static enum pyr_err life_begin(struct life *life, struct sim_disk *disk)
         .files_max = 2,
         .gather_count = 2,
     };
-    enum pyr_err err = wal_open(life->loop, &options, &life->wal, NULL);
+    enum pyr_err err = wal_open(fixture->loop, &options, &fixture->wal, NULL);
     const struct wal_replay_entry *entry = NULL;
     uint64_t position = 0;
     for (bool is_more = err == PYR_OK; is_more; is_more = err == PYR_OK && entry) {
-        err = wal_replay_next(life->wal, &entry, NULL);
+        err = wal_replay_next(fixture->wal, &entry, NULL);
         if (err == PYR_OK && entry) {
             ASSERT(entry->position_end > position); /* Replay never goes back. */
             position = entry->position_end;
@@ -67,22 +68,22 @@ static enum pyr_err life_begin(struct life *life, struct sim_disk *disk)
     return err;
 }
 
-static void life_end(struct life *life)
+static void fixture_close(struct fixture *fixture)
 {
-    if (life->wal) {
-        wal_stop(life->wal);
-        for (int turn = 0; turn < TURNS_MAX && !wal_is_quiet(life->wal); turn++) {
-            io_loop_wait(life->loop, io_now_mono_ns(life->io) + 1000000);
-            (void)io_loop_dispatch(life->loop);
+    if (fixture->wal) {
+        wal_stop(fixture->wal);
+        for (int turn = 0; turn < TICKS_MAX && !wal_is_stopped(fixture->wal); turn++) {
+            io_loop_wait(fixture->loop, io_now_mono_ns(fixture->io) + 1000000);
+            (void)io_loop_dispatch(fixture->loop);
         }
-        wal_destroy(life->wal);
+        wal_destroy(fixture->wal);
     }
-    io_loop_destroy(life->loop);
-    sim_destroy(life->sim);
+    io_loop_destroy(fixture->loop);
+    sim_destroy(fixture->sim);
 }
 
 /* Append entries of several kinds and durability levels, and wait until they are written. */
-static void life_append(struct life *life)
+static void append_entries(struct fixture *fixture)
 {
     static const enum wal_entry_kind kinds[] = {
         WAL_ENTRY_APPEND, WAL_ENTRY_PROMISE,         WAL_ENTRY_APPEND, WAL_ENTRY_TRUNCATE,
@@ -94,34 +95,34 @@ static void life_append(struct life *life)
         entry.checked_bytes = index == 2 ? 7 : (uint32_t)entry.parts[0].count;
         struct wal_need need = {index == 4 ? WAL_NEED_WRITTEN_NOW : WAL_NEED_DURABLE_NOW, 0};
         uint64_t position = 0;
-        enum pyr_err err = wal_append(life->wal, &entry, need, &position, NULL);
+        enum pyr_err err = wal_append(fixture->wal, &entry, need, &position, NULL);
         for (int turn = 0;
-             turn < TURNS_MAX && err == PYR_OK && wal_written_position(life->wal) < position;
+             turn < TICKS_MAX && err == PYR_OK && wal_written_position(fixture->wal) < position;
              turn++) {
-            wal_kick(life->wal);
-            io_loop_wait(life->loop, io_now_mono_ns(life->io) + 1000000);
-            (void)io_loop_dispatch(life->loop);
+            wal_kick(fixture->wal);
+            io_loop_wait(fixture->loop, io_now_mono_ns(fixture->io) + 1000000);
+            (void)io_loop_dispatch(fixture->loop);
         }
     }
 }
 
 /* Create a disk with a valid WAL. */
-static struct sim_disk *journal_make(void)
+static struct sim_disk *wal_make(void)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct life life;
-    enum pyr_err err = life_begin(&life, disk);
+    struct fixture fixture;
+    enum pyr_err err = fixture_open(&fixture, disk);
     ASSERT(err == PYR_OK);
-    err = wal_start(life.wal, NULL);
+    err = wal_start(fixture.wal, NULL);
     ASSERT(err == PYR_OK);
-    life_append(&life);
-    err = wal_checkpoint_begin(life.wal, bytes_of_text("body"), 0, NULL);
+    append_entries(&fixture);
+    err = wal_checkpoint_begin(fixture.wal, bytes_of_text("body"), 0, NULL);
     ASSERT(err == PYR_OK);
-    for (int turn = 0; turn < TURNS_MAX && wal_checkpoint_is_running(life.wal); turn++) {
-        io_loop_wait(life.loop, io_now_mono_ns(life.io) + 1000000);
-        (void)io_loop_dispatch(life.loop);
+    for (int turn = 0; turn < TICKS_MAX && wal_checkpoint_is_running(fixture.wal); turn++) {
+        io_loop_wait(fixture.loop, io_now_mono_ns(fixture.io) + 1000000);
+        (void)io_loop_dispatch(fixture.loop);
     }
-    life_end(&life);
+    fixture_close(&fixture);
     return disk;
 }
 
@@ -139,12 +140,13 @@ static void entry_seal(uint8_t *file, uint32_t block, uint32_t at)
 {
     uint8_t *data = file + (size_t)block * BLOCK_BYTES;
     at = at / WAL_ENTRY_ALIGNMENT * WAL_ENTRY_ALIGNMENT % (BLOCK_BYTES - WAL_ENTRY_HEADER_BYTES);
-    struct wal_place place = {get_le64(data + 8), get_le64(data + 24), get_le64(data + 16)};
+    struct wal_flush_location place = {get_le64(data + 8), get_le64(data + 24),
+                                       get_le64(data + 16)};
     if (place.position % BLOCK_BYTES != 0 || place.position < FILE_BYTES) {
         return;
     }
-    uint32_t room = BLOCK_BYTES - WAL_ENTRY_HEADER_BYTES - at;
-    uint32_t checked = get_le32(data + at + 56) % room;
+    uint32_t space = BLOCK_BYTES - WAL_ENTRY_HEADER_BYTES - at;
+    uint32_t checked = get_le32(data + at + 56) % space;
     struct bytes covered = {data + at + 8, WAL_ENTRY_HEADER_BYTES - 8 + (size_t)checked};
     put_le64(data + at, checksum_hash64(wal_entry_seed(&identity, &place) + at, covered));
 }
@@ -169,9 +171,9 @@ static void change_apply(uint8_t *file, uint8_t *checkpoint, const uint8_t *chan
                 file + (size_t)(change[4] % (FILE_BYTES / BLOCK_BYTES)) * BLOCK_BYTES, BLOCK_BYTES);
         break;
     default:
-        checkpoint[WAL_TWIN_HEADER_BYTES + at % WAL_CHECKPOINT_HEADER_BYTES] = change[4];
-        wal_twin_seal((struct bytes_mut){checkpoint, BLOCK_BYTES}, WAL_TWIN_CHECKPOINT, &identity,
-                      WAL_CHECKPOINT_HEADER_BYTES + 4);
+        checkpoint[WAL_DUAL_FILE_HEADER_BYTES + at % WAL_CHECKPOINT_HEADER_BYTES] = change[4];
+        wal_dual_file_seal((struct bytes_mut){checkpoint, BLOCK_BYTES}, WAL_DUAL_FILE_CHECKPOINT,
+                           &identity, WAL_CHECKPOINT_HEADER_BYTES + 4);
         memcpy(checkpoint + BLOCK_BYTES, checkpoint, BLOCK_BYTES);
         break;
     }
@@ -233,7 +235,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     static struct sim_disk *good;
     static uint8_t file[FILE_BYTES];
     static uint8_t checkpoint[2 * BLOCK_BYTES];
-    good = good ? good : journal_make();
+    good = good ? good : wal_make();
     slurp(good, "/0/00000000.wal", file, sizeof file);
     slurp(good, "/0/checkpoint", checkpoint, sizeof checkpoint);
     for (size_t index = 0; index < CHANGES_MAX && (index + 1) * CHANGE_BYTES <= count; index++) {
@@ -245,17 +247,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         sim_disk_poke(disk, "/0/checkpoint", 0, (struct bytes){checkpoint, sizeof checkpoint});
     ASSERT(is_there);
 
-    struct life life;
-    (void)life_begin(&life, disk);
-    life_end(&life);
+    struct fixture fixture;
+    (void)fixture_open(&fixture, disk);
+    fixture_close(&fixture);
     bool is_corrupt = false;
     enum pyr_err err = inspect(disk, &is_corrupt);
     if (err == PYR_OK) {
-        enum pyr_err open_err = life_begin(&life, disk);
-        if (open_err == PYR_OK && wal_start(life.wal, NULL) == PYR_OK) {
-            life_append(&life);
+        enum pyr_err open_err = fixture_open(&fixture, disk);
+        if (open_err == PYR_OK && wal_start(fixture.wal, NULL) == PYR_OK) {
+            append_entries(&fixture);
         }
-        life_end(&life);
+        fixture_close(&fixture);
     }
     sim_disk_destroy(disk);
     return 0;

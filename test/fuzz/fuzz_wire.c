@@ -3,7 +3,7 @@
  * Fuzzes the decoder of protocol frames.
  *
  * The frame's checksum is corrected first, unless one bit of its correlation id is set. Decoding
- * must return a message or an error, and must fit in the memory that WIRE_ROOM_FACTOR guarantees. A
+ * must return a message or an error, and must fit in the memory that WIRE_ARENA_FACTOR guarantees. A
  * decoded message must be printable and re-encode to the same bytes.
  */
 #include <stdlib.h>
@@ -36,16 +36,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     /* Tight allocations let a sanitizer detect overruns. */
     uint8_t *frame = malloc(count + 1);
-    uint8_t *rows = malloc(count * WIRE_ROOM_FACTOR + 1);
+    uint8_t *rows = malloc(count * WIRE_ARENA_FACTOR + 1);
     uint8_t *again = malloc(count + 1);
     ASSERT(frame && rows && again);
     memcpy(frame, data, count);
     if (count >= FRAME_HEADER_BYTES && (frame[AT_CORRELATION_LAST] & 1) == 0) {
         seal(frame, count);
     }
-    struct wire_room room = {rows, count * WIRE_ROOM_FACTOR, 0};
+    struct wire_arena space = {rows, count * WIRE_ARENA_FACTOR, 0};
     struct wire_message message;
-    enum pyr_err err = wire_decode((struct bytes){frame, count}, &room, &message, NULL);
+    enum pyr_err err = wire_decode((struct bytes){frame, count}, &space, &message, NULL);
     ASSERT(err != PYR_ERR_TOO_LARGE);
     if (err == PYR_OK) {
         size_t bytes = 0;
@@ -55,7 +55,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         ASSERT(memcmp(again, frame, bytes) == 0);
         char line[LINE_BYTES];
         struct text text = text_of(line, sizeof line);
-        wire_put(&message, &text);
+        wire_format(&message, &text);
         ASSERT(text.count > 0);
     }
     free(again);

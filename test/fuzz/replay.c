@@ -109,10 +109,10 @@ static int name_compare(const void *left, const void *right)
     return strcmp(*(char *const *)left, *(char *const *)right);
 }
 
-/* List the files in @folder, sorted by name. */
-static size_t folder_list(const char *folder, char **ret_names)
+/* List the files in @dir, sorted by name. */
+static size_t dir_list(const char *dir, char **ret_names)
 {
-    DIR *entries = opendir(folder);
+    DIR *entries = opendir(dir);
     if (!entries) {
         return 0;
     }
@@ -138,7 +138,7 @@ int main(int argument_count, char **arguments)
     uint64_t changes = argument_count > 2 ? strtoull(arguments[2], NULL, 10) : CHANGES_DEFAULT;
     uint64_t seed = argument_count > 3 ? strtoull(arguments[3], NULL, 10) : 1;
     static char *names[FILES_MAX];
-    size_t count = folder_list(arguments[1], names);
+    size_t count = dir_list(arguments[1], names);
     (void)printf("1..%zu\n# %llu mutations per file, seed %llu\n", count,
                  (unsigned long long)changes, (unsigned long long)seed);
     int failed = count == 0;

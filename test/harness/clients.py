@@ -167,7 +167,7 @@ class Producer(Client):
         fields, error = message.fields, error_of(message.fields)
         if error is None:
             self.recorder.end(operation["number"], "ok", offset=fields["offset"], epoch=fields["epoch"],
-                              copies=fields["copies_memory"], durable=fields["copies_durable"])
+                              copies=fields["replicas_in_memory"], durable=fields["replicas_durable"])
             self.acknowledged, self.last_begun_ns = self.acknowledged + 1, operation["begun_ns"]
             self.pending.remove(operation)
         elif not self.has_id:

@@ -258,12 +258,12 @@ def records_of(batches):
 class Client:
     """A blocking connection to one node. Methods raise WireError or OSError on failure."""
 
-    def __init__(self, address, timeout_s=10, version_most=None):
+    def __init__(self, address, timeout_s=10, version_max=None):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.correlation, self.version = 0, 1
-        self.hello, _ = self.call("CLIENT_HELLO", version_least=1, version_most=version_most or TABLES.version,
+        self.hello, _ = self.call("CLIENT_HELLO", version_min=1, version_max=version_max or TABLES.version,
                                   client="wire.py")
         self.version = self.hello["version"]
 

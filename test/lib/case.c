@@ -82,7 +82,7 @@ static void remove_dirs(void)
     dir_count = 0;
 }
 
-const char *case_folder(void)
+const char *case_dir(void)
 {
     assert_true(dir_count < DIRS_MAX);
     const char *base = getenv("TMPDIR");

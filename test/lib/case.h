@@ -31,7 +31,7 @@
 /* One registered test. */
 struct case_entry {
     const char *name;
-    void (*run)(void **state);
+    void (*run)(void **cmocka_state);
     struct case_entry *next;
 };
 
@@ -42,7 +42,7 @@ void case_register(struct case_entry *entry);
 bool case_aborts(void (*body)(void *ctx), void *ctx);
 
 /** Return a new directory under $TMPDIR. The directory and the string last until the test ends. */
-const char *case_folder(void);
+const char *case_dir(void);
 
 /** Return the disk space that the directory tree at @path takes, as du(1) counts it. */
 uint64_t case_disk_bytes(const char *path);
@@ -60,13 +60,13 @@ uint64_t case_step(void);
 _Noreturn void case_skip(const char *reason);
 
 #define TEST(subject, behavior)                                                                \
-    static void subject##_##behavior(void **state);                                            \
+    static void subject##_##behavior(void **cmocka_state);                                     \
     __attribute__((constructor)) static void subject##_##behavior##_register(void)             \
     {                                                                                          \
         static struct case_entry entry = {#subject "_" #behavior, subject##_##behavior, NULL}; \
         case_register(&entry);                                                                 \
     }                                                                                          \
-    static void subject##_##behavior(void **state __attribute__((unused)))
+    static void subject##_##behavior(void **cmocka_state __attribute__((unused)))
 
 #define EXPECT_ABORT(body, ctx) assert_true(case_aborts(body, ctx))
 

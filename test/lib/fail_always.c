@@ -14,7 +14,7 @@ TEST(fail_always, passes)
 {
     (void)printf("ok 1 - not a result\n");
 
-    CHECK(access(case_folder(), W_OK) == 0);
+    CHECK(access(case_dir(), W_OK) == 0);
 }
 
 TEST(fail_always, skips)

@@ -18,84 +18,89 @@
 enum { STATUS_UNSAFE = 4 };
 
 /* The effect of stopping one node on its partitions. */
-struct verdict {
-    uint32_t copies;              /* Replicas on the node. */
-    uint32_t counts[PARTING_END]; /* Indexed by enum parting. */
-    const struct view_partition *first[PARTING_END];
+struct stop_check {
+    uint32_t replica_count;      /* Replicas on the node. */
+    uint32_t counts[IMPACT_END]; /* Indexed by enum parting. */
+    const struct view_partition *first[IMPACT_END];
 };
 
-static struct verdict verdict_of(const struct diagnosis *diagnosis, struct node_id node)
+static struct stop_check check_node(const struct diagnosis *diagnosis, struct node_id node)
 {
-    struct verdict verdict = {.copies = 0};
+    struct stop_check stop_check = {.replica_count = 0};
     ASSERT(diagnosis->first == 0);
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_partition *partition = &diagnosis->now->partitions[index];
         if (!view_replica(partition, node)) {
             continue;
         }
-        enum parting parting = parting_of(diagnosis, partition, node);
-        verdict.first[parting] = verdict.counts[parting] == 0 ? partition : verdict.first[parting];
-        verdict.counts[parting]++;
-        verdict.copies += partition != diagnosis->now->meta;
+        enum stop_impact parting = stop_impact_of(diagnosis, partition, node);
+        stop_check.first[parting] =
+            stop_check.counts[parting] == 0 ? partition : stop_check.first[parting];
+        stop_check.counts[parting]++;
+        stop_check.replica_count += partition != diagnosis->now->meta;
     }
-    return verdict;
+    return stop_check;
 }
 
-static bool verdict_is_safe(const struct verdict *verdict)
+static bool is_safe_to_stop(const struct stop_check *stop_check)
 {
-    ASSERT(verdict->counts[PARTING_SAFE] <= verdict->copies + 1);
-    return verdict->counts[PARTING_LEADER] + verdict->counts[PARTING_APPENDS] +
-               verdict->counts[PARTING_CATCH_UP] + verdict->counts[PARTING_CHANGE] ==
+    ASSERT(stop_check->counts[IMPACT_NONE] <= stop_check->replica_count + 1);
+    return stop_check->counts[IMPACT_NO_LEADER] + stop_check->counts[IMPACT_NO_APPENDS] +
+               stop_check->counts[IMPACT_CATCH_UP] + stop_check->counts[IMPACT_RECONFIGURING] ==
            0;
 }
 
 /* -- Text -- */
 
-/* Print the partitions whose outcome is @parting, if there are any. */
-static void reason_print(const struct verdict *verdict, enum parting parting, const char *what)
+/* Print the partitions whose outcome is @stop_impact, if there are any. */
+static void reason_print(const struct stop_check *stop_check,
+                         enum stop_impact parting,
+                         const char *what)
 {
     char text[2 * LOG_NAME_BYTES_MAX];
-    const struct view_partition *first = verdict->first[parting];
-    if (verdict->counts[parting] == 0) {
+    const struct view_partition *first = stop_check->first[parting];
+    if (stop_check->counts[parting] == 0) {
         return;
     }
     (void)snprintf(text, sizeof text, "%s", first->name);
-    if (verdict->counts[parting] > 1) {
+    if (stop_check->counts[parting] > 1) {
         (void)snprintf(text, sizeof text, "%s and %" PRIu32 " more", first->name,
-                       verdict->counts[parting] - 1);
+                       stop_check->counts[parting] - 1);
     }
     (void)printf("        %s %s\n", text, what);
 }
 
-static void verdict_print(const struct view_node *node, const struct verdict *verdict)
+static void print_result(const struct view_node *node, const struct stop_check *stop_check)
 {
     int32_t id = node->row->node.value;
-    if (verdict_is_safe(verdict)) {
+    if (is_safe_to_stop(stop_check)) {
         (void)printf("node %" PRId32 " is safe to stop%s: enough other replicas for its %s\n", id,
                      node->is_up ? "" : " (already down)",
-                     plural(verdict->copies, "partition").text);
+                     plural(stop_check->replica_count, "partition").text);
         return;
     }
     (void)printf("node %" PRId32 " %s\n", id, node->is_up ? "is not safe to stop:" : "is down:");
-    reason_print(verdict, PARTING_LEADER, "would have no leader: too few other replicas are up");
-    reason_print(verdict, PARTING_APPENDS, "would reject appends: too few other replicas are up");
-    reason_print(verdict, PARTING_CATCH_UP,
+    reason_print(stop_check, IMPACT_NO_LEADER,
+                 "would have no leader: too few other replicas are up");
+    reason_print(stop_check, IMPACT_NO_APPENDS,
+                 "would reject appends: too few other replicas are up");
+    reason_print(stop_check, IMPACT_CATCH_UP,
                  "would reject appends until another replica has caught up");
-    reason_print(verdict, PARTING_CHANGE,
+    reason_print(stop_check, IMPACT_RECONFIGURING,
                  "could lose its leader: a membership change is in progress");
 }
 
 /* -- JSON -- */
 
-static void verdict_put(const struct view_node *node, const struct verdict *verdict)
+static void print_result_json(const struct view_node *node, const struct stop_check *stop_check)
 {
     (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s,\"is_safe\":%s,\"partitions\":%" PRIu32
                  ",\"without_leader\":%" PRIu32 ",\"without_appends\":%" PRIu32
                  ",\"catching_up\":%" PRIu32 ",\"changing\":%" PRIu32 "}",
                  node->row->node.value, node->is_up ? "true" : "false",
-                 verdict_is_safe(verdict) ? "true" : "false", verdict->copies,
-                 verdict->counts[PARTING_LEADER], verdict->counts[PARTING_APPENDS],
-                 verdict->counts[PARTING_CATCH_UP], verdict->counts[PARTING_CHANGE]);
+                 is_safe_to_stop(stop_check) ? "true" : "false", stop_check->replica_count,
+                 stop_check->counts[IMPACT_NO_LEADER], stop_check->counts[IMPACT_NO_APPENDS],
+                 stop_check->counts[IMPACT_CATCH_UP], stop_check->counts[IMPACT_RECONFIGURING]);
 }
 
 /* Print the result for @node, or for every node if its ID is 0. Return the exit status. */
@@ -105,18 +110,18 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
     bool is_first = true;
     int status = 0;
     (void)printf("%s", is_json ? "{\"nodes\":[" : "");
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *one = &view->nodes[index];
         if (node.value > 0 && !node_id_equal(node, one->row->node)) {
             continue;
         }
-        const struct verdict verdict = verdict_of(diagnosis, one->row->node);
-        status = verdict_is_safe(&verdict) ? status : STATUS_UNSAFE;
+        const struct stop_check stop_check = check_node(diagnosis, one->row->node);
+        status = is_safe_to_stop(&stop_check) ? status : STATUS_UNSAFE;
         if (is_json) {
             (void)printf("%s", is_first ? "" : ",");
-            verdict_put(one, &verdict);
+            print_result_json(one, &stop_check);
         } else {
-            verdict_print(one, &verdict);
+            print_result(one, &stop_check);
         }
         is_first = false;
     }
@@ -130,7 +135,9 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
 
 /* -- The command -- */
 
-static int check_look(struct reach *reach, const struct view_options *options, struct node_id node)
+static int check_cluster(struct cli_session *reach,
+                         const struct view_options *options,
+                         struct node_id node)
 {
     struct diagnosis diagnosis;
     struct pyr_error error;
@@ -156,29 +163,29 @@ static int check_run(const struct args_command *command, int argc, char **argv)
     static const struct parse_range nodes = {1, EPOCH_NODES - 1};
     struct view_options options = {.reach = {.is_json = false}};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
     int64_t node = 0;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0 && found.operand_count > 0 &&
         parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
         err_wrap(&error, "NODE");
         status = args_fail(command, &error);
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count <= 1);
-    status = check_look(&reach, &options, (struct node_id){(int32_t)node});
-    reach_close(&reach);
+    status = check_cluster(&reach, &options, (struct node_id){(int32_t)node});
+    connect_close(&reach);
     return status;
 }
 
 static const struct args_option check_table[] = {
-    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
 };
 
 static const char *const check_usage[] = {"pyralog cluster check [NODE]", NULL};

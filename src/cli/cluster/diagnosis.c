@@ -21,7 +21,7 @@ enum { NAMED_MAX = 3 };
 
 /* -- Snapshots -- */
 
-enum pyr_err diagnosis_open(struct reach *reach,
+enum pyr_err diagnosis_open(struct cli_session *reach,
                             struct diagnosis *ret_diagnosis,
                             struct pyr_error *reterr)
 {
@@ -41,7 +41,7 @@ enum pyr_err diagnosis_open(struct reach *reach,
     return PYR_OK;
 }
 
-void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
+void diagnosis_close(struct cli_session *reach, struct diagnosis *diagnosis)
 {
     ASSERT(diagnosis->now != diagnosis->before || !diagnosis->now);
     view_close(reach, diagnosis->before);
@@ -50,19 +50,19 @@ void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis)
 
 /* -- Predicates -- */
 
-bool node_is_heard(const struct view *view, struct node_id node)
+bool node_is_seen_by_peers(const struct view *view, struct node_id node)
 {
     bool is_heard = false;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
-        is_heard |= node_hears(&view->nodes[index], node);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        is_heard |= node_sees_peer(&view->nodes[index], node);
     }
     return is_heard;
 }
 
 bool replica_serves(const struct view *view, const struct view_replica *replica)
 {
-    return replica->has_answer ? replica->role != VIEW_ROLE_STOPPED
-                               : node_is_heard(view, replica->node);
+    return replica->has_response ? replica->role != VIEW_ROLE_STOPPED
+                                 : node_is_seen_by_peers(view, replica->node);
 }
 
 /* Return the leader of @partition in the earlier snapshot, or NULL. */
@@ -73,13 +73,13 @@ static const struct view_replica *leader_before(const struct diagnosis *diagnosi
     return before ? view_leader(before) : NULL;
 }
 
-bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica)
+bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
-    return replica->has_answer && (!leader || replica->end >= leader->end);
+    return replica->has_response && (!leader || replica->end >= leader->end);
 }
 
-uint32_t partition_election(const struct view_partition *partition)
+uint32_t partition_election_quorum(const struct view_partition *partition)
 {
     const struct wire_settings *settings = &partition->topic->settings;
     const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
@@ -90,12 +90,12 @@ uint32_t partition_election(const struct view_partition *partition)
                                                       : settings->replication_factor / 2 + 1;
 }
 
-enum parting parting_of(const struct diagnosis *diagnosis,
-                        const struct view_partition *partition,
-                        struct node_id gone)
+enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
+                                const struct view_partition *partition,
+                                struct node_id gone)
 {
     uint32_t serving = 0;
-    uint32_t level = 0;
+    uint32_t in_sync = 0;
     bool is_changing = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
@@ -103,18 +103,18 @@ enum parting parting_of(const struct diagnosis *diagnosis,
                       replica_serves(diagnosis->now, replica);
         is_changing |= serves && replica->is_changing;
         serving += serves;
-        level += serves && !replica->is_suspect && replica_is_level(diagnosis, replica);
+        in_sync += serves && !replica->is_recovering && replica_is_in_sync(diagnosis, replica);
     }
-    if (serving < partition_election(partition)) {
-        return PARTING_LEADER;
+    if (serving < partition_election_quorum(partition)) {
+        return IMPACT_NO_LEADER;
     }
     if (serving < partition->topic->settings.write_quorum) {
-        return PARTING_APPENDS;
+        return IMPACT_NO_APPENDS;
     }
-    if (level < partition->topic->settings.write_quorum) {
-        return PARTING_CATCH_UP;
+    if (in_sync < partition->topic->settings.write_quorum) {
+        return IMPACT_CATCH_UP;
     }
-    return is_changing ? PARTING_CHANGE : PARTING_SAFE;
+    return is_changing ? IMPACT_RECONFIGURING : IMPACT_NONE;
 }
 
 /* -- Message formatting -- */
@@ -122,10 +122,10 @@ enum parting parting_of(const struct diagnosis *diagnosis,
 struct finding *finding_add(struct findings *findings, const char *kind)
 {
     ASSERT(findings->count <= FINDINGS_MAX);
-    bool has_room = findings->count < FINDINGS_MAX;
-    struct finding *finding = &findings->rows[has_room ? findings->count : FINDINGS_MAX - 1];
-    findings->count += has_room;
-    findings->left_out += !has_room;
+    bool has_space = findings->count < FINDINGS_MAX;
+    struct finding *finding = &findings->rows[has_space ? findings->count : FINDINGS_MAX - 1];
+    findings->count += has_space;
+    findings->omitted += !has_space;
     *finding = (struct finding){.kind = kind};
     return finding;
 }
@@ -141,7 +141,7 @@ struct group {
 
 /* Return whether @replica is missing or has lost its vote (a replaced disk), with no leader to
  * restore it. Always false during a reassignment, when the outgoing replicas hold the votes. */
-static bool is_emptied(const struct view_replica *replica)
+static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
     bool has_begun = false; /* If false, a missing replica is still being created. */
@@ -149,25 +149,25 @@ static bool is_emptied(const struct view_replica *replica)
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         has_begun |= partition->replicas[index].end > 0;
     }
-    bool is_missing = has_begun && replica->is_up && !replica->has_answer;
+    bool is_missing = has_begun && replica->is_up && !replica->has_response;
     return (replica->is_joining || is_missing) && partition->leader.value == 0 &&
            partition->row->leaving_count == 0;
 }
 
-static bool is_there(const struct view *view, const struct view_replica *replica)
+static bool is_available(const struct view *view, const struct view_replica *replica)
 {
-    return replica_serves(view, replica) && !is_emptied(replica);
+    return replica_serves(view, replica) && !has_lost_replica(replica);
 }
 
 /* Return a bitmask of the nodes whose replica of @partition is unavailable. */
-static uint32_t silent_of(const struct view *view, const struct view_partition *partition)
+static uint32_t unavailable_nodes(const struct view *view, const struct view_partition *partition)
 {
     uint32_t silent = 0;
     ASSERT(partition->row->replica_count <= WIRE_REPLICAS_MAX);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         const struct view_node *node = view_node(view, replica->node);
-        if (node && !is_there(view, replica)) {
+        if (node && !is_available(view, replica)) {
             silent |= 1U << ((uint32_t)(node - view->nodes) % 32);
         }
     }
@@ -187,7 +187,7 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
         return TROUBLE_LEADER;
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_there(view, &partition->replicas[index]);
+        serving += is_available(view, &partition->replicas[index]);
     }
     ASSERT(serving <= partition->row->replica_count);
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
@@ -195,14 +195,14 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
 
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
  * one; 0 if there is none. */
-static int32_t awaited_of(const struct view *view, const struct view_partition *partition)
+static int32_t awaited_node(const struct view *view, const struct view_partition *partition)
 {
     int32_t node = 0;
-    for (uint32_t index = 0; index < partition->copy_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         struct node_id awaited = partition->replicas[index].awaited;
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
-        if (its && its->has_answer && !its->is_joining && is_there(view, its)) {
+        if (its && its->has_response && !its->is_joining && is_available(view, its)) {
             /* That node may itself be waiting for another. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
@@ -212,15 +212,15 @@ static int32_t awaited_of(const struct view *view, const struct view_partition *
     return node;
 }
 
-static bool is_alike(const struct view *view,
-                     const struct view_partition *one,
-                     const struct view_partition *other)
+static bool has_same_problem(const struct view *view,
+                             const struct view_partition *one,
+                             const struct view_partition *other)
 {
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
-           silent_of(view, one) == silent_of(view, other) &&
-           awaited_of(view, one) == awaited_of(view, other) &&
-           partition_election(one) == partition_election(other) &&
+           unavailable_nodes(view, one) == unavailable_nodes(view, other) &&
+           awaited_node(view, one) == awaited_node(view, other) &&
+           partition_election_quorum(one) == partition_election_quorum(other) &&
            one->row->replica_count == other->row->replica_count &&
            one->topic->settings.write_quorum == other->topic->settings.write_quorum;
 }
@@ -235,7 +235,7 @@ static void group_add(struct group *group, const struct view_partition *partitio
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        bool is_longer = replica->has_answer && replica->since_ms > group->since_ms;
+        bool is_longer = replica->has_response && replica->since_ms > group->since_ms;
         group->since_ms = is_longer ? replica->since_ms : group->since_ms;
         group->failed_elections = replica->failed_elections > group->failed_elections
                                       ? replica->failed_elections
@@ -254,29 +254,29 @@ static void put_group(const struct group *group, struct text *text)
 }
 
 /* Return whether @node hosts a replica of @partition whose availability equals @serves. */
-static bool is_home(const struct view *view,
-                    const struct view_partition *partition,
-                    const struct view_node *node,
-                    bool serves)
+static bool hosts_replica(const struct view *view,
+                          const struct view_partition *partition,
+                          const struct view_node *node,
+                          bool serves)
 {
     const struct view_replica *replica = view_replica(partition, node->row->node);
-    return replica && is_there(view, replica) == serves;
+    return replica && is_available(view, replica) == serves;
 }
 
 /* Append the nodes whose replica's availability equals @serves: "node 2", "nodes 2 and 3". */
-static void put_homes(const struct view *view,
+static void put_nodes(const struct view *view,
                       const struct view_partition *partition,
                       bool serves,
                       struct text *text)
 {
     uint32_t count = 0;
     uint32_t put = 0;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
-        count += is_home(view, partition, &view->nodes[index], serves);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        count += hosts_replica(view, partition, &view->nodes[index], serves);
     }
     text_put(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
-        if (is_home(view, partition, &view->nodes[index], serves)) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        if (hosts_replica(view, partition, &view->nodes[index], serves)) {
             const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
             text_format(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
             put++;
@@ -286,32 +286,32 @@ static void put_homes(const struct view *view,
 }
 
 /* Append advice for bringing back @missing replicas of @partition. */
-static void put_revive(const struct view *view,
-                       const struct view_partition *partition,
-                       uint32_t missing,
-                       struct text *text)
+static void put_recovery_advice(const struct view *view,
+                                const struct view_partition *partition,
+                                uint32_t missing,
+                                struct text *text)
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        silent += !is_there(view, &partition->replicas[index]);
+        silent += !is_available(view, &partition->replicas[index]);
     }
     ASSERT(missing <= silent);
     text_put(text, "Bring ");
     if (missing < silent) {
         text_format(text, "%s of ", missing == 1 ? "one" : show_count(missing).text);
     }
-    put_homes(view, partition, false, text);
+    put_nodes(view, partition, false, text);
     text_put(text, " back with the original disk. The acknowledged records are on it, and recovery "
                    "is automatic.");
 }
 
 /* Append the nodes that are up but have lost their replica. Return whether there are any. */
-static bool put_emptied(const struct view_partition *partition, struct text *text)
+static bool put_lost_replicas(const struct view_partition *partition, struct text *text)
 {
     bool has_any = false;
     ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        if (is_emptied(&partition->replicas[index])) {
+        if (has_lost_replica(&partition->replicas[index])) {
             text_format(text, " Node %" PRId32 " is up but has lost its replica.",
                         partition->replicas[index].node.value);
             has_any = true;
@@ -322,19 +322,19 @@ static bool put_emptied(const struct view_partition *partition, struct text *tex
 
 /* -- Findings -- */
 
-static void tell_leaderless(const struct view *view,
-                            const struct group *group,
-                            struct findings *findings)
+static void report_leaderless(const struct view *view,
+                              const struct group *group,
+                              struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_leader");
     struct text what = text_of(finding->what, sizeof finding->what);
     struct text why = text_of(finding->why, sizeof finding->why);
     struct text next = text_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
-    uint32_t needed = partition_election(partition);
+    uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_there(view, &partition->replicas[index]);
+        serving += is_available(view, &partition->replicas[index]);
     }
     ASSERT(serving <= partition->row->replica_count);
     put_group(group, &what);
@@ -344,13 +344,13 @@ static void tell_leaderless(const struct view *view,
     }
     text_put(&what, partition == view->meta ? ": topics cannot be created or changed."
                                             : ": reads and writes fail.");
-    int32_t awaited = awaited_of(view, partition);
+    int32_t awaited = awaited_node(view, partition);
     if (serving >= needed && awaited > 0) {
         text_format(&why,
                     "Replicas crashed after acknowledging unsynced writes; those records may now "
                     "exist only on node %" PRId32 ".",
                     awaited);
-        (void)put_emptied(partition, &why);
+        (void)put_lost_replicas(partition, &why);
         text_format(&next,
                     "Bring node %" PRId32
                     " back with the original disk; recovery is automatic. If that disk is "
@@ -362,10 +362,10 @@ static void tell_leaderless(const struct view *view,
                 plural(partition->row->replica_count, "replica").text);
     if (serving < needed) {
         text_put(&why, serving > 0 ? "only " : "");
-        put_homes(view, partition, true, &why);
+        put_nodes(view, partition, true, &why);
         text_put(&why, serving > 1 ? " are available." : " is available.");
-        put_revive(view, partition, needed - serving, &next);
-        if (put_emptied(partition, &why)) {
+        put_recovery_advice(view, partition, needed - serving, &next);
+        if (put_lost_replicas(partition, &why)) {
             text_put(&next, " If the old disks are permanently lost, run pyralog cluster elect.");
         }
         return;
@@ -379,9 +379,9 @@ static void tell_leaderless(const struct view *view,
                     "the nodes, and their logs.");
 }
 
-static void tell_short(const struct view *view,
-                       const struct group *group,
-                       struct findings *findings)
+static void report_under_quorum(const struct view *view,
+                                const struct group *group,
+                                struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_appends");
     struct text what = text_of(finding->what, sizeof finding->what);
@@ -391,46 +391,49 @@ static void tell_short(const struct view *view,
     uint32_t wanted = partition->topic->settings.write_quorum;
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_there(view, &partition->replicas[index]);
+        serving += is_available(view, &partition->replicas[index]);
     }
     ASSERT(serving < wanted);
     put_group(group, &what);
     text_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
     text_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
-    put_homes(view, partition, true, &why);
+    put_nodes(view, partition, true, &why);
     text_put(&why, serving == 1 ? " is available." : " are available.");
-    put_revive(view, partition, wanted - serving, &next);
+    put_recovery_advice(view, partition, wanted - serving, &next);
 }
 
 /* Report all partitions that have the same problem as the one at @index. */
-static void tell_alike(const struct diagnosis *diagnosis, uint32_t index, struct findings *findings)
+static void report_group(const struct diagnosis *diagnosis,
+                         uint32_t index,
+                         struct findings *findings)
 {
     const struct view *view = diagnosis->now;
     const struct view_partition *one = &view->partitions[index];
     struct group group = {.first = one};
     ASSERT(trouble_of(view, one) != TROUBLE_NONE);
     for (uint32_t other = diagnosis->first; other < index; other++) {
-        if (is_alike(view, one, &view->partitions[other])) {
+        if (has_same_problem(view, one, &view->partitions[other])) {
             return; /* Already reported with that partition. */
         }
     }
     for (; index < diagnosis->first + diagnosis->count; index++) {
-        if (is_alike(view, one, &view->partitions[index])) {
+        if (has_same_problem(view, one, &view->partitions[index])) {
             group_add(&group, &view->partitions[index]);
         }
     }
     if (trouble_of(view, one) == TROUBLE_LEADER) {
-        tell_leaderless(view, &group, findings);
+        report_leaderless(view, &group, findings);
     } else {
-        tell_short(view, &group, findings);
+        report_under_quorum(view, &group, findings);
     }
 }
 
-static void tell_stopped(const struct view_partition *partition, struct findings *findings)
+static void report_failed_replicas(const struct view_partition *partition,
+                                   struct findings *findings)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (!replica->has_answer || replica->role != VIEW_ROLE_STOPPED) {
+        if (!replica->has_response || replica->role != VIEW_ROLE_STOPPED) {
             continue;
         }
         struct finding *finding = finding_add(findings, "replica_failed");
@@ -449,9 +452,9 @@ static void tell_stopped(const struct view_partition *partition, struct findings
 
 /* Report @partition if its high watermark has not advanced since the earlier snapshot despite
  * pending records. */
-static void tell_stuck(const struct diagnosis *diagnosis,
-                       const struct view_partition *partition,
-                       struct findings *findings)
+static void report_stalled_appends(const struct diagnosis *diagnosis,
+                                   const struct view_partition *partition,
+                                   struct findings *findings)
 {
     const struct view_replica *leader = view_leader(partition);
     const struct view_replica *before = leader_before(diagnosis, partition);
@@ -483,9 +486,9 @@ void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings)
     diagnose_nodes(diagnosis, ret_findings);
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE) {
-            tell_alike(diagnosis, index, ret_findings);
+            report_group(diagnosis, index, ret_findings);
         }
-        tell_stopped(&view->partitions[index], ret_findings);
-        tell_stuck(diagnosis, &view->partitions[index], ret_findings);
+        report_failed_replicas(&view->partitions[index], ret_findings);
+        report_stalled_appends(diagnosis, &view->partitions[index], ret_findings);
     }
 }

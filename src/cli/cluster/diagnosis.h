@@ -27,7 +27,7 @@ struct finding {
 struct findings {
     struct finding rows[FINDINGS_MAX];
     uint32_t count;
-    uint32_t left_out; /* Findings that did not fit in @rows. */
+    uint32_t omitted; /* Findings that did not fit in @rows. */
 };
 
 /* Two snapshots of one cluster, and the range of partitions to diagnose. */
@@ -40,12 +40,12 @@ struct diagnosis {
 
 /** Take two snapshots of the cluster a second apart and select all partitions. Fails like
  * view_open. The caller must call diagnosis_close. */
-MUST_CHECK enum pyr_err diagnosis_open(struct reach *reach,
+MUST_CHECK enum pyr_err diagnosis_open(struct cli_session *reach,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
 
 /** Free the views of @diagnosis. */
-void diagnosis_close(struct reach *reach, struct diagnosis *diagnosis);
+void diagnosis_close(struct cli_session *reach, struct diagnosis *diagnosis);
 
 /** Find the problems of the selected partitions and of the nodes that host them. */
 void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
@@ -53,32 +53,32 @@ void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
 /* -- Helpers shared with `pyralog cluster check` -- */
 
 /* The effect on a partition of stopping one node. */
-enum parting {
-    PARTING_SAFE,     /* It stays available. */
-    PARTING_LEADER,   /* It could not elect a leader. */
-    PARTING_APPENDS,  /* It would reject appends. */
-    PARTING_CATCH_UP, /* It would reject appends until another replica catches up. */
+enum stop_impact {
+    IMPACT_NONE,       /* It stays available. */
+    IMPACT_NO_LEADER,  /* It could not elect a leader. */
+    IMPACT_NO_APPENDS, /* It would reject appends. */
+    IMPACT_CATCH_UP,   /* It would reject appends until another replica catches up. */
     /* A membership change is in progress; the old configuration may lose its quorum. */
-    PARTING_CHANGE,
-    PARTING_END,
+    IMPACT_RECONFIGURING,
+    IMPACT_END,
 };
 
 /** Return the effect on @partition of stopping the node @gone. */
-enum parting parting_of(const struct diagnosis *diagnosis,
-                        const struct view_partition *partition,
-                        struct node_id gone);
+enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
+                                const struct view_partition *partition,
+                                struct node_id gone);
 
 /** Return the number of votes needed to elect a leader of @partition. */
-uint32_t partition_election(const struct view_partition *partition);
+uint32_t partition_election_quorum(const struct view_partition *partition);
 
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
 /** Return whether @replica has reached its leader's log end offset from the earlier snapshot. */
-bool replica_is_level(const struct diagnosis *diagnosis, const struct view_replica *replica);
+bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
 /** Return whether any other node receives heartbeats from @node. */
-bool node_is_heard(const struct view *view, struct node_id node);
+bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
 /* -- For diagnosis_nodes.c -- */
 

@@ -13,7 +13,7 @@
 /* Thresholds for reporting a problem. */
 #define HANG_MS       UINT64_C(1000)     /* Duration of one WAL write. */
 #define FLUSH_NS      UINT64_C(50000000) /* Median fsync latency. */
-#define ROUND_NS      UINT64_C(50000000) /* Heartbeat round-trip time. */
+#define ROUND_TRIP_NS UINT64_C(50000000) /* Heartbeat round-trip time. */
 #define FLUSHES_MIN   20                 /* Minimum sample count for FLUSH_NS. */
 #define CACHE_PERCENT 90
 #define CLOCK_MS      UINT64_C(60000) /* Skew from the median clock. */
@@ -32,7 +32,7 @@ static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)
 static uint64_t silent_ms(const struct view *view, struct node_id node)
 {
     uint64_t least_ms = 0;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         for (uint32_t number = 0; other->is_up && number < other->peer_count; number++) {
             const struct view_peer *peer = &other->peers[number];
@@ -46,15 +46,15 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
 
 /* -- Unresponsive nodes -- */
 
-static void tell_silent(const struct view *view,
-                        const struct view_node *node,
-                        struct findings *findings)
+static void report_node_down(const struct view *view,
+                             const struct view_node *node,
+                             struct findings *findings)
 {
-    struct finding *finding = finding_add(findings, "node_silent");
+    struct finding *finding = finding_add(findings, "node_down");
     struct text what = text_of(finding->what, sizeof finding->what);
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = strstr(node->trouble, "refused") != NULL;
-    bool is_heard = !is_refused && node_is_heard(view, node->row->node);
+    bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
     ASSERT(!node->is_up);
     text_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
                 (int)node->row->address.count, (const char *)node->row->address.data);
@@ -79,16 +79,16 @@ static void tell_silent(const struct view *view,
     (void)snprintf(finding->next, sizeof finding->next, "%s", next);
 }
 
-static void tell_shards(const struct view_node *node, struct findings *findings)
+static void report_unresponsive_shards(const struct view_node *node, struct findings *findings)
 {
     ASSERT(node->is_up);
-    if (node->shards_silent == 0) {
+    if (node->shards_unresponsive == 0) {
         return;
     }
-    struct finding *finding = finding_add(findings, "shard_silent");
+    struct finding *finding = finding_add(findings, "shard_unresponsive");
     (void)snprintf(finding->what, sizeof finding->what,
                    "Node %" PRId32 " responds, but %" PRIu32 " of its %" PRIu32 " shards do not.",
-                   node->row->node.value, node->shards_silent, node->shards);
+                   node->row->node.value, node->shards_unresponsive, node->shards);
     (void)snprintf(finding->why, sizeof finding->why,
                    "Each shard has its own thread and WAL. These shards are hung or overloaded.");
     (void)snprintf(finding->next, sizeof finding->next,
@@ -107,25 +107,25 @@ static const struct view_peer *peer_of(const struct view_node *from, const struc
 }
 
 /* Report running nodes that @node cannot reach, once per pair. Return whether there are any. */
-static bool tell_deaf(const struct view *view,
-                      const struct view_node *node,
-                      struct findings *findings)
+static bool report_unreachable_peers(const struct view *view,
+                                     const struct view_node *node,
+                                     struct findings *findings)
 {
-    bool is_deaf = false;
+    bool has_unreachable_peer = false;
     ASSERT(node->is_up);
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         const struct view_peer *there = peer_of(node, other);
         const struct view_peer *back = peer_of(other, node);
         if (!other->is_up || !there || there->is_live) {
             continue;
         }
-        is_deaf = true;
+        has_unreachable_peer = true;
         bool is_mutual = back && !back->is_live;
         if (is_mutual && other < node) {
             continue; /* Already reported for the other node. */
         }
-        struct finding *finding = finding_add(findings, "node_unheard");
+        struct finding *finding = finding_add(findings, "peer_unreachable");
         (void)snprintf(finding->what, sizeof finding->what,
                        is_mutual ? "Nodes %" PRId32 " and %" PRId32
                                    " cannot reach each other, although both respond to this client."
@@ -139,26 +139,26 @@ static bool tell_deaf(const struct view *view,
                        "Check the network and firewall between them for the port in "
                        "network.peer_address. The replicas will catch up automatically.");
     }
-    return is_deaf;
+    return has_unreachable_peer;
 }
 
 /* -- Slowness -- */
 
 /* Report peers with a high round-trip time from @node, once per pair. */
-static void tell_slow_ways(const struct view *view,
-                           const struct view_node *node,
-                           struct findings *findings)
+static void report_slow_links(const struct view *view,
+                              const struct view_node *node,
+                              struct findings *findings)
 {
     ASSERT(node->is_up);
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         const struct view_peer *there = peer_of(node, other);
         const struct view_peer *back = peer_of(other, node);
-        bool is_told = other < node && back && back->round_trip_ns >= ROUND_NS;
-        if (!there || !there->is_live || there->round_trip_ns < ROUND_NS || is_told) {
+        bool is_reported = other < node && back && back->round_trip_ns >= ROUND_TRIP_NS;
+        if (!there || !there->is_live || there->round_trip_ns < ROUND_TRIP_NS || is_reported) {
             continue;
         }
-        struct finding *finding = finding_add(findings, "way_slow");
+        struct finding *finding = finding_add(findings, "link_slow");
         (void)snprintf(finding->what, sizeof finding->what,
                        "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
                        node->row->node.value, other->row->node.value,
@@ -172,20 +172,20 @@ static void tell_slow_ways(const struct view *view,
 }
 
 /* Report a full, hung or slow disk. */
-static void tell_disk(const struct diagnosis *diagnosis,
-                      const struct view_node *node,
-                      struct findings *findings)
+static void report_disk(const struct diagnosis *diagnosis,
+                        const struct view_node *node,
+                        struct findings *findings)
 {
-    const struct view_node *before = node_again(diagnosis->before, node);
+    const struct view_node *before = view_same_node(diagnosis->before, node);
     struct finding *finding = NULL;
-    uint64_t half_ns = 0;
-    uint64_t most_ns = 0;
+    uint64_t p50_ns = 0;
+    uint64_t p99_ns = 0;
     uint64_t flushes = 0;
     int32_t id = node->row->node.value;
     ASSERT(node->is_up);
     if (before) {
-        flushes = times_between(&before->work.flush_ns, &node->work.flush_ns, 50, &half_ns);
-        (void)times_between(&before->work.flush_ns, &node->work.flush_ns, 99, &most_ns);
+        flushes = histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &p50_ns);
+        (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 99, &p99_ns);
     }
     if (node->full_ms > 0) {
         finding = finding_add(findings, "disk_full");
@@ -210,11 +210,11 @@ static void tell_disk(const struct diagnosis *diagnosis,
         (void)snprintf(finding->next, sizeof finding->next,
                        "Check the disk with dmesg and iostat -x 1. If it does not recover, stop "
                        "the node; the others will continue.");
-    } else if (flushes >= FLUSHES_MIN && half_ns >= FLUSH_NS) {
+    } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
         finding = finding_add(findings, "disk_slow");
         (void)snprintf(finding->what, sizeof finding->what,
                        "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
-                       show_duration(half_ns).text, show_duration(most_ns).text);
+                       show_duration(p50_ns).text, show_duration(p99_ns).text);
         (void)snprintf(finding->why, sizeof finding->why, "This latency is added to every append.");
         (void)snprintf(finding->next, sizeof finding->next,
                        "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
@@ -223,7 +223,7 @@ static void tell_disk(const struct diagnosis *diagnosis,
     }
 }
 
-static void tell_cache(const struct view_node *node, struct findings *findings)
+static void report_full_cache(const struct view_node *node, struct findings *findings)
 {
     ASSERT(node->is_up);
     if (node->cache_bytes_max == 0 ||
@@ -248,7 +248,7 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
 {
     uint32_t count = 0;
     *ret_earlier = 0;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         bool has_clock = node->is_up && node->wall_ms > 0;
         count += has_clock;
@@ -259,32 +259,32 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
 
 /* Return the median of the nodes' clocks (the lower one for an even count), or 0 if none was
  * reported. */
-static uint64_t usual_clock_ms(const struct view *view)
+static uint64_t median_clock_ms(const struct view *view)
 {
-    uint64_t usual_ms = 0;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    uint64_t median_ms = 0;
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         uint32_t earlier = 0;
-        if (node->is_up && node->wall_ms > usual_ms &&
+        if (node->is_up && node->wall_ms > median_ms &&
             count_clocks(view, node->wall_ms, &earlier) > 2 * earlier) {
-            usual_ms = node->wall_ms;
+            median_ms = node->wall_ms;
         }
     }
-    return usual_ms;
+    return median_ms;
 }
 
-static void tell_clock(const struct view *view,
-                       const struct view_node *node,
-                       struct findings *findings)
+static void report_clock_skew(const struct view *view,
+                              const struct view_node *node,
+                              struct findings *findings)
 {
-    uint64_t usual_ms = usual_clock_ms(view);
-    bool is_ahead = node->wall_ms > usual_ms;
-    uint64_t off_ms = is_ahead ? node->wall_ms - usual_ms : usual_ms - node->wall_ms;
+    uint64_t median_ms = median_clock_ms(view);
+    bool is_ahead = node->wall_ms > median_ms;
+    uint64_t off_ms = is_ahead ? node->wall_ms - median_ms : median_ms - node->wall_ms;
     ASSERT(node->is_up);
     if (node->wall_ms == 0 || off_ms < CLOCK_MS) {
         return;
     }
-    struct finding *finding = finding_add(findings, "clock_off");
+    struct finding *finding = finding_add(findings, "clock_skew");
     (void)snprintf(finding->what, sizeof finding->what,
                    "The clock of node %" PRId32 " is %s %s the other nodes.", node->row->node.value,
                    show_span(off_ms).text, is_ahead ? "ahead of" : "behind");
@@ -298,7 +298,7 @@ static void tell_clock(const struct view *view,
 /* -- Lag -- */
 
 /* A node's total lag over the selected partitions. */
-struct arrears {
+struct total_lag {
     uint64_t records; /* In the current snapshot. */
     uint64_t before;  /* In the earlier snapshot. */
     uint32_t partitions;
@@ -306,56 +306,57 @@ struct arrears {
     uint64_t worst_records;
 };
 
-static void arrears_add(const struct diagnosis *diagnosis,
-                        const struct view_replica *replica,
-                        struct arrears *arrears)
+static void add_lag(const struct diagnosis *diagnosis,
+                    const struct view_replica *replica,
+                    struct total_lag *total_lag)
 {
     const struct view_partition *partition = replica->partition;
     const struct view_partition *then = view_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
-    if (lag <= 0 || replica_is_level(diagnosis, replica)) {
+    if (lag <= 0 || replica_is_in_sync(diagnosis, replica)) {
         return;
     }
-    arrears->records += (uint64_t)lag;
-    arrears->partitions++;
-    if ((uint64_t)lag > arrears->worst_records) {
-        arrears->worst = partition;
-        arrears->worst_records = (uint64_t)lag;
+    total_lag->records += (uint64_t)lag;
+    total_lag->partitions++;
+    if ((uint64_t)lag > total_lag->worst_records) {
+        total_lag->worst = partition;
+        total_lag->worst_records = (uint64_t)lag;
     }
     const struct view_replica *replica_then = then ? view_replica(then, replica->node) : NULL;
     int64_t lag_then = replica_then ? view_lag(then, replica_then) : 0;
-    arrears->before += lag_then > 0 ? (uint64_t)lag_then : 0;
+    total_lag->before += lag_then > 0 ? (uint64_t)lag_then : 0;
 }
 
-static void tell_lag(const struct diagnosis *diagnosis,
-                     const struct view_node *node,
-                     struct findings *findings)
+static void report_lag(const struct diagnosis *diagnosis,
+                       const struct view_node *node,
+                       struct findings *findings)
 {
-    struct arrears arrears = {.records = 0};
+    struct total_lag total_lag = {.records = 0};
     uint64_t span_ms = (diagnosis->now->time_ns - diagnosis->before->time_ns) / 1000000 + 1;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
         const struct view_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
         if (replica) {
-            arrears_add(diagnosis, replica, &arrears);
+            add_lag(diagnosis, replica, &total_lag);
         }
     }
-    if (arrears.records == 0) {
+    if (total_lag.records == 0) {
         return;
     }
-    struct finding *finding = finding_add(findings, "copy_behind");
+    struct finding *finding = finding_add(findings, "replica_lagging");
     (void)snprintf(finding->what, sizeof finding->what,
                    "Node %" PRId32 " lags by %s in %s, most in %s.", node->row->node.value,
-                   plural(arrears.records, "record").text,
-                   plural(arrears.partitions, "partition").text, arrears.worst->name);
-    uint64_t nearer = arrears.before > arrears.records ? arrears.before - arrears.records : 0;
+                   plural(total_lag.records, "record").text,
+                   plural(total_lag.partitions, "partition").text, total_lag.worst->name);
+    uint64_t nearer =
+        total_lag.before > total_lag.records ? total_lag.before - total_lag.records : 0;
     if (nearer > 0) {
         (void)snprintf(finding->why, sizeof finding->why, "It is catching up at %s per second.",
                        plural(nearer * 1000 / span_ms, "record").text);
         (void)snprintf(finding->next, sizeof finding->next,
                        "Wait about %s before stopping another node.",
-                       show_span(arrears.records * span_ms / nearer).text);
+                       show_span(total_lag.records * span_ms / nearer).text);
         return;
     }
     (void)snprintf(finding->why, sizeof finding->why, "It is not catching up.");
@@ -372,8 +373,8 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
 {
     const struct view_partition *then = view_partition(diagnosis->before, replica->partition->name);
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
-    return !replica->has_answer && !replica->partition->row->is_moving && before && before->is_up &&
-           !before->has_answer;
+    return !replica->has_response && !replica->partition->row->is_moving && before &&
+           before->is_up && !before->has_response;
 }
 
 static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_replica *replica)
@@ -383,7 +384,7 @@ static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_
 }
 
 /* A problem that replicas can have, and the text of its finding. */
-struct ailment {
+struct problem {
     const char *kind;
     bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
     const char *before; /* Text before the partition names. */
@@ -391,21 +392,21 @@ struct ailment {
     const char *why;
 };
 
-/* Add a finding, without a suggested action, if replicas on @node have @ailment. Return it, or
+/* Add a finding, without a suggested action, if replicas on @node have @problem. Return it, or
  * NULL. */
-static struct finding *tell_copies(const struct diagnosis *diagnosis,
-                                   const struct view_node *node,
-                                   const struct ailment *ailment,
-                                   struct findings *findings)
+static struct finding *report_replicas(const struct diagnosis *diagnosis,
+                                       const struct view_node *node,
+                                       const struct problem *problem,
+                                       struct findings *findings)
 {
     const struct view_partition *first = NULL;
     uint32_t count = 0;
     ASSERT(node->is_up);
-    for (uint32_t index = 0; index < diagnosis->count && node->shards_silent == 0; index++) {
+    for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
         const struct view_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
-        if (replica && ailment->has_it(diagnosis, replica)) {
+        if (replica && problem->has_it(diagnosis, replica)) {
             first = first ? first : partition;
             count++;
         }
@@ -413,43 +414,43 @@ static struct finding *tell_copies(const struct diagnosis *diagnosis,
     if (!first) {
         return NULL;
     }
-    struct finding *finding = finding_add(findings, ailment->kind);
+    struct finding *finding = finding_add(findings, problem->kind);
     struct text what = text_of(finding->what, sizeof finding->what);
-    text_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, ailment->before,
+    text_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, problem->before,
                 first->name);
     if (count > 1) {
         text_format(&what, " and of %s", plural(count - 1, "other partition").text);
     }
-    text_put(&what, ailment->behind);
-    (void)snprintf(finding->why, sizeof finding->why, "%s", ailment->why);
+    text_put(&what, problem->behind);
+    (void)snprintf(finding->why, sizeof finding->why, "%s", problem->why);
     return finding;
 }
 
-static void tell_ailments(const struct diagnosis *diagnosis,
-                          const struct view_node *node,
-                          struct findings *findings)
+static void report_replica_problems(const struct diagnosis *diagnosis,
+                                    const struct view_node *node,
+                                    struct findings *findings)
 {
-    static const struct ailment missing = {.kind = "copy_missing",
+    static const struct problem missing = {.kind = "replica_missing",
                                            .has_it = is_missing,
                                            .before = "is missing its replica of",
                                            .behind = ".",
                                            .why = "The replica is still being created, or creation "
                                                   "failed (see replica_failed in the node's log)."};
-    static const struct ailment unconfirmed = {
-        .kind = "copy_unconfirmed",
+    static const struct problem unconfirmed = {
+        .kind = "replica_unconfirmed",
         .has_it = is_unconfirmed,
         .before = "is not serving the only replica of",
         .behind = ".",
         .why = "Since startup, the cluster metadata has not confirmed that the replica still "
                "belongs to this node; its data directory could be stale."};
-    struct finding *finding = tell_copies(diagnosis, node, &missing, findings);
+    struct finding *finding = report_replicas(diagnosis, node, &missing, findings);
     if (finding) {
         (void)snprintf(finding->next, sizeof finding->next,
                        "Retry in a few seconds, and do not stop another node meanwhile. If the "
                        "problem persists, check the log of node %" PRId32 ".",
                        node->row->node.value);
     }
-    finding = tell_copies(diagnosis, node, &unconfirmed, findings);
+    finding = report_replicas(diagnosis, node, &unconfirmed, findings);
     if (finding) {
         (void)snprintf(finding->next, sizeof finding->next,
                        "Check that a majority of nodes is running and reachable from it. If so, "
@@ -462,25 +463,25 @@ static void tell_ailments(const struct diagnosis *diagnosis,
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         if (!node_matters(diagnosis, node->row->node)) {
             continue;
         }
         if (!node->is_up) {
-            tell_silent(view, node, findings);
+            report_node_down(view, node, findings);
             continue;
         }
-        tell_shards(node, findings);
-        tell_ailments(diagnosis, node, findings);
-        bool is_deaf = tell_deaf(view, node, findings);
-        tell_disk(diagnosis, node, findings);
-        tell_cache(node, findings);
-        tell_clock(view, node, findings);
-        tell_slow_ways(view, node, findings);
-        if (!is_deaf && node->full_ms == 0 &&
+        report_unresponsive_shards(node, findings);
+        report_replica_problems(diagnosis, node, findings);
+        bool has_unreachable_peer = report_unreachable_peers(view, node, findings);
+        report_disk(diagnosis, node, findings);
+        report_full_cache(node, findings);
+        report_clock_skew(view, node, findings);
+        report_slow_links(view, node, findings);
+        if (!has_unreachable_peer && node->full_ms == 0 &&
             node->flushing_ms < HANG_MS) { /* Otherwise the cause of the lag is already reported. */
-            tell_lag(diagnosis, node, findings);
+            report_lag(diagnosis, node, findings);
         }
     }
 }

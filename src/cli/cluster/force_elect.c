@@ -19,7 +19,7 @@
 #include "partition/datadir/datadir.h"
 
 struct elect_options {
-    struct reach_options reach;
+    struct connect_options reach;
     const char *without;
     bool accepts_loss;
     struct wire_replica_node nodes[WIRE_REPLICAS_MAX];
@@ -35,10 +35,10 @@ static const char warning[] =
     "If at all possible, bring back one of the nodes instead: then nothing is lost.\n"
     "Nothing was done. To proceed, add --accept-loss.\n";
 
-static const char meta_is_left[] =
+static const char metadata_leaderless_hint[] =
     "The metadata log has no leader, so no replicas can be replaced yet:\n"
     "run this command again without a topic.\n";
-static const char meta_is_late[] =
+static const char recent_topics_hint[] =
     "Recently created topics become visible only after the metadata log has a leader:\n"
     "run pyralog why then, and repeat this command if a partition still has no leader.\n";
 
@@ -67,22 +67,24 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
 }
 
 /* Send the request to the replica of @partition on @node. Return whether it accepted. */
-static bool replica_ask(struct reach *reach,
-                        const struct elect_options *options,
-                        const struct view_partition *partition,
-                        struct node_id node)
+static bool send_force_request(struct cli_session *reach,
+                               const struct elect_options *options,
+                               const struct view_partition *partition,
+                               struct node_id node)
 {
     struct client_call call = {.target = CLIENT_NODE, .node = node};
-    struct wire_message message = {.kind = WIRE_VOTERS_BURY,
-                                   .shard = folder_shard_key(partition->name)};
+    struct wire_message message = {.kind = WIRE_FORCE_RECONFIGURE,
+                                   .shard = dir_shard_key(partition->name)};
     struct pyr_error error = {0};
-    message.as.voters_bury = (struct wire_voters_bury){.log = partition->row->log,
-                                                       .nodes = options->nodes,
-                                                       .node_count = options->node_count};
-    bool is_done = client_ask(reach->client, &call, &message, NULL, &error) == PYR_OK;
-    struct bytes told = is_done ? call.answer.as.log_answer.message : bytes_of_text(error.message);
+    message.as.force_reconfigure =
+        (struct wire_force_reconfigure){.log = partition->row->log,
+                                        .nodes = options->nodes,
+                                        .node_count = options->node_count};
+    bool is_done = client_call_sync(reach->client, &call, &message, NULL, &error) == PYR_OK;
+    struct bytes reason =
+        is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
     char text[sizeof error.message];
-    (void)snprintf(text, sizeof text, "%.*s", (int)told.count, (const char *)told.data);
+    (void)snprintf(text, sizeof text, "%.*s", (int)reason.count, (const char *)reason.data);
     if (options->reach.is_json) {
         (void)printf("{");
         json_field(false, "log", partition->name);
@@ -113,9 +115,10 @@ static bool is_heard_by_all(const struct elect_options *options,
                             struct node_id node)
 {
     bool is_heard = true;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
-        is_heard &= !other->is_up || is_named(options, other->row->node) || node_hears(other, node);
+        is_heard &=
+            !other->is_up || is_named(options, other->row->node) || node_sees_peer(other, node);
     }
     return is_heard;
 }
@@ -124,15 +127,15 @@ static bool is_heard_by_all(const struct elect_options *options,
  * it would accept the request, allowing two leaders. During a membership change that replica may be
  * the replacement of the lost one, which is safe if all recipients can reach it and distinguish the
  * two. */
-static enum pyr_err order_check(const struct elect_options *options,
-                                const struct view *view,
-                                const struct view_partition *partition,
-                                struct pyr_error *reterr)
+static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
+                                         const struct view *view,
+                                         const struct view_partition *partition,
+                                         struct pyr_error *reterr)
 {
-    for (uint32_t index = 0; index < partition->copy_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
-            replica->has_answer && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
+            replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
         /* In a large cluster, learners of the metadata log are not reported as joining. */
         votes = votes && (partition != view->meta || replica->end > 0);
         if (votes && is_named(options, replica->node) &&
@@ -147,22 +150,23 @@ static enum pyr_err order_check(const struct elect_options *options,
 }
 
 /* Send the request to the surviving replicas of @partition. Return whether any accepted. */
-static bool partition_elect(struct reach *reach,
+static bool partition_elect(struct cli_session *reach,
                             const struct elect_options *options,
                             const struct view *view,
                             const struct view_partition *partition)
 {
     bool is_done = false;
-    for (uint32_t index = 0; index < partition->copy_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_node *node = view_node(view, partition->replicas[index].node);
         if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
-            is_done |= replica_ask(reach, options, partition, partition->replicas[index].node);
+            is_done |=
+                send_force_request(reach, options, partition, partition->replicas[index].node);
         }
     }
     return is_done;
 }
 
-static enum pyr_err elect(struct reach *reach,
+static enum pyr_err elect(struct cli_session *reach,
                           const struct elect_options *options,
                           const char *name,
                           bool *ret_is_done,
@@ -180,7 +184,8 @@ static enum pyr_err elect(struct reach *reach,
     }
     for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
         const struct view_partition *partition = &view->partitions[index];
-        err = partition->leader.value == 0 ? order_check(options, view, partition, reterr) : PYR_OK;
+        err = partition->leader.value == 0 ? check_nodes_are_lost(options, view, partition, reterr)
+                                           : PYR_OK;
     }
     uint32_t asked = 0;
     *ret_is_done = true;
@@ -194,7 +199,7 @@ static enum pyr_err elect(struct reach *reach,
         (void)printf("nothing to do: every partition has a leader\n");
     }
     if (err == PYR_OK && view->meta->leader.value == 0 && !options->reach.is_json) {
-        (void)fputs(name ? meta_is_left : meta_is_late, stdout);
+        (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }
     view_close(reach, view);
     return err;
@@ -204,10 +209,10 @@ static int elect_run(const struct args_command *command, int argc, char **argv)
 {
     struct elect_options options = {.without = NULL};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
     bool is_done = false;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0 && !options.without) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "missing --without=NODE,NODE: name the permanently lost nodes");
@@ -221,7 +226,7 @@ static int elect_run(const struct args_command *command, int argc, char **argv)
         status = 1;
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
@@ -229,7 +234,7 @@ static int elect_run(const struct args_command *command, int argc, char **argv)
     ASSERT(found.operand_count <= 1);
     const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
     enum pyr_err err = elect(&reach, &options, name, &is_done, &error);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? !is_done : args_fail(command, &error);
 }
 
@@ -245,8 +250,8 @@ static const struct args_option elect_table[] = {
      .kind = ARGS_FLAG,
      FIELD(accepts_loss),
      .help = "confirm possible data loss; without it, only a warning is printed"},
-    REACH_ROWS(offsetof(struct elect_options, reach),
-               "print one JSON object per replica contacted"),
+    CONNECT_ROWS(offsetof(struct elect_options, reach),
+                 "print one JSON object per replica contacted"),
 };
 
 static const char *const elect_usage[] = {

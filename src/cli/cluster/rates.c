@@ -1,25 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cluster/rates.h"
 
-uint64_t count_between(uint64_t before, uint64_t now)
+uint64_t counter_delta(uint64_t before, uint64_t now)
 {
     return now >= before ? now - before : now;
 }
 
-uint64_t times_between(const struct histogram *before,
-                       const struct histogram *now,
-                       double percent,
-                       uint64_t *ret_ns)
+uint64_t histogram_delta(const struct histogram *before,
+                         const struct histogram *now,
+                         double percent,
+                         uint64_t *ret_ns)
 {
-    bool is_anew = now->count < before->count;
-    uint64_t count = count_between(before->count, now->count);
+    bool has_restarted = now->count < before->count;
+    uint64_t count = counter_delta(before->count, now->count);
     double wanted = (double)count * percent / 100;
     uint64_t seen = 0;
     uint64_t ns = 0;
     size_t cursor = 0;
     struct histogram_bucket bucket;
     while (ret_ns && (double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
-        seen += bucket.count - (is_anew ? 0 : before->buckets[cursor - 1]);
+        seen += bucket.count - (has_restarted ? 0 : before->buckets[cursor - 1]);
         ns = bucket.last;
     }
     if (ret_ns) {
@@ -28,7 +28,7 @@ uint64_t times_between(const struct histogram *before,
     return count;
 }
 
-const struct view_node *node_again(const struct view *view, const struct view_node *node)
+const struct view_node *view_same_node(const struct view *view, const struct view_node *node)
 {
     return view_node(view, node->row->node);
 }

@@ -11,16 +11,16 @@
 #include "cli/cluster/snapshot.h"
 
 /** Return the increase of a counter from @before to @now. */
-uint64_t count_between(uint64_t before, uint64_t now);
+uint64_t counter_delta(uint64_t before, uint64_t now);
 
 /** Return the number of samples added between @before and @now. If @ret_ns is not NULL, store their
  * @percent percentile in it. */
-uint64_t times_between(const struct histogram *before,
-                       const struct histogram *now,
-                       double percent,
-                       uint64_t *ret_ns);
+uint64_t histogram_delta(const struct histogram *before,
+                         const struct histogram *now,
+                         double percent,
+                         uint64_t *ret_ns);
 
 /** Return the node in @view with the same ID as @node, or NULL. */
-const struct view_node *node_again(const struct view *view, const struct view_node *node);
+const struct view_node *view_same_node(const struct view *view, const struct view_node *node);
 
 #endif /* CLUSTER_RATES_H */

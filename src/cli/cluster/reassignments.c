@@ -17,7 +17,7 @@
 enum { NAMED_MAX = 20 };
 
 /* Print the progress of each incoming replica of @partition. Return their number. */
-static uint32_t comers_print(const struct view_partition *partition)
+static uint32_t print_incoming(const struct view_partition *partition)
 {
     const struct view_replica *leader = view_leader(partition);
     uint32_t count = 0;
@@ -25,11 +25,11 @@ static uint32_t comers_print(const struct view_partition *partition)
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
-        if (replica->has_answer && !replica->is_joining) {
+        if (replica->has_response && !replica->is_joining) {
             continue;
         }
         (void)printf("%s to node %" PRId32, count++ > 0 ? "," : "", replica->node.value);
-        if (!replica->has_answer) {
+        if (!replica->has_response) {
             (void)printf(", which %s", replica->is_up ? "has no data yet" : "is down");
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
@@ -41,7 +41,7 @@ static uint32_t comers_print(const struct view_partition *partition)
     return count;
 }
 
-static void moving_print(const struct view_partition *partition)
+static void print_reassignment(const struct view_partition *partition)
 {
     const struct wire_partition *row = partition->row;
     ASSERT(row->leaving_count <= WIRE_REPLICAS_MAX);
@@ -50,14 +50,14 @@ static void moving_print(const struct view_partition *partition)
         (void)printf("%s%" PRId32, index > 0 ? ", " : " from node ",
                      row->leavings[index].node.value);
     }
-    if (comers_print(partition) == 0) {
+    if (print_incoming(partition) == 0) {
         (void)printf("%s new replicas are in sync; removing the old ones",
                      row->leaving_count > 0 ? ":" : "");
     }
     (void)printf("\n");
 }
 
-void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
+void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count)
 {
     uint32_t moving = 0;
     ASSERT(first + count <= view->partition_count + 1);
@@ -69,7 +69,7 @@ void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
             (void)printf("\nreassignments in progress:\n");
         }
         if (moving++ < NAMED_MAX) {
-            moving_print(&view->partitions[index]);
+            print_reassignment(&view->partitions[index]);
         }
     }
     if (moving > NAMED_MAX) {
@@ -81,7 +81,10 @@ void view_print_moving(const struct view *view, uint32_t first, uint32_t count)
 
 /* Print line number @line of the list: @count quarantined files of @log on @node. An empty @log
  * means the node's own quarantine directory. */
-static void aside_print(struct node_id node, const char *log, uint64_t count, uint32_t line)
+static void print_quarantine_line(struct node_id node,
+                                  const char *log,
+                                  uint64_t count,
+                                  uint32_t line)
 {
     if (line == 0) {
         (void)printf("\nquarantined files (kept until you remove them):\n");
@@ -94,30 +97,30 @@ static void aside_print(struct node_id node, const char *log, uint64_t count, ui
 
 /* List the quarantined files of @partition after @lines earlier lines. Return the new line
  * count. */
-static uint32_t copies_aside_print(const struct view_partition *partition, uint32_t lines)
+static uint32_t print_partition_quarantine(const struct view_partition *partition, uint32_t lines)
 {
-    ASSERT(partition->copy_count >= partition->row->replica_count);
-    for (uint32_t copy = 0; copy < partition->copy_count; copy++) {
+    ASSERT(partition->all_replica_count >= partition->row->replica_count);
+    for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {
         const struct view_replica *replica = &partition->replicas[copy];
-        if (replica->aside > 0) {
-            aside_print(replica->node, partition->name, replica->aside, lines++);
+        if (replica->quarantined > 0) {
+            print_quarantine_line(replica->node, partition->name, replica->quarantined, lines++);
         }
     }
     return lines;
 }
 
-void view_print_aside(const struct view *view, uint32_t first, uint32_t count)
+void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count)
 {
     uint32_t lines = 0;
     ASSERT(first + count <= view->partition_count + 1);
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        if (node->aside > 0) {
-            aside_print(node->row->node, "", node->aside, lines++);
+        if (node->quarantined > 0) {
+            print_quarantine_line(node->row->node, "", node->quarantined, lines++);
         }
     }
     for (uint32_t index = first; index < first + count; index++) {
-        lines = copies_aside_print(&view->partitions[index], lines);
+        lines = print_partition_quarantine(&view->partitions[index], lines);
     }
     if (lines > NAMED_MAX) {
         (void)printf("  and in %" PRIu32 " more places\n", lines - NAMED_MAX);

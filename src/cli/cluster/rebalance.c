@@ -18,26 +18,26 @@
 #include "client/admin/replicas.h"
 #include "io/io.h"
 
-#define LOOK_NS UINT64_C(300000000)
+#define POLL_NS UINT64_C(300000000)
 
 /* How long to retry a reassignment that the controller rejects as busy. */
 #define BUSY_NS UINT64_C(60000000000)
 
 struct rebalance_options {
-    struct reach_options reach;
-    int64_t at_once;
+    struct connect_options reach;
+    int64_t concurrency;
     bool is_dry;
 };
 
 /* -- Reassignment -- */
 
-/* Return the partition of @row in @answer, or NULL if its topic was deleted. */
-static const struct wire_partition *row_find(const struct wire_metadata_answer *answer,
+/* Return the partition of @row in @response, or NULL if its topic was deleted. */
+static const struct wire_partition *row_find(const struct wire_metadata_response *response,
                                              const struct plan_row *row)
 {
     const struct view_partition *before = row->partition;
-    const struct wire_topic *topic = answer->topics;
-    const struct wire_topic *end = answer->topics + answer->topic_count;
+    const struct wire_topic *topic = response->topics;
+    const struct wire_topic *end = response->topics + response->topic_count;
     uint32_t number = before->row->number;
     ASSERT(before->topic);
     while (topic < end && memcmp(&topic->topic, &before->topic->topic, sizeof topic->topic) != 0) {
@@ -47,25 +47,25 @@ static const struct wire_partition *row_find(const struct wire_metadata_answer *
 }
 
 /* Ask the controller to reassign @partition as planned in @row. */
-static void row_ask(struct reach *reach,
-                    struct plan_row *row,
-                    const struct wire_partition *partition)
+static void request_reassignment(struct cli_session *reach,
+                                 struct plan_row *row,
+                                 const struct wire_partition *partition)
 {
     struct wire_replica_node nodes[REPLICATION_FACTOR_MAX];
     struct pyr_error error = {0};
-    ASSERT(!row->is_asked);
+    ASSERT(!row->is_requested);
     for (uint32_t place = 0; place < row->count; place++) {
         nodes[place].node = row->nodes[place];
     }
-    enum pyr_err err = client_copies_move(reach->client, partition, nodes, row->count, &error);
-    row->is_asked = err == PYR_OK;
+    enum pyr_err err = client_replicas_move(reach->client, partition, nodes, row->count, &error);
+    row->is_requested = err == PYR_OK;
     if (err != PYR_OK) {
         row->error = error;
     }
 }
 
 /* Advance @row, given its current metadata @partition. Return whether it is in progress. */
-static bool row_step(struct reach *reach,
+static bool row_step(struct cli_session *reach,
                      struct plan_row *row,
                      const struct wire_partition *partition,
                      bool may_begin,
@@ -77,21 +77,22 @@ static bool row_step(struct reach *reach,
         (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "its topic was deleted");
         return false;
     }
-    if (row->is_asked) {
+    if (row->is_requested) {
         row->is_done = !partition->is_moving;
         return !row->is_done;
     }
     if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
-        row_ask(reach, row, partition);
+        request_reassignment(reach, row, partition);
     }
-    return row->is_asked;
+    return row->is_requested;
 }
 
-static bool row_is_over(const struct plan_row *row, bool is_late)
+static bool row_is_finished(const struct plan_row *row, bool is_late)
 {
     bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
     ASSERT(row->partition);
-    return row->is_done || (!row->is_asked && row->error.code != PYR_OK && (!is_busy || is_late));
+    return row->is_done ||
+           (!row->is_requested && row->error.code != PYR_OK && (!is_busy || is_late));
 }
 
 static void progress_show(const struct plan *plan, uint32_t over)
@@ -105,45 +106,46 @@ static void progress_show(const struct plan *plan, uint32_t over)
 }
 
 /* Poll each row of @plan and start new reassignments. Return the number of finished rows. */
-static uint32_t plan_step(struct reach *reach,
+static uint32_t plan_step(struct cli_session *reach,
                           struct plan *plan,
-                          const struct wire_metadata_answer *answer,
-                          int64_t at_once,
+                          const struct wire_metadata_response *response,
+                          int64_t concurrency,
                           bool *is_late)
 {
     uint32_t over = 0;
     int64_t moving = 0;
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
-        if (!row_is_over(row, *is_late)) {
-            moving += row_step(reach, row, row_find(answer, row), moving < at_once, *is_late);
+        if (!row_is_finished(row, *is_late)) {
+            moving += row_step(reach, row, row_find(response, row), moving < concurrency, *is_late);
         }
-        over += row_is_over(row, *is_late);
+        over += row_is_finished(row, *is_late);
     }
     *is_late = moving == 0; /* Counts as stuck only if this persists. */
     return over;
 }
 
-/* Execute @plan with at most @at_once concurrent reassignments. */
-static enum pyr_err plan_run(struct reach *reach,
+/* Execute @plan with at most @concurrency concurrent reassignments. */
+static enum pyr_err plan_run(struct cli_session *reach,
                              struct plan *plan,
-                             int64_t at_once,
+                             int64_t concurrency,
                              struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = LOOK_NS};
-    uint64_t news_ns = io_now_mono_ns(reach->io);
+    const struct timespec pause = {.tv_nsec = POLL_NS};
+    uint64_t progress_ns = io_now_mono_ns(reach->io);
     uint32_t over = 0;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && over < plan->count) {
         struct client_call call;
         uint32_t before = over;
-        bool is_stuck = io_now_mono_ns(reach->io) - news_ns > BUSY_NS;
-        err = reach_metadata(reach, NULL, &call, reterr);
+        bool is_stuck = io_now_mono_ns(reach->io) - progress_ns > BUSY_NS;
+        err = connect_get_metadata(reach, NULL, &call, reterr);
         if (err == PYR_OK) {
-            over = plan_step(reach, plan, &call.answer.as.metadata_answer, at_once, &is_stuck);
+            over =
+                plan_step(reach, plan, &call.response.as.metadata_response, concurrency, &is_stuck);
         }
         client_call_release(reach->client, &call);
-        news_ns = over > before || !is_stuck ? io_now_mono_ns(reach->io) : news_ns;
+        progress_ns = over > before || !is_stuck ? io_now_mono_ns(reach->io) : progress_ns;
         progress_show(plan, over);
         if (over < plan->count) {
             (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
@@ -171,14 +173,14 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
         nodes_put(&plan->rows[index], false);
         (void)printf(" -> ");
         nodes_put(&plan->rows[index], true);
-        (void)printf("%s\n", plan->rows[index].has_copy ? "" : " (preferred leader only)");
+        (void)printf("%s\n", plan->rows[index].has_new_replica ? "" : " (preferred leader only)");
     }
     if (plan->count == 0) {
         (void)printf("nothing to do: the cluster is balanced\n");
     } else {
         (void)printf("%s, of which %" PRIu32 " %s copied, %" PRId64 " at a time%s\n",
                      plural(plan->count, "partition").text, plan->copies,
-                     plan->copies == 1 ? "is" : "are", options->at_once,
+                     plan->copies == 1 ? "is" : "are", options->concurrency,
                      options->is_dry ? "; dry run, nothing was changed" : "");
     }
     (void)fflush(stdout);
@@ -225,7 +227,7 @@ static bool outcome_print(const struct plan *plan, bool is_json)
 
 /* -- The command -- */
 
-static enum pyr_err rebalance(struct reach *reach,
+static enum pyr_err rebalance(struct cli_session *reach,
                               const struct rebalance_options *options,
                               bool *ret_is_done,
                               struct pyr_error *reterr)
@@ -248,7 +250,7 @@ static enum pyr_err rebalance(struct reach *reach,
             plan_put(&plan);
         }
     } else {
-        err = plan_run(reach, &plan, options->at_once, reterr);
+        err = plan_run(reach, &plan, options->concurrency, reterr);
         *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json);
     }
     plan_free(&plan);
@@ -258,21 +260,21 @@ static enum pyr_err rebalance(struct reach *reach,
 
 static int rebalance_run(const struct args_command *command, int argc, char **argv)
 {
-    struct rebalance_options options = {.at_once = 0};
+    struct rebalance_options options = {.concurrency = 0};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
     bool is_done = false;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 0);
     enum pyr_err err = rebalance(&reach, &options, &is_done, &error);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? !is_done : args_fail(command, &error);
 }
 
@@ -285,23 +287,23 @@ static const struct args_option rebalance_table[] = {
      .help = "print the plan without executing it"},
     {.name = "concurrency",
      .value = "N",
-     .fallback = "4",
+     .default_value = "4",
      .kind = ARGS_NUMBER,
-     FIELD(at_once),
+     FIELD(concurrency),
      .range = {1, 1000},
      .help = "maximum number of concurrent reassignments"},
-    REACH_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
 };
 
-static const char *const rebalance_usage[] = {"pyralog cluster rebalance [--dry-run] [--at-once=N]",
-                                              NULL};
+static const char *const rebalance_usage[] = {
+    "pyralog cluster rebalance [--dry-run] [--concurrency=N]", NULL};
 static const char *const rebalance_about[] = {
     "Spreads replicas and leaders evenly, for example after adding a node. Prints the",
     "plan and waits until it is complete. Partitions stay available: each new replica",
     "catches up before the old one is removed. The command can be interrupted and",
     "rerun at any time.", NULL};
 static const char *const rebalance_examples[] = {"pyralog cluster rebalance --dry-run",
-                                                 "pyralog cluster rebalance --at-once=2", NULL};
+                                                 "pyralog cluster rebalance --concurrency=2", NULL};
 
 const struct args_command cluster_rebalance_command = {
     .words = "pyralog cluster rebalance",

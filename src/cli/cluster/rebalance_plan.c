@@ -23,7 +23,7 @@ struct packing {
 };
 
 /* Return the index of @node in @row, or row->count if absent. */
-static uint32_t place_of(const struct plan_row *row, struct node_id node)
+static uint32_t index_of(const struct plan_row *row, struct node_id node)
 {
     uint32_t place = 0;
     while (place < row->count && !node_id_equal(row->nodes[place], node)) {
@@ -32,16 +32,16 @@ static uint32_t place_of(const struct plan_row *row, struct node_id node)
     return place;
 }
 
-/* Count the replicas of @row in the rack of @bin, excluding the one on @but. */
+/* Count the replicas of @row in the rack of @bin, excluding the one on @excluded. */
 static uint32_t in_rack(const struct packing *packing,
                         const struct plan_row *row,
                         const struct bin *bin,
-                        struct node_id but)
+                        struct node_id excluded)
 {
     uint32_t count = 0;
     for (uint32_t place = 0; place < row->count && bin->rack_bytes > 0; place++) {
         const struct view_node *node = view_node(packing->view, row->nodes[place]);
-        count += node && !node_id_equal(row->nodes[place], but) &&
+        count += node && !node_id_equal(row->nodes[place], excluded) &&
                  node->row->rack.count == bin->rack_bytes &&
                  memcmp(node->row->rack.data, bin->rack, bin->rack_bytes) == 0;
     }
@@ -49,7 +49,9 @@ static uint32_t in_rack(const struct packing *packing,
 }
 
 /* Find the most and least loaded nodes. Return false if they are already balanced. */
-static bool ends_find(const struct packing *packing, struct bin **ret_full, struct bin **ret_empty)
+static bool find_extremes(const struct packing *packing,
+                          struct bin **ret_full,
+                          struct bin **ret_empty)
 {
     struct bin *full = packing->bins;
     struct bin *empty = packing->bins;
@@ -64,14 +66,14 @@ static bool ends_find(const struct packing *packing, struct bin **ret_full, stru
 }
 
 /* Move one replica from @full to @empty. Return false if none can move. */
-static bool copy_give(const struct packing *packing, struct bin *full, struct bin *empty)
+static bool move_replica(const struct packing *packing, struct bin *full, struct bin *empty)
 {
     ASSERT(full != empty);
     for (uint32_t index = 0; index < packing->view->partition_count; index++) {
         struct plan_row *row = &packing->rows[index];
-        uint32_t place = place_of(row, full->node);
+        uint32_t place = index_of(row, full->node);
         bool may_go =
-            place < row->count && place_of(row, empty->node) == row->count &&
+            place < row->count && index_of(row, empty->node) == row->count &&
             !row->partition->row->is_moving &&
             in_rack(packing, row, empty, full->node) <= in_rack(packing, row, full, full->node);
         if (may_go) {
@@ -85,12 +87,12 @@ static bool copy_give(const struct packing *packing, struct bin *full, struct bi
 }
 
 /* Move one preferred leadership from @full to @empty. Return false if none can move. */
-static bool lead_give(const struct packing *packing, struct bin *full, struct bin *empty)
+static bool move_leader(const struct packing *packing, struct bin *full, struct bin *empty)
 {
     ASSERT(full != empty);
     for (uint32_t index = 0; index < packing->view->partition_count; index++) {
         struct plan_row *row = &packing->rows[index];
-        uint32_t place = place_of(row, empty->node);
+        uint32_t place = index_of(row, empty->node);
         if (node_id_equal(row->nodes[0], full->node) && place < row->count &&
             !row->partition->row->is_moving) {
             row->nodes[place] = row->nodes[0];
@@ -111,14 +113,14 @@ static void loads_count(const struct packing *packing, bool is_led)
         struct bin *bin = &packing->bins[index];
         bin->load = 0;
         for (uint32_t row = 0; row < packing->view->partition_count; row++) {
-            uint32_t place = place_of(&packing->rows[row], bin->node);
+            uint32_t place = index_of(&packing->rows[row], bin->node);
             bin->load += is_led ? place == 0 : place < packing->rows[row].count;
         }
     }
 }
 
 /* Drop the rows that change nothing. */
-static void rows_sift(struct packing *packing, struct plan *plan)
+static void drop_unchanged_rows(struct packing *packing, struct plan *plan)
 {
     ASSERT(plan->count == 0);
     for (uint32_t index = 0; index < packing->view->partition_count; index++) {
@@ -129,10 +131,10 @@ static void rows_sift(struct packing *packing, struct plan *plan)
             struct node_id before = now->replicas[place].node;
             is_same &= node_id_equal(row->nodes[place], before);
             /* A removed replica implies an added one. */
-            row->has_copy |= place_of(row, before) == row->count;
+            row->has_new_replica |= index_of(row, before) == row->count;
         }
         if (!is_same) {
-            plan->copies += row->has_copy;
+            plan->copies += row->has_new_replica;
             plan->rows[plan->count++] = *row;
         }
     }
@@ -144,7 +146,7 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     struct bin *full = NULL;
     struct bin *empty = NULL;
     packing.rows = calloc((size_t)view->partition_count + 1, sizeof *packing.rows);
-    packing.bins = calloc((size_t)view->answer->node_count + 1, sizeof *packing.bins);
+    packing.bins = calloc((size_t)view->response->node_count + 1, sizeof *packing.bins);
     ASSERT(packing.rows && packing.bins);
     for (uint32_t index = 0; index < view->partition_count; index++) {
         struct plan_row *row = &packing.rows[index];
@@ -154,7 +156,7 @@ void plan_make(const struct view *view, struct plan *ret_plan)
             row->nodes[place] = row->partition->row->replicas[place].node;
         }
     }
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
         if (view->nodes[index].is_up && !node->is_leaving) {
             packing.bins[packing.bin_count++] = (struct bin){.node = node->node,
@@ -166,12 +168,12 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     for (int is_led = 0; is_led < 2 && packing.bin_count > 0; is_led++) {
         loads_count(&packing, is_led != 0);
         bool has_more = true;
-        while (has_more && ends_find(&packing, &full, &empty)) {
-            has_more =
-                is_led != 0 ? lead_give(&packing, full, empty) : copy_give(&packing, full, empty);
+        while (has_more && find_extremes(&packing, &full, &empty)) {
+            has_more = is_led != 0 ? move_leader(&packing, full, empty)
+                                   : move_replica(&packing, full, empty);
         }
     }
-    rows_sift(&packing, ret_plan);
+    drop_unchanged_rows(&packing, ret_plan);
     free(packing.bins);
 }
 

@@ -18,10 +18,10 @@ struct plan_row {
     const struct view_partition *partition;
     uint32_t count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Target replicas, preferred leader first. */
-    bool has_copy;                                /* At least one node gets a new replica. */
+    bool has_new_replica;                         /* At least one node gets a new replica. */
 
     /* Execution state. */
-    bool is_asked;
+    bool is_requested;
     bool is_done;
     struct pyr_error error; /* Why the reassignment failed. */
 };
@@ -29,7 +29,7 @@ struct plan_row {
 struct plan {
     struct plan_row *rows;
     uint32_t count;
-    uint32_t copies; /* Number of rows with @has_copy set. */
+    uint32_t copies; /* Number of rows with @has_new_replica set. */
 };
 
 /** Compute a plan for @view. Nodes that are down or being decommissioned receive nothing. The

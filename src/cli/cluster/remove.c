@@ -14,31 +14,31 @@
 #include "cli/common/format.h"
 #include "io/io.h"
 
-#define LOOK_NS UINT64_C(300000000)
+#define POLL_NS UINT64_C(300000000)
 
 struct remove_options {
-    struct reach_options reach;
-    bool is_back;
+    struct connect_options reach;
+    bool is_cancel;
     bool is_async;
 };
 
 /* Replicas remaining on a node. */
-struct holdings {
+struct remaining {
     uint32_t held;    /* Total. */
     uint32_t deleted; /* Those of deleted topics that can still be restored. */
 };
 
 /* Ask the controller to start or cancel the decommission of @node. */
-static enum pyr_err leave_ask(struct reach *reach,
-                              struct node_id node,
-                              bool is_back,
-                              struct pyr_error *reterr)
+static enum pyr_err request_decommission(struct cli_session *reach,
+                                         struct node_id node,
+                                         bool is_cancel,
+                                         struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
-        .as.node_leave = {.node = node, .is_back = is_back, .timeout_ms = reach->timeout_ms}};
-    enum pyr_err err = client_ask(reach->client, &call, &message, NULL, reterr);
+        .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = reach->timeout_ms}};
+    enum pyr_err err = client_call_sync(reach->client, &call, &message, NULL, reterr);
     client_call_release(reach->client, &call);
     return err;
 }
@@ -57,43 +57,43 @@ static bool is_needed(const struct wire_partition *partition, struct node_id nod
 }
 
 /* Count the replicas on @node. An unknown node has none. */
-static enum pyr_err holdings_look(struct reach *reach,
-                                  struct node_id node,
-                                  struct holdings *ret_holdings,
-                                  struct pyr_error *reterr)
+static enum pyr_err count_remaining(struct cli_session *reach,
+                                    struct node_id node,
+                                    struct remaining *ret_remaining,
+                                    struct pyr_error *reterr)
 {
     struct client_call call;
-    struct holdings holdings = {.held = 0};
+    struct remaining remaining = {.held = 0};
     uint32_t alive = 0;
-    enum pyr_err err = reach_metadata(reach, NULL, &call, reterr);
-    const struct wire_metadata_answer *answer = &call.answer.as.metadata_answer;
-    for (uint32_t index = 0; err == PYR_OK && index < answer->node_count; index++) {
-        holdings.held +=
-            node_id_equal(answer->nodes[index].node, node) ? answer->nodes[index].held : 0;
+    enum pyr_err err = connect_get_metadata(reach, NULL, &call, reterr);
+    const struct wire_metadata_response *response = &call.response.as.metadata_response;
+    for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
+        remaining.held +=
+            node_id_equal(response->nodes[index].node, node) ? response->nodes[index].held : 0;
     }
-    for (uint32_t topic = 0; err == PYR_OK && topic < answer->topic_count; topic++) {
-        for (uint32_t index = 0; index < answer->topics[topic].partition_count; index++) {
-            alive += is_needed(&answer->topics[topic].partitions[index], node);
+    for (uint32_t topic = 0; err == PYR_OK && topic < response->topic_count; topic++) {
+        for (uint32_t index = 0; index < response->topics[topic].partition_count; index++) {
+            alive += is_needed(&response->topics[topic].partitions[index], node);
         }
     }
     client_call_release(reach->client, &call);
-    holdings.deleted = holdings.held > alive ? holdings.held - alive : 0;
-    *ret_holdings = holdings;
+    remaining.deleted = remaining.held > alive ? remaining.held - alive : 0;
+    *ret_remaining = remaining;
     return err;
 }
 
 /* Wait until @node hosts only replicas of deleted topics. */
-static enum pyr_err leave_await(struct reach *reach,
-                                struct node_id node,
-                                struct holdings *ret_holdings,
-                                struct pyr_error *reterr)
+static enum pyr_err await_decommission(struct cli_session *reach,
+                                       struct node_id node,
+                                       struct remaining *ret_remaining,
+                                       struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = LOOK_NS};
+    const struct timespec pause = {.tv_nsec = POLL_NS};
     uint32_t most = 0;
     bool is_live = show_is_terminal(stderr);
-    enum pyr_err err = holdings_look(reach, node, ret_holdings, reterr);
-    while (err == PYR_OK && ret_holdings->held > ret_holdings->deleted) {
-        uint32_t left = ret_holdings->held - ret_holdings->deleted;
+    enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
+    while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
+        uint32_t left = ret_remaining->held - ret_remaining->deleted;
         ASSERT(left > 0);
         most = left > most ? left : most;
         if (is_live) {
@@ -102,7 +102,7 @@ static enum pyr_err leave_await(struct reach *reach,
                           plural(most, "partition").text);
         }
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = holdings_look(reach, node, ret_holdings, reterr);
+        err = count_remaining(reach, node, ret_remaining, reterr);
     }
     if (is_live && most > 0) {
         (void)fprintf(stderr, "\n");
@@ -111,48 +111,49 @@ static enum pyr_err leave_await(struct reach *reach,
 }
 
 static void outcome_print(struct node_id node,
-                          const struct holdings *holdings,
+                          const struct remaining *remaining,
                           const struct remove_options *options)
 {
-    bool is_done = holdings->held == holdings->deleted;
-    ASSERT(holdings->deleted <= holdings->held);
+    bool is_done = remaining->held == remaining->deleted;
+    ASSERT(remaining->deleted <= remaining->held);
     if (options->reach.is_json) {
         (void)printf("{\"node\":%" PRId32 ",\"is_leaving\":%s,\"held\":%" PRIu32
                      ",\"deleted\":%" PRIu32 "}\n",
-                     node.value, options->is_back ? "false" : "true", holdings->held,
-                     holdings->deleted);
-    } else if (options->is_back) {
+                     node.value, options->is_cancel ? "false" : "true", remaining->held,
+                     remaining->deleted);
+    } else if (options->is_cancel) {
         (void)printf("node %" PRId32
                      " stays in the cluster; run pyralog cluster rebalance to move replicas back\n",
                      node.value);
     } else if (!is_done) {
         (void)printf("node %" PRId32 " is being decommissioned: moving %s to other nodes\n",
-                     node.value, plural(holdings->held - holdings->deleted, "partition").text);
+                     node.value, plural(remaining->held - remaining->deleted, "partition").text);
     } else {
         (void)printf("node %" PRId32 " is decommissioned: stop it and remove it from "
                      "node.cluster_nodes on the other nodes\n",
                      node.value);
-        if (holdings->deleted > 0) {
+        if (remaining->deleted > 0) {
             (void)printf("It still hosts %s of deleted topics, which will be one replica short if "
                          "restored.\n",
-                         plural(holdings->deleted, "partition").text);
+                         plural(remaining->deleted, "partition").text);
         }
     }
 }
 
-static enum pyr_err node_remove(struct reach *reach,
+static enum pyr_err node_remove(struct cli_session *reach,
                                 const struct remove_options *options,
                                 struct node_id node,
                                 struct pyr_error *reterr)
 {
-    struct holdings holdings = {.held = 0};
-    enum pyr_err err = leave_ask(reach, node, options->is_back, reterr);
+    struct remaining remaining = {.held = 0};
+    enum pyr_err err = request_decommission(reach, node, options->is_cancel, reterr);
     if (err == PYR_OK) {
-        err = options->is_back || options->is_async ? holdings_look(reach, node, &holdings, reterr)
-                                                    : leave_await(reach, node, &holdings, reterr);
+        err = options->is_cancel || options->is_async
+                  ? count_remaining(reach, node, &remaining, reterr)
+                  : await_decommission(reach, node, &remaining, reterr);
     }
     if (err == PYR_OK) {
-        outcome_print(node, &holdings, options);
+        outcome_print(node, &remaining, options);
     }
     return err;
 }
@@ -160,25 +161,25 @@ static enum pyr_err node_remove(struct reach *reach,
 static int remove_run(const struct args_command *command, int argc, char **argv)
 {
     static const struct parse_range nodes = {1, EPOCH_NODES - 1};
-    struct remove_options options = {.is_back = false};
+    struct remove_options options = {.is_cancel = false};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
     int64_t node = 0;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0 && parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
         err_wrap(&error, "NODE");
         status = args_fail(command, &error);
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 1);
     enum pyr_err err = node_remove(&reach, &options, (struct node_id){(int32_t)node}, &error);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
@@ -187,10 +188,10 @@ static int remove_run(const struct args_command *command, int argc, char **argv)
 static const struct args_option remove_table[] = {
     {.name = "cancel",
      .kind = ARGS_FLAG,
-     FIELD(is_back),
+     FIELD(is_cancel),
      .help = "cancel the decommission; moved replicas return only with a rebalance"},
     {.name = "no-wait", .kind = ARGS_FLAG, FIELD(is_async), .help = "do not wait for completion"},
-    REACH_ROWS(offsetof(struct remove_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct remove_options, reach), "print one JSON object"),
 };
 
 static const char *const remove_usage[] = {"pyralog cluster remove [--no-wait] NODE",

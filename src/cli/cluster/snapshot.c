@@ -34,14 +34,14 @@ static bool flag_of(const cJSON *object, const char *name)
 }
 
 /* Copy the string field @name to @ret_text; a missing field gives "". */
-static void text_take(const cJSON *object, const char *name, char *ret_text, size_t bytes_max)
+static void copy_string(const cJSON *object, const char *name, char *ret_text, size_t bytes_max)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
     (void)snprintf(ret_text, bytes_max, "%s", cJSON_IsString(field) ? field->valuestring : "");
 }
 
 /* Merge the latency histogram @name of @object into @sum. */
-static void times_take(const cJSON *object, const char *name, struct histogram *sum)
+static void merge_histogram(const cJSON *object, const char *name, struct histogram *sum)
 {
     const cJSON *times = cJSON_GetObjectItemCaseSensitive(object, name);
     const cJSON *bucket = NULL;
@@ -58,37 +58,37 @@ static void times_take(const cJSON *object, const char *name, struct histogram *
 
 /* -- Response sections -- */
 
-static uint64_t more_of(uint64_t one, uint64_t other)
+static uint64_t max_of(uint64_t one, uint64_t other)
 {
     return one > other ? one : other;
 }
 
-static void journal_take(const cJSON *shard, struct view_node *node)
+static void parse_wal(const cJSON *shard, struct view_node *node)
 {
-    const cJSON *journal = cJSON_GetObjectItemCaseSensitive(shard, "wal");
+    const cJSON *wal = cJSON_GetObjectItemCaseSensitive(shard, "wal");
     uint64_t cache_bytes = number_of(shard, "cache_bytes");
-    node->flushing_ms = more_of(node->flushing_ms, number_of(journal, "waiting_ms"));
-    node->full_ms = more_of(node->full_ms, number_of(journal, "full_ms"));
+    node->flushing_ms = max_of(node->flushing_ms, number_of(wal, "waiting_ms"));
+    node->full_ms = max_of(node->full_ms, number_of(wal, "full_ms"));
     if (cache_bytes >= node->cache_bytes) {
         node->cache_bytes = cache_bytes;
         node->cache_bytes_max = number_of(shard, "cache_bytes_max");
     }
-    times_take(journal, "flush_ns", &node->work.flush_ns);
+    merge_histogram(wal, "flush_ns", &node->work.flush_ns);
 }
 
-static void requests_take(const cJSON *shard, struct view_node *node)
+static void parse_requests(const cJSON *shard, struct view_node *node)
 {
     const cJSON *requests = cJSON_GetObjectItemCaseSensitive(shard, "requests");
     const cJSON *produce = cJSON_GetObjectItemCaseSensitive(requests, "produce");
     const cJSON *fetch = cJSON_GetObjectItemCaseSensitive(requests, "fetch");
-    struct view_work *work = &node->work;
+    struct view_counters *work = &node->work;
     node->waiting += number_of(shard, "requests_waiting");
     work->records_in += number_of(produce, "records");
     work->bytes_in += number_of(produce, "bytes");
     work->bytes_out += number_of(fetch, "bytes");
     work->failed += number_of(produce, "failed") + number_of(fetch, "failed");
-    times_take(produce, "latency_ns", &work->produce_ns);
-    times_take(fetch, "latency_ns", &work->fetch_ns);
+    merge_histogram(produce, "latency_ns", &work->produce_ns);
+    merge_histogram(fetch, "latency_ns", &work->fetch_ns);
 }
 
 /* Return the entry for the peer @id, adding it if needed; NULL if the table is full. */
@@ -108,7 +108,7 @@ static struct view_peer *peer_find(struct view_node *node, struct node_id id)
     return &node->peers[index];
 }
 
-static void peers_take(const cJSON *shard, struct view_node *node)
+static void parse_peers(const cJSON *shard, struct view_node *node)
 {
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
@@ -117,8 +117,8 @@ static void peers_take(const cJSON *shard, struct view_node *node)
         struct view_peer *peer = peer_find(node, id);
         if (peer) {
             peer->is_live = peer->is_live && flag_of(row, "is_live");
-            peer->silent_ms = more_of(peer->silent_ms, number_of(row, "silent_ms"));
-            peer->round_trip_ns = more_of(peer->round_trip_ns, number_of(row, "round_trip_ns"));
+            peer->silent_ms = max_of(peer->silent_ms, number_of(row, "silent_ms"));
+            peer->round_trip_ns = max_of(peer->round_trip_ns, number_of(row, "round_trip_ns"));
         }
     }
 }
@@ -130,7 +130,7 @@ static enum view_role role_of(const cJSON *row)
     static const char *const names[] = {"follower", "candidate", "leader"};
     char name[16];
     size_t role = 0;
-    text_take(row, "role", name, sizeof name);
+    copy_string(row, "role", name, sizeof name);
     while (role < sizeof names / sizeof *names && strcmp(name, names[role]) != 0) {
         role++;
     }
@@ -138,11 +138,11 @@ static enum view_role role_of(const cJSON *row)
     return (enum view_role)role;
 }
 
-static void replica_take(const cJSON *row, struct view_replica *replica)
+static void parse_replica(const cJSON *row, struct view_replica *replica)
 {
-    replica->has_answer = true;
+    replica->has_response = true;
     replica->is_joining = number_of(row, "joins") > 0;
-    replica->is_suspect = number_of(row, "recovering") > 0;
+    replica->is_recovering = number_of(row, "recovering") > 0;
     replica->awaited.value = (int32_t)number_of(row, "awaits");
     replica->is_changing = number_of(row, "changes") > 0;
     replica->is_unconfirmed = number_of(row, "unconfirmed") > 0;
@@ -154,73 +154,78 @@ static void replica_take(const cJSON *row, struct view_replica *replica)
     replica->end = (int64_t)number_of(row, "end");
     replica->since_ms = number_of(row, "since_ms");
     replica->failed_elections = (uint32_t)number_of(row, "failed_elections");
-    replica->aside = number_of(row, "quarantine");
-    text_take(row, "error", replica->error, sizeof replica->error);
+    replica->quarantined = number_of(row, "quarantine");
+    copy_string(row, "error", replica->error, sizeof replica->error);
 }
 
-static void replicas_take(const cJSON *shard, const struct view *view, const struct view_node *node)
+static void parse_replicas(const cJSON *shard,
+                           const struct view *view,
+                           const struct view_node *node)
 {
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "partitions"))
     {
         char name[LOG_NAME_BYTES_MAX];
-        text_take(row, "log", name, sizeof name);
+        copy_string(row, "log", name, sizeof name);
         const struct view_partition *partition = view_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip topics that are new or were not requested. */
-            replica_take(row, replica);
+            parse_replica(row, replica);
         }
     }
 }
 
-uint32_t view_take(struct view *view, struct view_node *node, struct bytes json, char *ret_next)
+uint32_t view_merge_status(struct view *view,
+                           struct view_node *node,
+                           struct bytes json,
+                           char *ret_next)
 {
     cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
     uint32_t shards = (uint32_t)number_of(shard, "shards");
     bool is_later = *ret_next != '\0'; /* Later pages add only replicas. */
     ASSERT(node->row != NULL);
-    if (shards > 0 && shards <= FOLDER_SHARDS_MAX) {
-        text_take(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
+    if (shards > 0 && shards <= DIR_SHARDS_MAX) {
+        copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
         if (!is_later) {
             node->is_stopping = flag_of(shard, "is_stopping");
-            node->work.now_ns = more_of(node->work.now_ns, number_of(shard, "now_ns"));
+            node->work.now_ns = max_of(node->work.now_ns, number_of(shard, "now_ns"));
             node->wall_ms = number_of(shard, "wall_ms");
-            node->aside += number_of(shard, "quarantine");
-            journal_take(shard, node);
-            requests_take(shard, node);
-            peers_take(shard, node);
+            node->quarantined += number_of(shard, "quarantine");
+            parse_wal(shard, node);
+            parse_requests(shard, node);
+            parse_peers(shard, node);
         }
-        replicas_take(shard, view, node);
+        parse_replicas(shard, view, node);
     }
     cJSON_Delete(shard);
-    return shards <= FOLDER_SHARDS_MAX ? shards : 0;
+    return shards <= DIR_SHARDS_MAX ? shards : 0;
 }
 
 enum {
-    ASKED_MAX = 256,      /* Concurrent requests; below the client's limit. */
+    IN_FLIGHT_MAX = 256,  /* Concurrent requests; below the client's limit. */
     CONTROLLER_MS = 3000, /* Timeout for the controller. */
 };
 
 /* -- Metadata -- */
 
 /* Request metadata for @name from the controller, falling back to any node. */
-static enum pyr_err metadata_ask(struct reach *reach,
-                                 const char *name,
-                                 struct view *view,
-                                 struct pyr_error *reterr)
+static enum pyr_err request_metadata(struct cli_session *reach,
+                                     const char *name,
+                                     struct view *view,
+                                     struct pyr_error *reterr)
 {
     uint32_t timeout_ms = reach->timeout_ms;
-    enum pyr_err err = reach_metadata_of(reach, CLIENT_CONTROLLER,
-                                         timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,
-                                         name, &view->call, reterr);
+    enum pyr_err err = connect_get_metadata_from(
+        reach, CLIENT_CONTROLLER, timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS, name,
+        &view->call, reterr);
     view->has_controller = err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT;
     if (!view->has_controller) {
         client_call_release(reach->client, &view->call);
-        err = reach_metadata_of(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
+        err = connect_get_metadata_from(reach, CLIENT_ANY, timeout_ms, name, &view->call, reterr);
     }
-    view->answer = err == PYR_OK ? &view->call.answer.as.metadata_answer : NULL;
+    view->response = err == PYR_OK ? &view->call.response.as.metadata_response : NULL;
     /* Only older nodes send an empty node list. */
-    if (view->answer && view->answer->node_count == 0) {
+    if (view->response && view->response->node_count == 0) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the node that responded has no cluster metadata yet; retry");
     }
@@ -228,7 +233,7 @@ static enum pyr_err metadata_ask(struct reach *reach,
 }
 
 /* Append the partition @row of @topic and its replicas to @view. */
-static struct view_partition *partition_lay(struct view *view,
+static struct view_partition *add_partition(struct view *view,
                                             uint32_t number,
                                             const struct wire_topic *topic,
                                             const struct wire_partition *row)
@@ -238,38 +243,39 @@ static struct view_partition *partition_lay(struct view *view,
     *partition = (struct view_partition){.topic = topic, .row = row, .replicas = replicas};
     (void)snprintf(partition->name, sizeof partition->name, "%.*s-%" PRIu32, (int)topic->name.count,
                    (const char *)topic->name.data, row->number);
-    partition->copy_count = row->replica_count + row->leaving_count;
-    for (uint32_t home = 0; home < partition->copy_count; home++) {
+    partition->all_replica_count = row->replica_count + row->leaving_count;
+    for (uint32_t home = 0; home < partition->all_replica_count; home++) {
         bool is_leaving = home >= row->replica_count;
         replicas[home].partition = partition;
         replicas[home].node =
             is_leaving ? row->leavings[home - row->replica_count].node : row->replicas[home].node;
     }
-    view->replica_count += partition->copy_count;
+    view->replica_count += partition->all_replica_count;
     view->by_name[number] = number;
     return partition;
 }
 
 /* Append the metadata log, which every node hosts, as the last partition. */
-static void meta_lay(struct view *view)
+static void add_metadata_log(struct view *view)
 {
-    const struct wire_metadata_answer *answer = view->answer;
-    uint32_t nodes = answer->node_count < CONFIG_NODES_MAX ? answer->node_count : CONFIG_NODES_MAX;
+    const struct wire_metadata_response *response = view->response;
+    uint32_t nodes =
+        response->node_count < CONFIG_NODES_MAX ? response->node_count : CONFIG_NODES_MAX;
     uint32_t majority = nodes / 2 + 1;
     ASSERT(!view->meta);
     for (uint32_t index = 0; index < nodes; index++) {
-        view->meta_nodes[index].node = answer->nodes[index].node;
+        view->meta_nodes[index].node = response->nodes[index].node;
     }
     view->meta_topic = (struct wire_topic){.name = bytes_of_text("__meta"),
                                            .settings = {.replication_factor = nodes,
                                                         .write_quorum = majority,
                                                         .read_quorum = majority}};
     struct cluster_id cluster;
-    memcpy(cluster.value, answer->cluster.value, sizeof cluster.value);
-    view->meta_row = (struct wire_partition){.log = cluster_own_log(&cluster),
+    memcpy(cluster.value, response->cluster.value, sizeof cluster.value);
+    view->meta_row = (struct wire_partition){.log = cluster_metadata_log_id(&cluster),
                                              .replicas = view->meta_nodes,
                                              .replica_count = nodes};
-    view->meta = partition_lay(view, view->partition_count, &view->meta_topic, &view->meta_row);
+    view->meta = add_partition(view, view->partition_count, &view->meta_topic, &view->meta_row);
 }
 
 static int names_compare(const void *left, const void *right, void *partitions)
@@ -279,37 +285,37 @@ static int names_compare(const void *left, const void *right, void *partitions)
 }
 
 /* Build the node, partition and replica arrays. Return false if out of memory. */
-static bool view_lay(struct view *view)
+static bool build_view(struct view *view)
 {
-    const struct wire_metadata_answer *answer = view->answer;
+    const struct wire_metadata_response *response = view->response;
     size_t partitions = 1;
     size_t replicas = CONFIG_NODES_MAX;
     ASSERT(view->partition_count == 0);
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *topic = &answer->topics[index];
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *topic = &response->topics[index];
         partitions += topic->partition_count;
         for (uint32_t number = 0; number < topic->partition_count; number++) {
             const struct wire_partition *row = &topic->partitions[number];
             replicas += row->replica_count + (size_t)row->leaving_count;
         }
     }
-    view->nodes = calloc(answer->node_count + 1, sizeof *view->nodes);
+    view->nodes = calloc(response->node_count + 1, sizeof *view->nodes);
     view->partitions = calloc(partitions, sizeof *view->partitions);
     view->replicas = calloc(replicas, sizeof *view->replicas);
     view->by_name = calloc(partitions, sizeof *view->by_name);
     if (!view->nodes || !view->partitions || !view->replicas || !view->by_name) {
         return false;
     }
-    for (uint32_t index = 0; index < answer->node_count; index++) {
-        view->nodes[index].row = &answer->nodes[index];
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        view->nodes[index].row = &response->nodes[index];
     }
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *topic = &answer->topics[index];
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *topic = &response->topics[index];
         for (uint32_t number = 0; number < topic->partition_count; number++) {
-            (void)partition_lay(view, view->partition_count++, topic, &topic->partitions[number]);
+            (void)add_partition(view, view->partition_count++, topic, &topic->partitions[number]);
         }
     }
-    meta_lay(view);
+    add_metadata_log(view);
     qsort_r(view->by_name, partitions, sizeof *view->by_name, names_compare, view->partitions);
     return true;
 }
@@ -317,68 +323,69 @@ static bool view_lay(struct view *view)
 /* -- Node status -- */
 
 /* A status request to one shard. */
-struct question {
+struct request {
     struct view_node *node;
     uint32_t shard;
     char subject[WIRE_NAME_BYTES_MAX]; /* Page cursor. */
 };
 
 /* The requests of one round. */
-struct questions {
-    struct question *rows;
+struct requests {
+    struct request *rows;
     size_t count;
-    size_t room;
+    size_t capacity;
 };
 
 /* Queue a request. Return false if out of memory. */
-static bool question_add(struct questions *questions,
-                         struct view_node *node,
-                         uint32_t shard,
-                         const char *subject)
+static bool add_request(struct requests *requests,
+                        struct view_node *node,
+                        uint32_t shard,
+                        const char *subject)
 {
-    ASSERT(questions->count <= questions->room);
-    if (questions->count == questions->room) {
-        size_t room = 2 * questions->room + CONFIG_NODES_MAX;
-        struct question *rows = realloc(questions->rows, room * sizeof *rows);
+    ASSERT(requests->count <= requests->capacity);
+    if (requests->count == requests->capacity) {
+        size_t capacity = 2 * requests->capacity + CONFIG_NODES_MAX;
+        struct request *rows = realloc(requests->rows, capacity * sizeof *rows);
         if (!rows) {
             return false;
         }
-        questions->rows = rows;
-        questions->room = room;
+        requests->rows = rows;
+        requests->capacity = capacity;
     }
-    struct question *question = &questions->rows[questions->count++];
-    *question = (struct question){.node = node, .shard = shard};
-    (void)snprintf(question->subject, sizeof question->subject, "%s", subject);
+    struct request *request = &requests->rows[requests->count++];
+    *request = (struct request){.node = node, .shard = shard};
+    (void)snprintf(request->subject, sizeof request->subject, "%s", subject);
     return true;
 }
 
-static struct client_question question_of(struct reach *reach, const struct question *question)
+static struct client_request build_request(struct cli_session *reach, const struct request *request)
 {
-    return (struct client_question){
+    return (struct client_request){
         .call = {.target = CLIENT_NODE,
-                 .node = question->node->row->node,
-                 .is_safe = true,
-                 .deadline_ns = client_deadline_ns(reach->client, REACH_NODE_MS)},
+                 .node = request->node->row->node,
+                 .is_idempotent = true,
+                 .deadline_ns = client_deadline_ns(reach->client, CONNECT_NODE_MS)},
         .message = {.kind = WIRE_NODE_STATUS,
-                    .shard = question->shard,
-                    .as.node_status.subject = bytes_of_text(question->subject)}};
+                    .shard = request->shard,
+                    .as.node_status.subject = bytes_of_text(request->subject)}};
 }
 
-/* Process the result of @call for @question, and add follow-up requests to @next. */
-static void question_take(struct view *view,
-                          struct question *question,
-                          const struct client_call *call,
-                          struct questions *next)
+/* Process the result of @call for @request, and add follow-up requests to @next. */
+static void handle_response(struct view *view,
+                            struct request *request,
+                            const struct client_call *call,
+                            struct requests *next)
 {
-    struct view_node *node = question->node;
-    const struct wire_message *answer = &call->answer;
-    bool is_first = question->shard == 0 && question->subject[0] == '\0';
+    struct view_node *node = request->node;
+    const struct wire_message *response = &call->response;
+    bool is_first = request->shard == 0 && request->subject[0] == '\0';
     uint32_t shards = 0;
-    if (answer->kind == WIRE_NODE_STATUS_ANSWER && call->error.code == PYR_OK) {
-        shards = view_take(view, node, answer->as.node_status_answer.json, question->subject);
+    if (response->kind == WIRE_NODE_STATUS_RESPONSE && call->error.code == PYR_OK) {
+        shards =
+            view_merge_status(view, node, response->as.node_status_response.json, request->subject);
     }
     if (shards == 0) {
-        node->shards_silent++;
+        node->shards_unresponsive++;
         (void)snprintf(node->trouble, sizeof node->trouble, "%s", call->error.message);
         return;
     }
@@ -387,53 +394,53 @@ static void question_take(struct view *view,
         node->shards = shards;
     }
     for (uint32_t shard = 1; is_first && shard < shards; shard++) {
-        node->shards_silent += !question_add(next, node, shard, "");
+        node->shards_unresponsive += !add_request(next, node, shard, "");
     }
-    if (question->subject[0] != '\0') {
-        node->shards_silent += !question_add(next, node, question->shard, question->subject);
+    if (request->subject[0] != '\0') {
+        node->shards_unresponsive += !add_request(next, node, request->shard, request->subject);
     }
 }
 
 /* Send one round of requests, and add follow-up requests to @next. */
-static void generation_ask(struct reach *reach,
-                           struct view *view,
-                           struct questions *questions,
-                           struct questions *next)
+static void send_round(struct cli_session *reach,
+                       struct view *view,
+                       struct requests *requests,
+                       struct requests *next)
 {
-    struct client_question *asked = calloc(ASKED_MAX, sizeof *asked);
+    struct client_request *asked = calloc(IN_FLIGHT_MAX, sizeof *asked);
     ASSERT(asked != NULL);
-    for (size_t first = 0; first < questions->count; first += ASKED_MAX) {
-        size_t left = questions->count - first;
-        uint32_t count = left < ASKED_MAX ? (uint32_t)left : ASKED_MAX;
-        struct question *rows = &questions->rows[first];
+    for (size_t first = 0; first < requests->count; first += IN_FLIGHT_MAX) {
+        size_t left = requests->count - first;
+        uint32_t count = left < IN_FLIGHT_MAX ? (uint32_t)left : IN_FLIGHT_MAX;
+        struct request *rows = &requests->rows[first];
         for (uint32_t index = 0; index < count; index++) {
-            asked[index] = question_of(reach, &rows[index]);
+            asked[index] = build_request(reach, &rows[index]);
         }
-        client_ask_all(reach->client, asked, count);
+        client_call_sync_all(reach->client, asked, count);
         for (uint32_t index = 0; index < count; index++) {
-            question_take(view, &rows[index], &asked[index].call, next);
+            handle_response(view, &rows[index], &asked[index].call, next);
             client_call_release(reach->client, &asked[index].call);
         }
     }
     free(asked);
 }
 
-static void nodes_ask(struct reach *reach, struct view *view)
+static void query_nodes(struct cli_session *reach, struct view *view)
 {
-    struct questions questions = {.count = 0};
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
-        (void)question_add(&questions, &view->nodes[index], 0, "");
+    struct requests requests = {.count = 0};
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        (void)add_request(&requests, &view->nodes[index], 0, "");
     }
-    while (questions.count > 0) {
-        struct questions next = {.count = 0};
-        generation_ask(reach, view, &questions, &next);
-        free(questions.rows);
-        questions = next;
+    while (requests.count > 0) {
+        struct requests next = {.count = 0};
+        send_round(reach, view, &requests, &next);
+        free(requests.rows);
+        requests = next;
     }
-    free(questions.rows);
+    free(requests.rows);
 }
 
-bool node_hears(const struct view_node *node, struct node_id other)
+bool node_sees_peer(const struct view_node *node, struct node_id other)
 {
     bool does = false;
     for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
@@ -444,30 +451,30 @@ bool node_hears(const struct view_node *node, struct node_id other)
 
 /* Return whether the leader that @replica reports is stale: that node denies leading, or is
  * unreachable. A replica that cannot campaign never clears its leader by itself. */
-static bool is_forsaken(const struct view *view, const struct view_replica *replica)
+static bool has_stale_leader(const struct view *view, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_replica(replica->partition, replica->leader);
     const struct view_node *node = view_node(view, replica->node);
     const struct view_node *home = view_node(view, replica->leader);
-    if (leader && leader->has_answer) {
+    if (leader && leader->has_response) {
         return leader->role != VIEW_ROLE_LEADER &&
                (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
                 leader->epoch >= replica->epoch);
     }
-    bool has_none = leader && home && home->is_up && home->shards_silent == 0;
-    return has_none || (node && !node_hears(node, replica->leader));
+    bool has_none = leader && home && home->is_up && home->shards_unresponsive == 0;
+    return has_none || (node && !node_sees_peer(node, replica->leader));
 }
 
 /* Determine the leader of @partition; the highest epoch wins. */
-static void leader_settle(const struct view *view, struct view_partition *partition)
+static void resolve_leader(const struct view *view, struct view_partition *partition)
 {
     ASSERT(partition->leader.value == 0);
-    for (uint32_t index = 0; index < partition->copy_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         struct view_replica *replica = &partition->replicas[index];
         struct view_node *node = view_node(view, replica->node);
         replica->is_up = node && node->is_up;
         if (replica->leader.value > 0 && replica->epoch > partition->epoch &&
-            !is_forsaken(view, replica)) {
+            !has_stale_leader(view, replica)) {
             partition->leader = replica->leader;
             partition->epoch = replica->epoch;
         }
@@ -483,7 +490,7 @@ static void leader_settle(const struct view *view, struct view_partition *partit
 
 /* -- Opening and closing -- */
 
-enum pyr_err view_open(struct reach *reach,
+enum pyr_err view_open(struct cli_session *reach,
                        const char *name,
                        struct view **ret_view,
                        struct pyr_error *reterr)
@@ -492,27 +499,27 @@ enum pyr_err view_open(struct reach *reach,
     if (!view) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster snapshot");
     }
-    enum pyr_err err = metadata_ask(reach, name, view, reterr);
-    bool is_laid = err == PYR_OK && view_lay(view);
-    if (err == PYR_OK && !is_laid) {
+    enum pyr_err err = request_metadata(reach, name, view, reterr);
+    bool is_built = err == PYR_OK && build_view(view);
+    if (err == PYR_OK && !is_built) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition list");
     }
-    if (!is_laid) {
+    if (!is_built) {
         view_close(reach, view);
         return err;
     }
     view->hides_internal = !name && !reach->lists_internal;
     view->time_ns = io_now_mono_ns(reach->io);
-    nodes_ask(reach, view);
+    query_nodes(reach, view);
     for (uint32_t index = 0; index <= view->partition_count; index++) {
-        leader_settle(view, &view->partitions[index]);
+        resolve_leader(view, &view->partitions[index]);
     }
     ASSERT(view->meta == &view->partitions[view->partition_count]);
     *ret_view = view;
     return PYR_OK;
 }
 
-void view_close(struct reach *reach, struct view *view)
+void view_close(struct cli_session *reach, struct view *view)
 {
     if (!view) {
         return;
@@ -530,11 +537,11 @@ void view_close(struct reach *reach, struct view *view)
 struct view_node *view_node(const struct view *view, struct node_id id)
 {
     uint32_t index = 0;
-    while (index < view->answer->node_count &&
-           !node_id_equal(view->answer->nodes[index].node, id)) {
+    while (index < view->response->node_count &&
+           !node_id_equal(view->response->nodes[index].node, id)) {
         index++;
     }
-    return index < view->answer->node_count ? &view->nodes[index] : NULL;
+    return index < view->response->node_count ? &view->nodes[index] : NULL;
 }
 
 struct view_partition *view_partition(const struct view *view, const char *name)
@@ -557,10 +564,11 @@ struct view_partition *view_partition(const struct view *view, const char *name)
 struct view_replica *view_replica(const struct view_partition *partition, struct node_id id)
 {
     uint32_t index = 0;
-    while (index < partition->copy_count && !node_id_equal(partition->replicas[index].node, id)) {
+    while (index < partition->all_replica_count &&
+           !node_id_equal(partition->replicas[index].node, id)) {
         index++;
     }
-    return index < partition->copy_count ? &partition->replicas[index] : NULL;
+    return index < partition->all_replica_count ? &partition->replicas[index] : NULL;
 }
 
 enum pyr_err view_scope(const struct view *view,
@@ -596,9 +604,9 @@ enum pyr_err view_scope(const struct view *view,
 
 const struct view_replica *view_leader(const struct view_partition *partition)
 {
-    for (uint32_t index = 0; index < partition->copy_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (node_id_equal(replica->node, partition->leader) && replica->has_answer) {
+        if (node_id_equal(replica->node, partition->leader) && replica->has_response) {
             return replica;
         }
     }
@@ -608,7 +616,7 @@ const struct view_replica *view_leader(const struct view_partition *partition)
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_leader(partition);
-    if (!leader || !replica->has_answer) {
+    if (!leader || !replica->has_response) {
         return -1;
     }
     return replica->end < leader->end ? leader->end - replica->end : 0;
@@ -617,8 +625,8 @@ int64_t view_lag(const struct view_partition *partition, const struct view_repli
 static void put_replica(const struct view_partition *partition, const struct view_replica *replica)
 {
     (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s", replica->node.value,
-                 replica->has_answer ? "true" : "false");
-    if (replica->has_answer) {
+                 replica->has_response ? "true" : "false");
+    if (replica->has_response) {
         (void)printf(",\"committed\":%" PRId64 ",\"end\":%" PRId64, replica->committed,
                      replica->end);
     }
@@ -628,8 +636,8 @@ static void put_replica(const struct view_partition *partition, const struct vie
     if (replica->is_joining) {
         (void)printf(",\"is_joining\":true");
     }
-    if (replica->aside > 0) {
-        (void)printf(",\"quarantine\":%" PRIu64, replica->aside);
+    if (replica->quarantined > 0) {
+        (void)printf(",\"quarantine\":%" PRIu64, replica->quarantined);
     }
     (void)printf("}");
 }
@@ -691,12 +699,12 @@ int view_run(const struct args_command *command,
 {
     struct view_options options = {.reach = {.is_json = false}};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct view *view = NULL;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
@@ -710,6 +718,6 @@ int view_run(const struct args_command *command,
         put_text(view);
     }
     view_close(&reach, view);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }

@@ -26,7 +26,7 @@ struct view_peer {
 };
 
 /* Cumulative counters since the node started. */
-struct view_work {
+struct view_counters {
     uint64_t now_ns; /* The node's own clock. */
     uint64_t records_in;
     uint64_t bytes_in;
@@ -41,21 +41,21 @@ struct view_node {
     const struct wire_node *row;
     bool is_up; /* The node responded. */
     bool is_stopping;
-    char trouble[160];        /* The error, if it did not. */
-    uint32_t shards;          /* Total number of shards. */
-    uint32_t shards_silent;   /* Shards that did not respond. */
-    uint32_t leads;           /* Partitions in this snapshot that it leads. */
-    uint32_t replicas;        /* Partitions in this snapshot that it hosts. */
-    uint64_t wall_ms;         /* Its wall clock; 0 if not reported. */
-    uint64_t flushing_ms;     /* Age of the oldest pending WAL write. */
-    uint64_t full_ms;         /* How long its disk has been full; 0 if not full. */
-    uint64_t cache_bytes;     /* Usage of the fullest shard cache. */
-    uint64_t cache_bytes_max; /* Capacity of that cache. */
-    uint64_t waiting;         /* Pending requests. */
-    uint64_t aside;           /* Entries in its quarantine/ directory. */
+    char trouble[160];            /* The error, if it did not. */
+    uint32_t shards;              /* Total number of shards. */
+    uint32_t shards_unresponsive; /* Shards that did not respond. */
+    uint32_t leads;               /* Partitions in this snapshot that it leads. */
+    uint32_t replicas;            /* Partitions in this snapshot that it hosts. */
+    uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
+    uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
+    uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
+    uint64_t cache_bytes;         /* Usage of the fullest shard cache. */
+    uint64_t cache_bytes_max;     /* Capacity of that cache. */
+    uint64_t waiting;             /* Pending requests. */
+    uint64_t quarantined;         /* Entries in its quarantine/ directory. */
     struct view_peer peers[CONFIG_NODES_MAX];
     uint32_t peer_count;
-    struct view_work work;
+    struct view_counters work;
 };
 
 struct view_partition;
@@ -72,9 +72,9 @@ struct view_replica {
     const struct view_partition *partition;
     struct node_id node;
     bool is_up;          /* Its node responded. */
-    bool has_answer;     /* The response listed this replica; false while it is being created. */
+    bool has_response;   /* The response listed this replica; false while it is being created. */
     bool is_joining;     /* Catching up as a learner; not yet a voter. */
-    bool is_suspect;     /* May have lost unsynced acknowledged writes; cannot vote yet. */
+    bool is_recovering;  /* May have lost unsynced acknowledged writes; cannot vote yet. */
     bool is_changing;    /* In a joint configuration. */
     bool is_unconfirmed; /* A sole replica waiting for the metadata to confirm its assignment. */
     enum view_role role;
@@ -86,7 +86,7 @@ struct view_replica {
     int64_t end;
     uint64_t since_ms;         /* Time since the leader last changed or was lost. */
     uint32_t failed_elections; /* Since the last successful election. */
-    uint64_t aside;            /* Number of quarantined files. */
+    uint64_t quarantined;      /* Number of quarantined files. */
     char error[160];           /* Why it failed; empty if healthy. */
 };
 
@@ -98,12 +98,13 @@ struct view_partition {
     int32_t epoch;
     /* The row->replica_count assigned replicas, then the outgoing ones. */
     struct view_replica *replicas;
-    uint32_t copy_count; /* Includes outgoing replicas, one of which may still be the leader. */
+    uint32_t
+        all_replica_count; /* Includes outgoing replicas, one of which may still be the leader. */
 };
 
 struct view {
-    struct client_call call; /* Owns the memory that @answer points to. */
-    const struct wire_metadata_answer *answer;
+    struct client_call call; /* Owns the memory that @response points to. */
+    const struct wire_metadata_response *response;
     bool hides_internal;     /* Listings leave out internal topics. */
     bool has_controller;     /* The metadata came from the controller. */
     uint64_t time_ns;        /* Local time of the snapshot. */
@@ -122,17 +123,17 @@ struct view {
 };
 
 /** Return whether @node receives heartbeats from @other. */
-bool node_hears(const struct view_node *node, struct node_id other);
+bool node_sees_peer(const struct view_node *node, struct node_id other);
 
-/** Take a snapshot of the topic @name, or of all topics if it is NULL. Fails like reach_metadata.
+/** Take a snapshot of the topic @name, or of all topics if it is NULL. Fails like connect_get_metadata.
  * The caller must call view_close. */
-MUST_CHECK enum pyr_err view_open(struct reach *reach,
+MUST_CHECK enum pyr_err view_open(struct cli_session *reach,
                                   const char *name,
                                   struct view **ret_view,
                                   struct pyr_error *reterr);
 
 /** Free @view (NULL does nothing). */
-void view_close(struct reach *reach, struct view *view);
+void view_close(struct cli_session *reach, struct view *view);
 
 /** Return whether listings of @view include @topic. Problems are reported for every topic. */
 bool view_lists(const struct view *view, const struct wire_topic *topic);
@@ -164,14 +165,14 @@ int64_t view_lag(const struct view_partition *partition, const struct view_repli
 void view_put_partitions(const struct view *view);
 
 /** Print the reassignments in progress among the @count partitions starting at @first. */
-void view_print_moving(const struct view *view, uint32_t first, uint32_t count);
+void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count);
 
 /** Print the quarantined files of all nodes and of the @count partitions starting at @first. */
-void view_print_aside(const struct view *view, uint32_t first, uint32_t count);
+void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count);
 
 /* Options of the read-only cluster commands. */
 struct view_options {
-    struct reach_options reach;
+    struct connect_options reach;
 };
 
 /** Run @command, whose options are a view_options. Takes a snapshot of the topic operand (or all
@@ -190,6 +191,9 @@ int view_run(const struct args_command *command,
  * @ret_next, of WIRE_NAME_BYTES_MAX bytes, receives the cursor for the next page, or "" after the
  * last. Returns the node's shard count, or 0 if the response is invalid and was ignored.
  */
-uint32_t view_take(struct view *view, struct view_node *node, struct bytes json, char *ret_next);
+uint32_t view_merge_status(struct view *view,
+                           struct view_node *node,
+                           struct bytes json,
+                           char *ret_next);
 
 #endif /* CLUSTER_SNAPSHOT_H */

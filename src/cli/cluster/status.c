@@ -18,24 +18,24 @@ enum { NAMED_MAX = 20 };
 /* Health counts for a set of partitions. */
 struct tally {
     uint32_t partitions;
-    uint32_t led;
-    uint32_t whole; /* All replicas responded and have no lag. */
-    int64_t behind; /* Largest lag of any replica. */
+    uint32_t online;
+    uint32_t in_sync; /* All replicas responded and have no lag. */
+    int64_t max_lag;  /* Largest lag of any replica. */
 };
 
 /* Add @partition to @tally. Return whether it is online and fully in sync. */
 static bool tally_add(struct tally *tally, const struct view_partition *partition)
 {
-    bool is_whole = partition->leader.value > 0;
+    bool is_in_sync = partition->leader.value > 0;
     tally->partitions++;
-    tally->led += is_whole;
+    tally->online += is_in_sync;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         int64_t lag = view_lag(partition, &partition->replicas[index]);
-        is_whole = is_whole && lag == 0 && !partition->replicas[index].is_joining;
-        tally->behind = lag > tally->behind ? lag : tally->behind;
+        is_in_sync = is_in_sync && lag == 0 && !partition->replicas[index].is_joining;
+        tally->max_lag = lag > tally->max_lag ? lag : tally->max_lag;
     }
-    tally->whole += is_whole;
-    return is_whole;
+    tally->in_sync += is_in_sync;
+    return is_in_sync;
 }
 
 /* -- Text -- */
@@ -43,7 +43,7 @@ static bool tally_add(struct tally *tally, const struct view_partition *partitio
 static void nodes_print(const struct view *view)
 {
     (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADERS", "REPLICAS");
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         (void)printf("%5" PRId32 "  %-24.*s %-10s %8" PRIu32 " %8" PRIu32 "\n",
                      node->row->node.value, (int)node->row->address.count,
@@ -56,8 +56,8 @@ static void topics_print(const struct view *view)
 {
     uint32_t at = 0;
     uint32_t listed = 0;
-    for (uint32_t index = 0; index < view->answer->topic_count; index++) {
-        const struct wire_topic *topic = &view->answer->topics[index];
+    for (uint32_t index = 0; index < view->response->topic_count; index++) {
+        const struct wire_topic *topic = &view->response->topics[index];
         struct tally tally = {.partitions = 0};
         for (; at < view->partition_count && view->partitions[at].topic == topic; at++) {
             (void)tally_add(&tally, &view->partitions[at]);
@@ -71,14 +71,14 @@ static void topics_print(const struct view *view)
         }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
                      (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
-                     tally.led, tally.whole, show_count((uint64_t)tally.behind).text);
+                     tally.online, tally.in_sync, show_count((uint64_t)tally.max_lag).text);
     }
     if (listed == 0) {
         (void)printf("\nno topics; create one with pyralog topic create\n");
     }
 }
 
-static void lack_print(const struct view_partition *partition)
+static void print_partition_problems(const struct view_partition *partition)
 {
     const char *comma = "";
     (void)printf("  %s: ", partition->name);
@@ -89,7 +89,7 @@ static void lack_print(const struct view_partition *partition)
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
-        if (!replica->has_answer) {
+        if (!replica->has_response) {
             (void)printf("%snode %" PRId32 " %s", comma, replica->node.value,
                          replica->is_up ? "has no replica yet" : "is down");
             comma = ", ";
@@ -106,71 +106,71 @@ static void lack_print(const struct view_partition *partition)
     (void)printf("\n");
 }
 
-static void lacks_print(const struct view *view)
+static void print_unhealthy(const struct view *view)
 {
     struct tally tally = {.partitions = 0};
-    uint32_t lacking = 0;
+    uint32_t unhealthy = 0;
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
         if (tally_add(&tally, partition)) {
             continue;
         }
-        if (lacking == 0) {
+        if (unhealthy == 0) {
             (void)printf("\nunhealthy partitions (run pyralog why for details):\n");
         }
-        if (lacking < NAMED_MAX) {
-            lack_print(partition);
+        if (unhealthy < NAMED_MAX) {
+            print_partition_problems(partition);
         }
-        lacking++;
+        unhealthy++;
     }
-    if (lacking > NAMED_MAX) {
-        (void)printf("  and %" PRIu32 " more\n", lacking - NAMED_MAX);
+    if (unhealthy > NAMED_MAX) {
+        (void)printf("  and %" PRIu32 " more\n", unhealthy - NAMED_MAX);
     }
 }
 
 static void status_text(const struct view *view)
 {
-    const struct wire_metadata_answer *answer = view->answer;
-    char id[2 * sizeof answer->cluster.value + 1];
-    offline_hex(answer->cluster.value, sizeof answer->cluster.value, id);
-    ASSERT(answer->error == PYR_OK);
+    const struct wire_metadata_response *response = view->response;
+    char id[2 * sizeof response->cluster.value + 1];
+    format_hex(response->cluster.value, sizeof response->cluster.value, id);
+    ASSERT(response->error == PYR_OK);
     (void)printf("cluster %s, controller: ", id);
-    if (answer->controller.value > 0) {
-        (void)printf("node %" PRId32 "\n\n", answer->controller.value);
+    if (response->controller.value > 0) {
+        (void)printf("node %" PRId32 "\n\n", response->controller.value);
     } else {
         (void)printf("none\n\n");
     }
-    if (answer->node_count > 0) {
+    if (response->node_count > 0) {
         nodes_print(view);
     }
     topics_print(view);
     if (view->partition_count > 0) {
-        lacks_print(view);
-        view_print_moving(view, 0, view->partition_count);
+        print_unhealthy(view);
+        view_print_reassignments(view, 0, view->partition_count);
     }
-    view_print_aside(view, 0, view->partition_count + 1);
+    view_print_quarantine(view, 0, view->partition_count + 1);
 }
 
 /* -- JSON -- */
 
 static void status_json(const struct view *view)
 {
-    const struct wire_metadata_answer *answer = view->answer;
-    char id[2 * sizeof answer->cluster.value + 1];
-    ASSERT(answer->error == PYR_OK);
-    offline_hex(answer->cluster.value, sizeof answer->cluster.value, id);
+    const struct wire_metadata_response *response = view->response;
+    char id[2 * sizeof response->cluster.value + 1];
+    ASSERT(response->error == PYR_OK);
+    format_hex(response->cluster.value, sizeof response->cluster.value, id);
     (void)printf("{");
     json_field(false, "cluster", id);
-    (void)printf(",\"controller\":%" PRId32 ",\"nodes\":[", answer->controller.value);
-    for (uint32_t index = 0; index < answer->node_count; index++) {
+    (void)printf(",\"controller\":%" PRId32 ",\"nodes\":[", response->controller.value);
+    for (uint32_t index = 0; index < response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         (void)printf("%s{\"node\":%" PRId32 ",\"address\":", index > 0 ? "," : "",
                      node->row->node.value);
         json_string(node->row->address);
         (void)printf(",\"is_up\":%s,\"leads\":%" PRIu32 ",\"replicas\":%" PRIu32,
                      node->is_up ? "true" : "false", node->leads, node->replicas);
-        if (node->aside > 0) {
-            (void)printf(",\"quarantine\":%" PRIu64, node->aside);
+        if (node->quarantined > 0) {
+            (void)printf(",\"quarantine\":%" PRIu64, node->quarantined);
         }
         (void)printf("}");
     }
@@ -186,7 +186,8 @@ static int status_run(const struct args_command *command, int argc, char **argv)
 
 static const struct args_option status_table[] = {
     INTERNAL_ROW(offsetof(struct view_options, reach)),
-    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object, with every partition"),
+    CONNECT_ROWS(offsetof(struct view_options, reach),
+                 "print one JSON object, with every partition"),
 };
 
 static const char *const status_usage[] = {"pyralog cluster status [--server=ADDRESS]", NULL};

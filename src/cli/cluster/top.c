@@ -25,14 +25,14 @@ enum {
 };
 
 struct top_options {
-    struct reach_options reach;
+    struct connect_options reach;
     int64_t interval_ns;
     bool is_once;
 };
 
 /* State of the snapshot thread. */
-struct looker {
-    struct reach reach;
+struct sampler {
+    struct cli_session reach;
     int64_t interval_ns;
     pthread_mutex_t lock;
     struct view *fresh;     /* The latest snapshot, until the main thread takes it. */
@@ -41,48 +41,50 @@ struct looker {
 
 /* -- Snapshots -- */
 
-static void rest(int64_t ns)
+static void sleep_ns(int64_t ns)
 {
     const struct timespec pause = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
 }
 
-static void *looker_run(void *ctx)
+static void *sampler_run(void *ctx)
 {
-    struct looker *looker = ctx;
+    struct sampler *sampler = ctx;
     for (;;) {
         struct pyr_error error = {.code = PYR_OK};
         struct view *view = NULL;
-        if (view_open(&looker->reach, NULL, &view, &error) != PYR_OK) {
+        if (view_open(&sampler->reach, NULL, &view, &error) != PYR_OK) {
             view = NULL;
         }
-        (void)pthread_mutex_lock(&looker->lock);
-        struct view *late = looker->fresh;
-        looker->fresh = view ? view : late;
-        looker->error = error;
-        (void)pthread_mutex_unlock(&looker->lock);
-        view_close(&looker->reach, view ? late : NULL);
-        rest(looker->interval_ns);
+        (void)pthread_mutex_lock(&sampler->lock);
+        struct view *late = sampler->fresh;
+        sampler->fresh = view ? view : late;
+        sampler->error = error;
+        (void)pthread_mutex_unlock(&sampler->lock);
+        view_close(&sampler->reach, view ? late : NULL);
+        sleep_ns(sampler->interval_ns);
     }
     return NULL;
 }
 
 /* Shift the latest snapshot, if any, into @views. Return whether the screen needs redrawing. */
-static bool looker_take(struct looker *looker, struct view *views[2], struct pyr_error *ret_error)
+static bool take_snapshot(struct sampler *sampler,
+                          struct view *views[2],
+                          struct pyr_error *ret_error)
 {
-    (void)pthread_mutex_lock(&looker->lock);
-    struct view *fresh = looker->fresh;
-    bool is_news = fresh || looker->error.code != ret_error->code;
-    looker->fresh = NULL;
-    *ret_error = looker->error;
-    (void)pthread_mutex_unlock(&looker->lock);
+    (void)pthread_mutex_lock(&sampler->lock);
+    struct view *fresh = sampler->fresh;
+    bool has_changed = fresh || sampler->error.code != ret_error->code;
+    sampler->fresh = NULL;
+    *ret_error = sampler->error;
+    (void)pthread_mutex_unlock(&sampler->lock);
     if (fresh) {
         ASSERT(fresh != views[1]);
-        view_close(&looker->reach, views[0]);
+        view_close(&sampler->reach, views[0]);
         views[0] = views[1];
         views[1] = fresh;
     }
-    return is_news;
+    return has_changed;
 }
 
 /* -- The screen -- */
@@ -90,9 +92,9 @@ static bool looker_take(struct looker *looker, struct view *views[2], struct pyr
 static void draw(struct view *const views[2],
                  const struct pyr_error *error,
                  struct terminal_extent extent,
-                 char *room)
+                 char *buffer)
 {
-    struct text text = text_of(room, FRAME_BYTES);
+    struct text text = text_of(buffer, FRAME_BYTES);
     struct terminal_extent inner = {.rows = extent.rows - 1, .columns = extent.columns};
     if (views[0]) {
         top_put_frame(&(struct top){.before = views[0], .now = views[1]}, inner, &text);
@@ -109,44 +111,44 @@ static void draw(struct view *const views[2],
         (void)snprintf(foot, sizeof foot, "cluster unreachable, data is stale: %s", error->message);
     }
     (void)printf("\x1b[%d;1H%.*s\x1b[K", extent.rows, extent.columns, foot);
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
     (void)fflush(stdout);
 }
 
 /* Redraw until the user quits. */
-static void show(struct looker *looker, const struct signals *signals)
+static void show(struct sampler *sampler, const struct signals *signals)
 {
     struct view *views[2] = {NULL, NULL};
     struct pyr_error error = {.code = PYR_OK};
     struct terminal_extent extent = {.rows = 0};
-    char *room = malloc(FRAME_BYTES);
+    char *buffer = malloc(FRAME_BYTES);
     int key = TERMINAL_NO_KEY;
-    ASSERT(room != NULL);
+    ASSERT(buffer != NULL);
     while (key != 'q' && key != 'Q' && key != TERMINAL_CTRL_C && key != TERMINAL_END) {
         struct terminal_extent extent_now = terminal_extent();
         bool is_resized = extent_now.rows != extent.rows || extent_now.columns != extent.columns;
         extent = extent_now;
-        if (looker_take(looker, views, &error) || is_resized) {
-            draw(views, &error, extent, room);
+        if (take_snapshot(sampler, views, &error) || is_resized) {
+            draw(views, &error, extent, buffer);
         }
         key = terminal_key(signals->signals, KEY_MS);
     }
 }
 
 /* Run the live view, then exit the process. */
-static _Noreturn void live_run(const struct reach *reach,
+static _Noreturn void live_run(const struct cli_session *reach,
                                const struct top_options *options,
                                const struct signals *signals)
 {
     /* Never freed: the thread runs until exit. */
-    struct looker *looker = calloc(1, sizeof *looker);
+    struct sampler *sampler = calloc(1, sizeof *sampler);
     struct terminal terminal;
     pthread_t thread;
-    ASSERT(looker != NULL);
-    *looker = (struct looker){.reach = *reach, .interval_ns = options->interval_ns};
-    (void)pthread_mutex_init(&looker->lock, NULL);
-    if (terminal_open(&terminal) && pthread_create(&thread, NULL, looker_run, looker) == 0) {
-        show(looker, signals);
+    ASSERT(sampler != NULL);
+    *sampler = (struct sampler){.reach = *reach, .interval_ns = options->interval_ns};
+    (void)pthread_mutex_init(&sampler->lock, NULL);
+    if (terminal_open(&terminal) && pthread_create(&thread, NULL, sampler_run, sampler) == 0) {
+        show(sampler, signals);
     }
     terminal_close(&terminal);
     _exit(0);
@@ -155,13 +157,13 @@ static _Noreturn void live_run(const struct reach *reach,
 /* -- The command -- */
 
 /* Take two snapshots and print the rates between them. */
-static int once_run(struct reach *reach, const struct top_options *options)
+static int once_run(struct cli_session *reach, const struct top_options *options)
 {
     struct view *views[2] = {NULL, NULL};
     struct pyr_error error;
     enum pyr_err err = view_open(reach, NULL, &views[0], &error);
     if (err == PYR_OK) {
-        rest(options->interval_ns);
+        sleep_ns(options->interval_ns);
         err = view_open(reach, NULL, &views[1], &error);
     }
     if (err == PYR_OK) {
@@ -171,12 +173,12 @@ static int once_run(struct reach *reach, const struct top_options *options)
         if (options->reach.is_json) {
             top_print_json(&top);
         } else {
-            char *room = malloc(FRAME_BYTES);
-            ASSERT(room != NULL);
-            struct text text = text_of(room, FRAME_BYTES);
+            char *buffer = malloc(FRAME_BYTES);
+            ASSERT(buffer != NULL);
+            struct text text = text_of(buffer, FRAME_BYTES);
             top_put_frame(&top, endless, &text);
-            (void)puts(room);
-            free(room);
+            (void)puts(buffer);
+            free(buffer);
         }
     }
     view_close(reach, views[0]);
@@ -189,16 +191,16 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     struct top_options options = {.is_once = false};
     struct args_found found;
     struct signals signals;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     bool is_live = !options.is_once && !options.reach.is_json && show_is_terminal(stdout) &&
                    isatty(STDIN_FILENO) == 1;
     if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
         status = args_fail(command, &error); /* Block signals before any thread starts. */
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
@@ -208,7 +210,7 @@ static int top_run(const struct args_command *command, int argc, char **argv)
         live_run(&reach, &options, &signals);
     }
     status = once_run(&reach, &options);
-    reach_close(&reach);
+    connect_close(&reach);
     return status;
 }
 
@@ -217,7 +219,7 @@ static int top_run(const struct args_command *command, int argc, char **argv)
 static const struct args_option top_table[] = {
     {.name = "interval",
      .value = "TIME",
-     .fallback = "1s",
+     .default_value = "1s",
      .kind = ARGS_DURATION,
      FIELD(interval_ns),
      .range = {100000000, 3600 * NS_PER_S},
@@ -227,7 +229,7 @@ static const struct args_option top_table[] = {
      FIELD(is_once),
      .help = "print once after one interval and exit; implied without a terminal"},
     INTERNAL_ROW(offsetof(struct top_options, reach)),
-    REACH_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
+    CONNECT_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
 };
 
 static const char *const top_usage[] = {"pyralog top [--interval=TIME] [--once] [--json]", NULL};

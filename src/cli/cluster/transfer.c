@@ -18,11 +18,11 @@
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define LOOK_NS UINT64_C(200000000)
+#define POLL_NS UINT64_C(200000000)
 #define WAIT_NS UINT64_C(30000000000)
 
 struct transfer_options {
-    struct reach_options reach;
+    struct connect_options reach;
     int64_t from;
     int64_t to;
 };
@@ -33,7 +33,7 @@ struct move {
     struct node_id from;
     struct node_id to;
     bool is_done;
-    uint64_t asked_ns;      /* Time of the last request; 0 if none was sent. */
+    uint64_t requested_ns;  /* Time of the last request; 0 if none was sent. */
     struct pyr_error error; /* Why the transfer failed. */
 };
 
@@ -72,8 +72,8 @@ static void move_add(const struct view *view,
                      struct moves *moves)
 {
     struct node_id to = {(int32_t)options->to};
-    bool is_meant = options->from == 0 || options->from == partition->leader.value;
-    if (!is_meant || (to.value > 0 && node_id_equal(partition->leader, to))) {
+    bool is_selected = options->from == 0 || options->from == partition->leader.value;
+    if (!is_selected || (to.value > 0 && node_id_equal(partition->leader, to))) {
         return;
     }
     struct move *move = &moves->rows[moves->count++];
@@ -103,7 +103,7 @@ static void move_add(const struct view *view,
 /* -- Transfers -- */
 
 /* Send @move to the partition's current leader. */
-static void move_ask(struct reach *reach, const struct view *view, struct move *move)
+static void request_transfer(struct cli_session *reach, const struct view *view, struct move *move)
 {
     const struct view_partition *partition = view_partition(view, move->name);
     struct pyr_error error;
@@ -113,17 +113,17 @@ static void move_ask(struct reach *reach, const struct view *view, struct move *
         return; /* Retry after the next poll. */
     }
     enum pyr_err err =
-        client_leader_ask(reach->client, partition->row->log, folder_shard_key(move->name),
-                          partition->leader, move->to, &error);
+        client_transfer_leadership(reach->client, partition->row->log, dir_shard_key(move->name),
+                                   partition->leader, move->to, &error);
     if (err != PYR_OK && !err_can_retry(err)) {
         move->error = error;
     }
-    move->asked_ns = io_now_mono_ns(reach->io);
+    move->requested_ns = io_now_mono_ns(reach->io);
 }
 
 /* Mark the transfers that @view shows as complete, and resend those that are due. Return whether
  * all have completed or failed. */
-static bool moves_look(struct reach *reach, const struct view *view, struct moves *moves)
+static bool poll_transfers(struct cli_session *reach, const struct view *view, struct moves *moves)
 {
     bool are_done = true;
 
@@ -136,25 +136,25 @@ static bool moves_look(struct reach *reach, const struct view *view, struct move
         uint64_t now_ns = io_now_mono_ns(reach->io);
         move->is_done = partition && node_id_equal(partition->leader, move->to);
         if (!move->is_done &&
-            (move->asked_ns == 0 || now_ns >= move->asked_ns + CLIENT_LEAD_AGAIN_NS)) {
-            move_ask(reach, view, move);
+            (move->requested_ns == 0 || now_ns >= move->requested_ns + CLIENT_TRANSFER_RETRY_NS)) {
+            request_transfer(reach, view, move);
         }
         are_done = are_done && (move->is_done || move->error.code != PYR_OK);
     }
     return are_done;
 }
 
-static void moves_run(struct reach *reach, const struct view *view, struct moves *moves)
+static void moves_run(struct cli_session *reach, const struct view *view, struct moves *moves)
 {
-    const struct timespec pause = {.tv_nsec = LOOK_NS};
+    const struct timespec pause = {.tv_nsec = POLL_NS};
     uint64_t deadline_ns = io_now_mono_ns(reach->io) + WAIT_NS;
-    bool are_done = moves_look(reach, view, moves);
+    bool are_done = poll_transfers(reach, view, moves);
     while (!are_done && io_now_mono_ns(reach->io) < deadline_ns) {
         struct view *next = NULL;
         struct pyr_error error;
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         if (view_open(reach, NULL, &next, &error) == PYR_OK) {
-            are_done = moves_look(reach, next, moves);
+            are_done = poll_transfers(reach, next, moves);
             view_close(reach, next);
         }
     }
@@ -202,7 +202,7 @@ static void moves_print(const struct moves *moves, bool is_json)
 
 /* -- The command -- */
 
-static enum pyr_err transfer(struct reach *reach,
+static enum pyr_err transfer(struct cli_session *reach,
                              const struct transfer_options *options,
                              const char *name,
                              bool *ret_is_done,
@@ -241,17 +241,17 @@ static int transfer_run(const struct args_command *command, int argc, char **arg
 {
     struct transfer_options options = {.from = 0};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
     bool is_done = false;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0 && found.operand_count == 0 && options.from == 0) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "nothing to transfer: name a topic, a partition, or --from=NODE");
         status = args_fail(command, &error);
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
@@ -259,7 +259,7 @@ static int transfer_run(const struct args_command *command, int argc, char **arg
     ASSERT(found.operand_count <= 1);
     const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
     enum pyr_err err = transfer(&reach, &options, name, &is_done, &error);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? !is_done : args_fail(command, &error);
 }
 
@@ -278,7 +278,7 @@ static const struct args_option transfer_table[] = {
      FIELD(to),
      .range = {1, EPOCH_NODES - 1},
      .help = "the new leader (default: the in-sync follower that leads the fewest partitions)"},
-    REACH_ROWS(offsetof(struct transfer_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct transfer_options, reach), "print one JSON object"),
 };
 
 static const char *const transfer_usage[] = {

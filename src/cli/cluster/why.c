@@ -14,15 +14,15 @@
 #include "cli/common/json.h"
 
 /* Exit status when problems are found. */
-enum { STATUS_WRONG = 4 };
+enum { STATUS_PROBLEMS = 4 };
 
 /* -- Latency -- */
 
 /* Append statistics between the two snapshots, on the leaders of the selected partitions. */
-struct pace {
+struct stats {
     uint64_t appends;
-    uint64_t half_ns; /* Append p50 of the slowest node. */
-    uint64_t most_ns; /* Its append p99. */
+    uint64_t p50_ns;  /* Append p50 of the slowest node. */
+    uint64_t p99_ns;  /* Its append p99. */
     uint64_t disk_ns; /* Its fsync p50. */
 };
 
@@ -36,26 +36,26 @@ static bool node_leads(const struct diagnosis *diagnosis, const struct view_node
     return leads;
 }
 
-static struct pace pace_of(const struct diagnosis *diagnosis)
+static struct stats append_stats_of(const struct diagnosis *diagnosis)
 {
-    struct pace pace = {.appends = 0};
+    struct stats stats = {.appends = 0};
     const struct view *view = diagnosis->now;
-    for (uint32_t index = 0; index < view->answer->node_count; index++) {
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        const struct view_node *before = node_again(diagnosis->before, node);
-        uint64_t half_ns = 0;
+        const struct view_node *before = view_same_node(diagnosis->before, node);
+        uint64_t p50_ns = 0;
         if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
             continue;
         }
         const struct histogram *then = &before->work.produce_ns;
-        pace.appends += times_between(then, &node->work.produce_ns, 50, &half_ns);
-        if (half_ns > pace.half_ns) {
-            pace.half_ns = half_ns;
-            (void)times_between(then, &node->work.produce_ns, 99, &pace.most_ns);
-            (void)times_between(&before->work.flush_ns, &node->work.flush_ns, 50, &pace.disk_ns);
+        stats.appends += histogram_delta(then, &node->work.produce_ns, 50, &p50_ns);
+        if (p50_ns > stats.p50_ns) {
+            stats.p50_ns = p50_ns;
+            (void)histogram_delta(then, &node->work.produce_ns, 99, &stats.p99_ns);
+            (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &stats.disk_ns);
         }
     }
-    return pace;
+    return stats;
 }
 
 /* -- Printing -- */
@@ -73,7 +73,7 @@ static void finding_print(const struct finding *finding)
 }
 
 /* Print the summary for a diagnosis without findings. */
-static void well_print(const struct diagnosis *diagnosis, const char *name)
+static void print_healthy(const struct diagnosis *diagnosis, const char *name)
 {
     const struct view *view = diagnosis->now;
     const struct view_partition *partition = &view->partitions[diagnosis->first];
@@ -99,43 +99,43 @@ static void well_print(const struct diagnosis *diagnosis, const char *name)
                  name ? name : "The cluster", count, count == 1 ? "" : "s");
 }
 
-static void pace_print(const struct pace *pace)
+static void print_append_stats(const struct stats *stats)
 {
-    if (pace->appends == 0) {
+    if (stats->appends == 0) {
         (void)printf("The leaders handled no appends in the last second.\n");
         return;
     }
-    ASSERT(pace->most_ns >= pace->half_ns);
+    ASSERT(stats->p99_ns >= stats->p50_ns);
     (void)printf("The leaders handled %s in the last second (all topics).\n"
                  "Append latency: p50 %s, p99 %s; WAL fsync: p50 %s.\n",
-                 plural(pace->appends, "append").text, show_duration(pace->half_ns).text,
-                 show_duration(pace->most_ns).text, show_duration(pace->disk_ns).text);
+                 plural(stats->appends, "append").text, show_duration(stats->p50_ns).text,
+                 show_duration(stats->p99_ns).text, show_duration(stats->disk_ns).text);
 }
 
 static void why_text(const struct diagnosis *diagnosis,
                      const struct findings *findings,
                      const char *name)
 {
-    const struct pace pace = pace_of(diagnosis);
+    const struct stats stats = append_stats_of(diagnosis);
     ASSERT(findings->count <= FINDINGS_MAX);
     for (uint32_t index = 0; index < findings->count; index++) {
         finding_print(&findings->rows[index]);
     }
-    if (findings->left_out > 0) {
-        (void)printf("And %" PRIu32 " more.\n\n", findings->left_out);
+    if (findings->omitted > 0) {
+        (void)printf("And %" PRIu32 " more.\n\n", findings->omitted);
     }
     if (findings->count == 0) {
-        well_print(diagnosis, name);
+        print_healthy(diagnosis, name);
     }
-    pace_print(&pace);
-    view_print_moving(diagnosis->now, diagnosis->first, diagnosis->count);
-    view_print_aside(diagnosis->now, diagnosis->first, diagnosis->count);
+    print_append_stats(&stats);
+    view_print_reassignments(diagnosis->now, diagnosis->first, diagnosis->count);
+    view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
 }
 
-static void why_json(struct pace pace, const struct findings *findings)
+static void why_json(struct stats stats, const struct findings *findings)
 {
     ASSERT(findings->count <= FINDINGS_MAX);
-    (void)printf("{\"is_well\":%s,\"findings\":[", findings->count == 0 ? "true" : "false");
+    (void)printf("{\"is_healthy\":%s,\"findings\":[", findings->count == 0 ? "true" : "false");
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct finding *finding = &findings->rows[index];
         (void)printf("%s{", index > 0 ? "," : "");
@@ -147,13 +147,15 @@ static void why_json(struct pace pace, const struct findings *findings)
     }
     (void)printf("],\"omitted\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
                  ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
-                 findings->left_out, pace.appends, pace.half_ns, pace.most_ns, pace.disk_ns);
+                 findings->omitted, stats.appends, stats.p50_ns, stats.p99_ns, stats.disk_ns);
 }
 
 /* -- The command -- */
 
 /* Diagnose the cluster and print the result. Return the exit status. */
-static int why_look(struct reach *reach, const struct view_options *options, const char *name)
+static int run_diagnosis(struct cli_session *reach,
+                         const struct view_options *options,
+                         const char *name)
 {
     struct diagnosis diagnosis;
     struct pyr_error error;
@@ -171,11 +173,11 @@ static int why_look(struct reach *reach, const struct view_options *options, con
         diagnose(&diagnosis, findings);
     }
     if (err == PYR_OK && options->reach.is_json) {
-        why_json(pace_of(&diagnosis), findings);
+        why_json(append_stats_of(&diagnosis), findings);
     } else if (err == PYR_OK) {
         why_text(&diagnosis, findings, name);
     }
-    int status = findings->count > 0 ? STATUS_WRONG : 0;
+    int status = findings->count > 0 ? STATUS_PROBLEMS : 0;
     diagnosis_close(reach, &diagnosis);
     free(findings);
     return err == PYR_OK ? status : args_fail(reach->command, &error);
@@ -193,37 +195,37 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
                    "Start every node in node.cluster_nodes. If all are running, check their logs "
                    "for unreachable peers or configurations that differ.");
     if (is_json) {
-        why_json((struct pace){.appends = 0}, findings);
+        why_json((struct stats){.appends = 0}, findings);
     } else {
         finding_print(finding);
     }
     free(findings);
-    return STATUS_WRONG;
+    return STATUS_PROBLEMS;
 }
 
 static int why_run(const struct args_command *command, int argc, char **argv)
 {
     struct view_options options = {.reach = {.fails_if_not_formed = true}};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
-    if (reach_begin(&options.reach, 1, &reach, &error) != PYR_OK) {
+    if (connect_try(&options.reach, 1, &reach, &error) != PYR_OK) {
         return connect_is_not_formed(&error) ? report_not_formed(&error, options.reach.is_json)
                                              : connect_fail(command, &options.reach, &error);
     }
     reach.command = command;
     ASSERT(found.operand_count <= 1);
-    status = why_look(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
-    reach_close(&reach);
+    status = run_diagnosis(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
+    connect_close(&reach);
     return status;
 }
 
 static const struct args_option why_table[] = {
-    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
 };
 
 static const char *const why_usage[] = {"pyralog why [TOPIC[-PARTITION]]", NULL};

@@ -18,7 +18,7 @@ enum {
 /* -- Spelling suggestions -- */
 
 /* Return the edit distance from @from to @to, counting an adjacent swap as one edit. */
-static size_t distance(const char *from, const char *to)
+static size_t edit_distance(const char *from, const char *to)
 {
     size_t rows[3][WORD_BYTES_MAX + 1];
     size_t from_count = strlen(from);
@@ -59,7 +59,7 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
     size_t steps_max = (word_count + 2) / 3;
     size_t best_distance = (steps_max > 3 ? 3 : steps_max) + 1;
     for (size_t index = 0; index < name_count; index++) {
-        size_t steps = distance(word, names[index]);
+        size_t steps = edit_distance(word, names[index]);
         if (steps < best_distance) {
             best = names[index];
             best_distance = steps;
@@ -88,7 +88,7 @@ static const struct args_option *option_find(const struct args_command *command,
         bool has_name = name_equals(option->name, name, bytes) ||
                         name_equals(option->aliases[0], name, bytes) ||
                         name_equals(option->aliases[1], name, bytes);
-        if (word[1] == '-' ? has_name : option->letter == word[1]) {
+        if (word[1] == '-' ? has_name : option->short_name == word[1]) {
             return option;
         }
     }
@@ -112,7 +112,7 @@ int args_count_leading(const struct args_command *command, int argc, const char 
 
 size_t args_unescape(const char *text, uint8_t *ret_byte)
 {
-    static const char letters[] = "ntr\\0";
+    static const char escapes[] = "ntr\\0";
     static const uint8_t bytes[] = {'\n', '\t', '\r', '\\', 0};
     if (text[0] != '\\' || text[1] == '\0') {
         return 0;
@@ -121,11 +121,11 @@ size_t args_unescape(const char *text, uint8_t *ret_byte)
         *ret_byte = (uint8_t)strtoul((const char[]){text[2], text[3], '\0'}, NULL, 16);
         return 4;
     }
-    const char *match = strchr(letters, text[1]);
+    const char *match = strchr(escapes, text[1]);
     if (!match) {
         return 0;
     }
-    *ret_byte = bytes[match - letters];
+    *ret_byte = bytes[match - escapes];
     return 2;
 }
 
@@ -237,11 +237,11 @@ static enum pyr_err option_unknown(const struct args_command *command,
 }
 
 /* Parse the long option at argv[*index]. Its value may be the next argument. */
-static enum pyr_err option_take(const struct args_command *command,
-                                const char *const *argv,
-                                int *index,
-                                void *values,
-                                struct pyr_error *reterr)
+static enum pyr_err parse_long_option(const struct args_command *command,
+                                      const char *const *argv,
+                                      int *index,
+                                      void *values,
+                                      struct pyr_error *reterr)
 {
     ASSERT(argv[*index] != NULL);
 
@@ -273,11 +273,11 @@ static enum pyr_err option_take(const struct args_command *command,
 }
 
 /* Parse the short option at argv[*index]. Its value is attached or is the next argument. */
-static enum pyr_err letter_take(const struct args_command *command,
-                                const char *const *argv,
-                                int *index,
-                                void *values,
-                                struct pyr_error *reterr)
+static enum pyr_err parse_short_option(const struct args_command *command,
+                                       const char *const *argv,
+                                       int *index,
+                                       void *values,
+                                       struct pyr_error *reterr)
 {
     const char *word = argv[*index];
     const struct args_option *option = option_find(command, word);
@@ -298,10 +298,10 @@ static enum pyr_err letter_take(const struct args_command *command,
     return option_set(option, text, values, reterr);
 }
 
-static enum pyr_err operand_take(const struct args_command *command,
-                                 const char *word,
-                                 struct args_found *found,
-                                 struct pyr_error *reterr)
+static enum pyr_err add_operand(const struct args_command *command,
+                                const char *word,
+                                struct args_found *found,
+                                struct pyr_error *reterr)
 {
     ASSERT(command->operands_max <= ARGS_OPERANDS_MAX);
 
@@ -327,7 +327,7 @@ static enum pyr_err defaults_set(const struct args_command *command,
         /* Text values cannot fail to parse. */
         ASSERT(!option->variable || option->kind == ARGS_TEXT);
         if (!text || text[0] == '\0') {
-            text = option->fallback;
+            text = option->default_value;
         }
         if (!text) {
             continue;
@@ -376,11 +376,11 @@ enum pyr_err args_parse(const struct args_command *command,
         if (is_options && strcmp(word, "--") == 0) {
             is_options = false;
         } else if (is_options && word[0] == '-' && word[1] == '-') {
-            err = option_take(command, argv, &index, values, reterr);
+            err = parse_long_option(command, argv, &index, values, reterr);
         } else if (is_options && word[0] == '-' && word[1] != '\0') {
-            err = letter_take(command, argv, &index, values, reterr);
+            err = parse_short_option(command, argv, &index, values, reterr);
         } else {
-            err = operand_take(command, word, &found, reterr);
+            err = add_operand(command, word, &found, reterr);
         }
     }
     if (err == PYR_OK && found.operand_count < command->operands_min) {
@@ -403,14 +403,14 @@ static void print_option(FILE *out, const struct args_option *option)
     if (option->heading) {
         (void)fprintf(out, "\n%s\n", option->heading);
     }
-    char letter[] = {'-', option->letter, ',', ' ', '\0'};
-    (void)snprintf(head, sizeof head, "  %s--%s%s%s", option->letter ? letter : "", option->name,
-                   option->value ? "=" : "", option->value ? option->value : "");
-    (void)snprintf(help, sizeof help, "%s%s%s%s%s%s", option->help,
-                   option->fallback ? " (default: " : "", option->variable ? option->variable : "",
-                   option->variable ? ", else " : "", option->fallback ? option->fallback : "",
-                   option->fallback ? ")" : "");
-    struct text text = {.data = help, .count = strlen(help), .bytes_room = sizeof help};
+    char short_name[] = {'-', option->short_name, ',', ' ', '\0'};
+    (void)snprintf(head, sizeof head, "  %s--%s%s%s", option->short_name ? short_name : "",
+                   option->name, option->value ? "=" : "", option->value ? option->value : "");
+    (void)snprintf(
+        help, sizeof help, "%s%s%s%s%s%s", option->help, option->default_value ? " (default: " : "",
+        option->variable ? option->variable : "", option->variable ? ", else " : "",
+        option->default_value ? option->default_value : "", option->default_value ? ")" : "");
+    struct text text = {.data = help, .count = strlen(help), .capacity = sizeof help};
     for (size_t index = 0; index < 2 && option->aliases[index]; index++) {
         text_format(&text, "%s--%s", index == 0 ? "; also spelled " : " or ",
                     option->aliases[index]);
@@ -499,11 +499,11 @@ int args_fail(const struct args_command *command, const struct pyr_error *error)
     return err_exit_status(error->code);
 }
 
-int args_begin(const struct args_command *command,
-               int argc,
-               char **argv,
-               void *values,
-               struct args_found *ret_found)
+int args_parse_or_help(const struct args_command *command,
+                       int argc,
+                       char **argv,
+                       void *values,
+                       struct args_found *ret_found)
 {
     struct pyr_error error;
     enum pyr_err err =
@@ -514,16 +514,16 @@ int args_begin(const struct args_command *command,
     }
     if (ret_found->wants_help) {
         args_help(command, stdout);
-        return args_end(command, 0);
+        return args_finish(command, 0);
     }
     if (ret_found->wants_version) {
         args_version(command);
-        return args_end(command, 0);
+        return args_finish(command, 0);
     }
     return -1;
 }
 
-int args_end(const struct args_command *command, int status)
+int args_finish(const struct args_command *command, int status)
 {
     if (fflush(stdout) != 0 || ferror(stdout)) {
         struct pyr_error error;

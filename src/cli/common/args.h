@@ -50,10 +50,11 @@ struct args_list {
 };
 
 struct args_option {
-    const char *name;     /* Without the dashes. */
-    const char *value;    /* Placeholder in the help; NULL for a flag. */
-    const char *fallback; /* The default in command-line syntax; NULL leaves the field unchanged. */
-    const char *help;     /* Help text; the default is appended automatically. */
+    const char *name;  /* Without the dashes. */
+    const char *value; /* Placeholder in the help; NULL for a flag. */
+    const char
+        *default_value; /* The default in command-line syntax; NULL leaves the field unchanged. */
+    const char *help;   /* Help text; the default is appended automatically. */
     enum args_kind kind;
     size_t field;             /* offsetof the field in the command's struct. */
     struct parse_range range; /* ARGS_NUMBER, ARGS_BYTES, ARGS_DURATION. */
@@ -62,7 +63,7 @@ struct args_option {
     const char *heading;    /* Optional section heading printed before this option. */
     const char *variable;   /* Environment variable that overrides the default (ARGS_TEXT only). */
     const char *aliases[2]; /* Other long names, as Kafka's tools and rpk spell the option. */
-    char letter;            /* Short form, such as 'K' for -K; 0 if none. */
+    char short_name;        /* Short form, such as 'K' for -K; 0 if none. */
 };
 
 /* One command, or a whole program. */
@@ -125,16 +126,16 @@ int args_fail(const struct args_command *command, const struct pyr_error *error)
 
 /** Parse like args_parse, and handle --help and --version. Returns -1 if the command should run,
  * otherwise the exit status. */
-MUST_CHECK int args_begin(const struct args_command *command,
-                          int argc,
-                          char **argv,
-                          void *values,
-                          struct args_found *ret_found);
+MUST_CHECK int args_parse_or_help(const struct args_command *command,
+                                  int argc,
+                                  char **argv,
+                                  void *values,
+                                  struct args_found *ret_found);
 
 /** Print the program's name, version and build details. */
 void args_version(const struct args_command *command);
 
 /** Flush stdout and return @status. If writing failed, print an error and return 1. */
-int args_end(const struct args_command *command, int status);
+int args_finish(const struct args_command *command, int status);
 
 #endif /* COMMON_ARGS_H */

@@ -6,10 +6,10 @@
 #include "base/assert.h"
 
 /* Print all problems of @settings; return the exit status. */
-static int complain(const struct args_command *command, const struct settings *settings)
+static int print_problems(const struct args_command *command, const struct settings *settings)
 {
     const struct config_problems *problems = &settings->problems;
-    size_t kept = config_problems_kept(problems);
+    size_t kept = config_problems_stored(problems);
     struct pyr_error error;
     int status = 0;
     ASSERT(kept > 0);
@@ -24,10 +24,10 @@ static int complain(const struct args_command *command, const struct settings *s
     return status;
 }
 
-int typed_config_load(const struct args_command *command,
-                      const char *file,
-                      const struct args_list *assignments,
-                      struct settings **ret_settings)
+int config_args_load(const struct args_command *command,
+                     const char *file,
+                     const struct args_list *assignments,
+                     struct settings **ret_settings)
 {
     struct settings *settings = NULL;
     struct pyr_error error;
@@ -41,7 +41,7 @@ int typed_config_load(const struct args_command *command,
         *ret_settings = settings;
         return -1;
     }
-    int status = settings ? complain(command, settings) : args_fail(command, &error);
+    int status = settings ? print_problems(command, settings) : args_fail(command, &error);
     settings_free(settings);
     return status;
 }

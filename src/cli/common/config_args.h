@@ -14,9 +14,9 @@
  * On success, returns -1 and sets *@ret_settings, which the caller must free with settings_free.
  * Otherwise prints every error and returns the exit status.
  */
-MUST_CHECK int typed_config_load(const struct args_command *command,
-                                 const char *file,
-                                 const struct args_list *assignments,
-                                 struct settings **ret_settings);
+MUST_CHECK int config_args_load(const struct args_command *command,
+                                const char *file,
+                                const struct args_list *assignments,
+                                struct settings **ret_settings);
 
 #endif /* COMMON_CONFIG_ARGS_H */

@@ -11,16 +11,16 @@
 #include "io/io.h"
 
 /* Request the metadata of the @count topics in @names. */
-static enum pyr_err metadata_ask(struct reach *reach,
-                                 struct wire_topic_name *names,
-                                 uint32_t count,
-                                 struct client_call *call,
-                                 struct pyr_error *reterr)
+static enum pyr_err request_metadata(struct cli_session *reach,
+                                     struct wire_topic_name *names,
+                                     uint32_t count,
+                                     struct client_call *call,
+                                     struct pyr_error *reterr)
 {
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = names, .topic_count = count}};
     ASSERT(count == 0 || names != NULL);
-    return client_metadata_ask(reach->client, call, &message, reterr);
+    return client_fetch_metadata(reach->client, call, &message, reterr);
 }
 
 bool connect_is_not_formed(const struct pyr_error *error)
@@ -30,18 +30,20 @@ bool connect_is_not_formed(const struct pyr_error *error)
 
 /* Wait until some node serves metadata. Each attempt is longer than the one before, because the
  * client tries the next node only after a connected node has been silent for a while. */
-static enum pyr_err knock(struct reach *reach, bool waits_for_bootstrap, struct pyr_error *reterr)
+static enum pyr_err probe_cluster(struct cli_session *reach,
+                                  bool waits_for_bootstrap,
+                                  struct pyr_error *reterr)
 {
     uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
-    struct wire_topic_name nobody = {.name = bytes_of_text("-")};
+    struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
     struct pyr_error pending = {.code = PYR_OK}; /* The latest "not formed" response. */
     for (uint32_t tries = 1;; tries++) {
-        uint64_t knock_ns = client_deadline_ns(reach->client, tries * REACH_KNOCK_MS);
-        bool is_last = knock_ns >= deadline_ns;
+        uint64_t probe_ns = client_deadline_ns(reach->client, tries * CONNECT_PROBE_MS);
+        bool is_last = probe_ns >= deadline_ns;
         struct client_call call = {.target = CLIENT_ANY,
-                                   .is_safe = true,
-                                   .deadline_ns = is_last ? deadline_ns : knock_ns};
-        enum pyr_err err = metadata_ask(reach, &nobody, 1, &call, reterr);
+                                   .is_idempotent = true,
+                                   .deadline_ns = is_last ? deadline_ns : probe_ns};
+        enum pyr_err err = request_metadata(reach, &no_topic, 1, &call, reterr);
         client_call_release(reach->client, &call);
         if (err != PYR_ERR_TIMEOUT && err != PYR_ERR_BUSY) {
             return err;
@@ -63,14 +65,14 @@ static enum pyr_err knock(struct reach *reach, bool waits_for_bootstrap, struct 
     }
 }
 
-enum pyr_err reach_begin(const struct reach_options *options,
+enum pyr_err connect_try(const struct connect_options *options,
                          uint32_t connections,
-                         struct reach *ret_reach,
+                         struct cli_session *ret_session,
                          struct pyr_error *reterr)
 {
-    struct reach reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS),
-                          .lists_internal = options->lists_internal,
-                          .end = CLIENT_PLACE_END};
+    struct cli_session reach = {.timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS),
+                                .lists_internal = options->lists_internal,
+                                .end = CLIENT_POSITION_END};
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
     enum pyr_err err = io_create(&io_options, &reach.io, reterr);
     if (err != PYR_OK) {
@@ -83,106 +85,108 @@ enum pyr_err reach_begin(const struct reach_options *options,
                                                   .timeout_ms = reach.timeout_ms};
     err = client_open(&client_options, &reach.client, reterr);
     if (err == PYR_OK) {
-        err = knock(&reach, !options->fails_if_not_formed, reterr);
+        err = probe_cluster(&reach, !options->fails_if_not_formed, reterr);
         if (err != PYR_OK && err != PYR_ERR_BUSY) {
             err_wrap(reterr, "no node can be reached");
         }
     }
     if (err != PYR_OK) {
-        reach_close(&reach);
+        connect_close(&reach);
         return err;
     }
-    *ret_reach = reach;
+    *ret_session = reach;
     return PYR_OK;
 }
 
 int connect_fail(const struct args_command *command,
-                 const struct reach_options *options,
+                 const struct connect_options *options,
                  struct pyr_error *error)
 {
     if (error->code == PYR_ERR_BUSY) { /* A node responded, so the address is right. */
         return args_fail(command, error);
     }
-    if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, REACH_ADDRESS) == 0) {
+    if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, CONNECT_ADDRESS) == 0) {
         size_t used = strlen(error->message); /* New users see this error first. */
         (void)snprintf(error->message + used, sizeof error->message - used,
                        "; start a cluster with pyralog dev, or name one with --server");
     } else { /* Say where the addresses came from. */
-        err_wrap(error, options->addresses == getenv(REACH_VARIABLE) ? REACH_VARIABLE : "--server");
+        err_wrap(error,
+                 options->addresses == getenv(CONNECT_VARIABLE) ? CONNECT_VARIABLE : "--server");
     }
     return args_fail(command, error);
 }
 
-int reach_open(const struct args_command *command,
-               const struct reach_options *options,
-               struct reach *ret_reach)
+int connect_open(const struct args_command *command,
+                 const struct connect_options *options,
+                 struct cli_session *ret_session)
 {
     struct pyr_error error;
-    enum pyr_err err = reach_begin(options, 1, ret_reach, &error);
-    ret_reach->command = command;
+    enum pyr_err err = connect_try(options, 1, ret_session, &error);
+    ret_session->command = command;
     return err == PYR_OK ? -1 : connect_fail(command, options, &error);
 }
 
-void reach_close(struct reach *reach)
+void connect_close(struct cli_session *cli_session)
 {
-    client_close(reach->client);
-    io_destroy(reach->io);
-    *reach = (struct reach){.command = reach->command};
-    ASSERT(reach->client == NULL);
+    client_close(cli_session->client);
+    io_destroy(cli_session->io);
+    *cli_session = (struct cli_session){.command = cli_session->command};
+    ASSERT(cli_session->client == NULL);
 }
 
-enum pyr_err reach_metadata_of(struct reach *reach,
-                               enum client_target target,
-                               uint32_t timeout_ms,
-                               const char *name,
-                               struct client_call *ret_call,
-                               struct pyr_error *reterr)
+enum pyr_err connect_get_metadata_from(struct cli_session *cli_session,
+                                       enum client_target target,
+                                       uint32_t timeout_ms,
+                                       const char *name,
+                                       struct client_call *ret_call,
+                                       struct pyr_error *reterr)
 {
     struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
-    *ret_call = (struct client_call){.target = target,
-                                     .is_safe = true,
-                                     .deadline_ns = client_deadline_ns(reach->client, timeout_ms)};
+    *ret_call =
+        (struct client_call){.target = target,
+                             .is_idempotent = true,
+                             .deadline_ns = client_deadline_ns(cli_session->client, timeout_ms)};
     if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "a topic name must have 1 to %d characters, not %zu", TOPIC_NAME_BYTES_MAX,
                        row.name.count);
     }
-    enum pyr_err err = metadata_ask(reach, &row, name ? 1 : 0, ret_call, reterr);
+    enum pyr_err err = request_metadata(cli_session, &row, name ? 1 : 0, ret_call, reterr);
     if (err != PYR_OK || !name) {
         return err;
     }
-    const struct wire_metadata_answer *answer = &ret_call->answer.as.metadata_answer;
-    ASSERT(answer->topic_count <= 1);
-    if (answer->topic_count == 0 || answer->topics[0].error != PYR_OK) {
+    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
+    ASSERT(response->topic_count <= 1);
+    if (response->topic_count == 0 || response->topics[0].error != PYR_OK) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
                        name);
     }
     return PYR_OK;
 }
 
-enum pyr_err reach_metadata(struct reach *reach,
-                            const char *name,
-                            struct client_call *ret_call,
-                            struct pyr_error *reterr)
+enum pyr_err connect_get_metadata(struct cli_session *cli_session,
+                                  const char *name,
+                                  struct client_call *ret_call,
+                                  struct pyr_error *reterr)
 {
-    return reach_metadata_of(reach, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
+    return connect_get_metadata_from(cli_session, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
 }
 
-struct wire_uuid reach_uuid(const struct reach *reach)
+struct wire_uuid connect_request_id(const struct cli_session *cli_session)
 {
     struct wire_uuid uuid;
-    uint64_t drawn[] = {io_random_seed(reach->io), io_random_seed(reach->io)};
+    uint64_t drawn[] = {io_random_seed(cli_session->io), io_random_seed(cli_session->io)};
     ASSERT(sizeof drawn == sizeof uuid.value);
     memcpy(uuid.value, drawn, sizeof uuid.value);
     return uuid;
 }
 
-enum pyr_err reach_topic(struct reach *reach,
-                         const char *name,
-                         struct client_topic **ret_topic,
-                         struct pyr_error *reterr)
+enum pyr_err connect_open_topic(struct cli_session *cli_session,
+                                const char *name,
+                                struct client_topic **ret_topic,
+                                struct pyr_error *reterr)
 {
-    enum pyr_err err = client_topic_open(reach->client, name, 0, ret_topic, reterr);
+    enum pyr_err err = client_topic_open(cli_session->client, name, 0, ret_topic, reterr);
     return err == PYR_ERR_NOT_FOUND
                ? err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name)
                : err;

@@ -126,7 +126,7 @@ void show_wrapped(FILE *out, const char *text, int column, int indent)
     (void)fputc('\n', out);
 }
 
-void offline_hex(const uint8_t *data, size_t count, char *text)
+void format_hex(const uint8_t *data, size_t count, char *text)
 {
     static const char digits[] = "0123456789abcdef";
     ASSERT(data != NULL);

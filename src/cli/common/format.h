@@ -43,7 +43,7 @@ struct show show_bar(double value, double whole, int columns);
 void show_wrapped(FILE *out, const char *text, int column, int indent);
 
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
-void offline_hex(const uint8_t *data, size_t count, char *text);
+void format_hex(const uint8_t *data, size_t count, char *text);
 
 /** Return whether @out is a terminal that can redraw a line. */
 bool show_is_terminal(FILE *out);

@@ -18,32 +18,33 @@
 
 static void *second_wait(void *ctx)
 {
-    struct second *second = ctx;
+    struct force_exit *second = ctx;
     (void)signals_wait(second->signals, SAME_MS);
     while (!atomic_load(&second->is_over)) {
         if (signals_wait(second->signals, -1) == SIGNALS_STOP) {
-            (void)!write(STDERR_FILENO, second->words, strlen(second->words));
+            (void)!write(STDERR_FILENO, second->message, strlen(second->message));
             _exit(1);
         }
     }
     return NULL;
 }
 
-void second_begin(struct second *second, struct signals *signals, const char *words)
+void force_exit_arm(struct force_exit *force_exit, struct signals *signals, const char *message)
 {
-    second->signals = signals;
-    second->words = words;
-    atomic_store(&second->is_over, false);
-    second->is_heard = kernel_thread_start(&second->thread, "pyr-second", second_wait, second) == 0;
+    force_exit->signals = signals;
+    force_exit->message = message;
+    atomic_store(&force_exit->is_over, false);
+    force_exit->has_thread =
+        kernel_thread_start(&force_exit->thread, "pyr-second", second_wait, force_exit) == 0;
 }
 
-void second_end(struct second *second)
+void force_exit_disarm(struct force_exit *force_exit)
 {
-    ASSERT(second->signals);
-    atomic_store(&second->is_over, true);
-    if (second->is_heard) {
-        signals_wake(second->signals);
-        int error = pthread_join(second->thread, NULL);
+    ASSERT(force_exit->signals);
+    atomic_store(&force_exit->is_over, true);
+    if (force_exit->has_thread) {
+        signals_wake(force_exit->signals);
+        int error = pthread_join(force_exit->thread, NULL);
         ASSERT(error == 0);
     }
 }
@@ -53,25 +54,25 @@ void second_end(struct second *second)
 static void *first_wait(void *ctx)
 {
     struct interrupt *interrupt = ctx;
-    enum signals_news news = SIGNALS_NOTHING;
+    enum signals_event news = SIGNALS_NOTHING;
     uint64_t one = 1;
     while (news != SIGNALS_STOP && news != SIGNALS_RELOAD && !atomic_load(&interrupt->is_over)) {
         news = signals_wait(&interrupt->signals, -1);
     }
     if (!atomic_load(&interrupt->is_over)) {
-        atomic_store(&interrupt->has_come, true);
+        atomic_store(&interrupt->is_requested, true);
         ssize_t count = write(interrupt->file, &one, sizeof one);
         ASSERT(count == (ssize_t)sizeof one);
-        second_begin(&interrupt->second, &interrupt->signals, interrupt->words);
+        force_exit_arm(&interrupt->force_exit, &interrupt->signals, interrupt->message);
     }
     return NULL;
 }
 
 enum pyr_err interrupt_begin(struct interrupt *interrupt,
-                             const char *words,
+                             const char *message,
                              struct pyr_error *reterr)
 {
-    *interrupt = (struct interrupt){.words = words};
+    *interrupt = (struct interrupt){.message = message};
     enum pyr_err err = signals_open(&interrupt->signals, reterr);
     if (err != PYR_OK) {
         return err;
@@ -82,7 +83,7 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
         signals_close(&interrupt->signals);
         return err;
     }
-    interrupt->is_heard =
+    interrupt->has_thread =
         kernel_thread_start(&interrupt->thread, "pyr-interrupt", first_wait, interrupt) == 0;
     return PYR_OK;
 }
@@ -90,21 +91,21 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
 void interrupt_end(struct interrupt *interrupt)
 {
     atomic_store(&interrupt->is_over, true);
-    if (interrupt->is_heard) {
+    if (interrupt->has_thread) {
         signals_wake(&interrupt->signals);
         int error = pthread_join(interrupt->thread, NULL);
         ASSERT(error == 0);
     }
-    if (interrupt_has_come(interrupt)) {
-        second_end(&interrupt->second);
+    if (interrupt_is_requested(interrupt)) {
+        force_exit_disarm(&interrupt->force_exit);
     }
     (void)close(interrupt->file);
     signals_close(&interrupt->signals);
 }
 
-bool interrupt_has_come(const struct interrupt *interrupt)
+bool interrupt_is_requested(const struct interrupt *interrupt)
 {
-    return atomic_load(&interrupt->has_come);
+    return atomic_load(&interrupt->is_requested);
 }
 
 void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms)

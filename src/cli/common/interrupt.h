@@ -17,46 +17,46 @@
 
 /* While nodes shut down cleanly, a second signal ends the process at once. This loses no data,
  * because the next start recovers from disk. */
-struct second {
+struct force_exit {
     struct signals *signals;
-    const char *words; /* Message printed before exiting. */
+    const char *message; /* Message printed before exiting. */
     _Atomic bool is_over;
     pthread_t thread;
-    bool is_heard; /* The helper thread was started. */
+    bool has_thread; /* The helper thread was started. */
 };
 
-/** Start waiting for a second signal on @signals. @second and @words must stay valid until
- * second_end. */
-void second_begin(struct second *second, struct signals *signals, const char *words);
+/** Start waiting for a second signal on @signals. @force_exit and @message must stay valid until
+ * force_exit_disarm. */
+void force_exit_arm(struct force_exit *force_exit, struct signals *signals, const char *message);
 
 /** Stop waiting for a second signal. */
-void second_end(struct second *second);
+void force_exit_disarm(struct force_exit *force_exit);
 
 /* The shell's conventional exit status after SIGINT. */
 #define INTERRUPT_STATUS 130
 
 struct interrupt {
     struct signals signals;
-    struct second second;
-    const char *words; /* Message printed on the second signal. */
-    int file;          /* An eventfd that becomes readable on the first signal. */
-    _Atomic bool has_come;
+    struct force_exit force_exit;
+    const char *message; /* Message printed on the second signal. */
+    int file;            /* An eventfd that becomes readable on the first signal. */
+    _Atomic bool is_requested;
     _Atomic bool is_over;
     pthread_t thread;
-    bool is_heard; /* The helper thread was started. */
+    bool has_thread; /* The helper thread was started. */
 };
 
-/** Start handling termination signals. @interrupt and @words must stay valid until
+/** Start handling termination signals. @interrupt and @message must stay valid until
  * interrupt_end. */
 MUST_CHECK enum pyr_err interrupt_begin(struct interrupt *interrupt,
-                                        const char *words,
+                                        const char *message,
                                         struct pyr_error *reterr);
 
 /** Stop handling signals. */
 void interrupt_end(struct interrupt *interrupt);
 
 /** Return whether a termination signal has arrived. */
-bool interrupt_has_come(const struct interrupt *interrupt);
+bool interrupt_is_requested(const struct interrupt *interrupt);
 
 /** Wait until @file (-1 for none) is readable, a signal arrives, or @timeout_ms passes (negative
  * for no limit). */

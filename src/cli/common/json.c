@@ -7,20 +7,20 @@
 #include "base/strbuf.h"
 
 /* Up to six characters per escaped byte, plus two quotes and a NUL. */
-#define ROOM_BYTES(count) ((count)*6 + 3)
+#define ESCAPED_BYTES(count) ((count)*6 + 3)
 
 void json_string_to(FILE *out, struct bytes value)
 {
-    char *room = malloc(ROOM_BYTES(value.count));
-    if (!room) {
+    char *buffer = malloc(ESCAPED_BYTES(value.count));
+    if (!buffer) {
         (void)fputs("null", out);
         return;
     }
-    struct text text = text_of(room, ROOM_BYTES(value.count));
+    struct text text = text_of(buffer, ESCAPED_BYTES(value.count));
     text_put_json_string(&text, value);
-    ASSERT(!text.is_cut);
-    (void)fputs(room, out);
-    free(room);
+    ASSERT(!text.is_truncated);
+    (void)fputs(buffer, out);
+    free(buffer);
 }
 
 void json_string(struct bytes value)

@@ -10,8 +10,8 @@
 #include "cli/common/format.h"
 
 /* Enter the alternate screen and hide the cursor, and the reverse. */
-#define SCREEN_TAKE "\x1b[?1049h\x1b[?25l"
-#define SCREEN_GIVE "\x1b[?25h\x1b[?1049l"
+#define SCREEN_ENTER "\x1b[?1049h\x1b[?25l"
+#define SCREEN_LEAVE "\x1b[?25h\x1b[?1049l"
 
 enum { ROWS_DEFAULT = 24, COLUMNS_DEFAULT = 80 };
 
@@ -27,7 +27,7 @@ bool terminal_open(struct terminal *ret_terminal)
     if (tcsetattr(STDIN_FILENO, TCSAFLUSH, &raw) != 0) {
         return false;
     }
-    (void)fputs(SCREEN_TAKE, stdout);
+    (void)fputs(SCREEN_ENTER, stdout);
     (void)fflush(stdout);
     ASSERT(!ret_terminal->is_open);
     *ret_terminal = terminal;
@@ -37,7 +37,7 @@ bool terminal_open(struct terminal *ret_terminal)
 void terminal_close(struct terminal *terminal)
 {
     if (terminal->is_open) {
-        (void)fputs(SCREEN_GIVE, stdout);
+        (void)fputs(SCREEN_LEAVE, stdout);
         (void)fflush(stdout);
         (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &terminal->before);
         terminal->is_open = false;

@@ -20,7 +20,7 @@ const char *topic_sync(const struct wire_topic *topic)
 }
 
 /* Print where a replica must hold a record before it acknowledges. */
-static void put_copy(const struct wire_settings *settings)
+static void put_durability(const struct wire_settings *settings)
 {
     uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
     struct show interval =
@@ -75,7 +75,7 @@ void topic_put_text(const struct wire_topic *topic)
                  "\n  write quorum  %" PRIu32 " ",
                  (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
                  settings->replication_factor, settings->write_quorum);
-    put_copy(settings);
+    put_durability(settings);
     (void)printf(
         "\n  segment size  %s\n",
         show_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
@@ -87,7 +87,7 @@ void topic_put_json(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
     char id[2 * sizeof topic->topic.value + 1];
-    offline_hex(topic->topic.value, sizeof topic->topic.value, id);
+    format_hex(topic->topic.value, sizeof topic->topic.value, id);
     (void)printf("{\"topic\":");
     json_string(topic->name);
     json_field(true, "id", id);

@@ -27,7 +27,7 @@ enum {
 /* -- Start position -- */
 
 /* Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
-static bool time_read(const char *text, int64_t *ret_time_ms)
+static bool parse_time(const char *text, int64_t *ret_time_ms)
 {
     static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
     for (size_t index = 0; index < sizeof formats / sizeof *formats; index++) {
@@ -42,38 +42,40 @@ static bool time_read(const char *text, int64_t *ret_time_ms)
     return false;
 }
 
-enum pyr_err place_find(struct reach *reach,
-                        struct client_partition *partition,
-                        const char *option,
-                        const char *place,
-                        int64_t *ret_offset,
-                        struct pyr_error *reterr)
+enum pyr_err consume_resolve_offset(struct cli_session *reach,
+                                    struct client_partition *partition,
+                                    const char *option,
+                                    const char *position,
+                                    int64_t *ret_offset,
+                                    struct pyr_error *reterr)
 {
     static const struct parse_range offsets = {0, INT64_MAX};
     int64_t ago_ns = 0;
     int64_t time_ms = 0;
-    if (strcmp(place, "start") == 0 || strcmp(place, "beginning") == 0) {
-        return client_find(reach->client, partition, CLIENT_PLACE_START, 0, ret_offset, reterr);
+    if (strcmp(position, "start") == 0 || strcmp(position, "beginning") == 0) {
+        return client_find_offset(reach->client, partition, CLIENT_POSITION_START, 0, ret_offset,
+                                  reterr);
     }
-    if (strcmp(place, "end") == 0) {
-        return client_find(reach->client, partition, reach->end, 0, ret_offset, reterr);
+    if (strcmp(position, "end") == 0) {
+        return client_find_offset(reach->client, partition, reach->end, 0, ret_offset, reterr);
     }
-    if (parse_number(place, offsets, ret_offset, NULL) == PYR_OK) {
+    if (parse_number(position, offsets, ret_offset, NULL) == PYR_OK) {
         return PYR_OK;
     }
-    if (parse_duration_ns(place, offsets, &ago_ns, NULL) == PYR_OK) {
+    if (parse_duration_ns(position, offsets, &ago_ns, NULL) == PYR_OK) {
         time_ms = io_now_wall_ms(reach->io) - ago_ns / NS_PER_MS;
-    } else if (!time_read(place, &time_ms)) {
+    } else if (!parse_time(position, &time_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%s: invalid position '%s'; use start, end, an offset, an age such as 10m, "
                        "or a time such as 2026-12-22T17:00:00Z",
-                       option, place);
+                       option, position);
     }
-    return client_find(reach->client, partition, CLIENT_PLACE_TIME, time_ms, ret_offset, reterr);
+    return client_find_offset(reach->client, partition, CLIENT_POSITION_TIME, time_ms, ret_offset,
+                              reterr);
 }
 
 /* Find the start offset for --last. */
-static enum pyr_err last_find(struct consumption *consumption,
+static enum pyr_err last_find(struct consume_state *consumption,
                               struct client_partition *partition,
                               int64_t *ret_offset,
                               struct pyr_error *reterr)
@@ -81,9 +83,10 @@ static enum pyr_err last_find(struct consumption *consumption,
     struct client *client = consumption->reach.client;
     int64_t start = 0;
     int64_t end = 0;
-    enum pyr_err err = client_find(client, partition, CLIENT_PLACE_START, 0, &start, reterr);
+    enum pyr_err err =
+        client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr);
     if (err == PYR_OK) {
-        err = client_find(client, partition, consumption->reach.end, 0, &end, reterr);
+        err = client_find_offset(client, partition, consumption->reach.end, 0, &end, reterr);
     }
     if (err == PYR_OK) {
         bool has_more = end - start > consumption->options.last;
@@ -92,29 +95,31 @@ static enum pyr_err last_find(struct consumption *consumption,
     return err;
 }
 
-enum pyr_err source_open(struct consumption *consumption,
+enum pyr_err source_open(struct consume_state *consume_state,
                          struct client_partition *partition,
                          uint32_t number,
                          int64_t offset,
                          struct source *source,
                          struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
+    struct client *client = consume_state->reach.client;
     struct client_reader_options options = {.partition = partition,
                                             .offset = offset,
-                                            .level = (enum client_level)consumption->options.level};
+                                            .level =
+                                                (enum client_level)consume_state->options.level};
     enum pyr_err err = PYR_OK;
     *source = (struct source){.number = number, .partition = partition};
-    if (offset < 0 && consumption->options.last > 0) {
-        err = last_find(consumption, partition, &options.offset, reterr);
+    if (offset < 0 && consume_state->options.last > 0) {
+        err = last_find(consume_state, partition, &options.offset, reterr);
     } else if (offset < 0) {
-        const char *from = consumption->options.from ? consumption->options.from : "start";
-        err = place_find(&consumption->reach, partition, "--from", from, &options.offset, reterr);
+        const char *from = consume_state->options.from ? consume_state->options.from : "start";
+        err = consume_resolve_offset(&consume_state->reach, partition, "--from", from,
+                                     &options.offset, reterr);
     }
     source->offset = err == PYR_OK ? options.offset : -1;
-    if (err == PYR_OK && !consumption->options.is_following) {
-        err =
-            client_find(client, partition, consumption->reach.end, 0, &options.offset_end, reterr);
+    if (err == PYR_OK && !consume_state->options.is_following) {
+        err = client_find_offset(client, partition, consume_state->reach.end, 0,
+                                 &options.offset_end, reterr);
         if (err == PYR_OK && options.offset_end <= options.offset) {
             ASSERT(source->reader == NULL);
             source->is_done = true;
@@ -132,7 +137,7 @@ enum pyr_err source_open(struct consumption *consumption,
 /* -- Reading -- */
 
 /* Skip to the log start offset after records were deleted, and report the gap. */
-static enum pyr_err source_skip(struct consumption *consumption,
+static enum pyr_err source_skip(struct consume_state *consumption,
                                 struct source *source,
                                 struct pyr_error *reterr)
 {
@@ -142,7 +147,7 @@ static enum pyr_err source_skip(struct consumption *consumption,
     struct pyr_error error;
     ASSERT(offset >= 0);
     enum pyr_err err =
-        client_find(client, source->partition, CLIENT_PLACE_START, 0, &start, &error);
+        client_find_offset(client, source->partition, CLIENT_POSITION_START, 0, &start, &error);
     if (err != PYR_OK || start <= offset) {
         return PYR_ERR_OUT_OF_RANGE; /* Past the end; @reterr is already set. */
     }
@@ -159,32 +164,32 @@ static enum pyr_err source_skip(struct consumption *consumption,
                            : client_reader_open(client, &options, &source->reader, reterr);
 }
 
-enum pyr_err source_print(struct consumption *consumption,
+enum pyr_err source_print(struct consume_state *consume_state,
                           struct source *source,
                           uint32_t timeout_ms,
                           struct pyr_error *reterr)
 {
     struct record_view record;
     enum pyr_err err = source->is_done ? PYR_ERR_NOT_FOUND : PYR_OK;
-    for (int turn = 0; err == PYR_OK && turn < TURN_RECORDS && consumption->left != 0; turn++) {
+    for (int turn = 0; err == PYR_OK && turn < TURN_RECORDS && consume_state->left != 0; turn++) {
         err = client_reader_next(source->reader, turn == 0 ? timeout_ms : 0, &record, reterr);
         if (err == PYR_ERR_OUT_OF_RANGE) {
-            err = source_skip(consumption, source, reterr);
+            err = source_skip(consume_state, source, reterr);
             continue;
         }
         if (err != PYR_OK) {
             source->is_done = err == PYR_ERR_NOT_FOUND;
             return turn > 0 && err == PYR_ERR_TIMEOUT ? PYR_OK : err;
         }
-        record_print(consumption, source->number, &record);
-        consumption->left -= consumption->left > 0;
-        ASSERT(consumption->left >= -1);
+        record_print(consume_state, source->number, &record);
+        consume_state->left -= consume_state->left > 0;
+        ASSERT(consume_state->left >= -1);
     }
     return err;
 }
 
 /* Print @source up to its end. */
-static enum pyr_err source_drain(struct consumption *consumption,
+static enum pyr_err source_drain(struct consume_state *consumption,
                                  struct source *source,
                                  struct pyr_error *reterr)
 {
@@ -196,7 +201,7 @@ static enum pyr_err source_drain(struct consumption *consumption,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-enum pyr_err sources_rest(struct pyr_error *reterr)
+enum pyr_err consume_flush_and_wait(struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_MS * NS_PER_MS};
     ASSERT(pause.tv_sec == 0);
@@ -208,7 +213,7 @@ enum pyr_err sources_rest(struct pyr_error *reterr)
 }
 
 /* When consuming all partitions, start reading newly added ones from offset 0. */
-static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_error *reterr)
+static enum pyr_err sources_grow(struct consume_state *consumption, struct pyr_error *reterr)
 {
     struct client *client = consumption->reach.client;
     uint32_t count = client_topic_partitions(client, consumption->topic);
@@ -228,7 +233,7 @@ static enum pyr_err sources_grow(struct consumption *consumption, struct pyr_err
 }
 
 /* Print records from all sources as they arrive, until --count is reached. */
-static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_error *reterr)
+static enum pyr_err sources_follow(struct consume_state *consumption, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && consumption->left != 0) {
@@ -239,7 +244,7 @@ static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_e
             err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
         }
         if (err == PYR_OK && !has_any) {
-            err = sources_rest(reterr);
+            err = consume_flush_and_wait(reterr);
         }
         if (err == PYR_OK) {
             err = sources_grow(consumption, reterr);
@@ -251,11 +256,11 @@ static enum pyr_err sources_follow(struct consumption *consumption, struct pyr_e
 /* -- Partition selection -- */
 
 /* Mark the partitions listed in @text, such as "0,2", in @is_wanted. */
-static enum pyr_err wanted_take(const struct consumption *consumption,
-                                const char *text,
-                                bool *is_wanted,
-                                uint32_t count,
-                                struct pyr_error *reterr)
+static enum pyr_err parse_partition_list(const struct consume_state *consumption,
+                                         const char *text,
+                                         bool *is_wanted,
+                                         uint32_t count,
+                                         struct pyr_error *reterr)
 {
     static const struct parse_range numbers = {0, WIRE_PARTITIONS_MAX - 1};
     while (*text) {
@@ -280,21 +285,21 @@ static enum pyr_err wanted_take(const struct consumption *consumption,
     return PYR_OK;
 }
 
-static enum pyr_err wanted_find(const struct consumption *consumption,
-                                bool *is_wanted,
-                                uint32_t count,
-                                struct pyr_error *reterr)
+static enum pyr_err select_partitions(const struct consume_state *consumption,
+                                      bool *is_wanted,
+                                      uint32_t count,
+                                      struct pyr_error *reterr)
 {
     const struct args_list *texts = &consumption->options.partitions;
     enum pyr_err err = PYR_OK;
     memset(is_wanted, texts->count == 0, count);
     for (size_t index = 0; index < texts->count && err == PYR_OK; index++) {
-        err = wanted_take(consumption, texts->texts[index], is_wanted, count, reterr);
+        err = parse_partition_list(consumption, texts->texts[index], is_wanted, count, reterr);
     }
     return err;
 }
 
-static enum pyr_err partitions_consume(struct consumption *consumption,
+static enum pyr_err partitions_consume(struct consume_state *consumption,
                                        const bool *is_wanted,
                                        uint32_t count,
                                        struct pyr_error *reterr)
@@ -316,11 +321,11 @@ static enum pyr_err partitions_consume(struct consumption *consumption,
                                                               : err;
 }
 
-static enum pyr_err topic_consume(struct consumption *consumption, struct pyr_error *reterr)
+static enum pyr_err topic_consume(struct consume_state *consumption, struct pyr_error *reterr)
 {
     struct client *client = consumption->reach.client;
-    enum pyr_err err =
-        reach_topic(&consumption->reach, consumption->topic_name, &consumption->topic, reterr);
+    enum pyr_err err = connect_open_topic(&consumption->reach, consumption->topic_name,
+                                          &consumption->topic, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -328,7 +333,7 @@ static enum pyr_err topic_consume(struct consumption *consumption, struct pyr_er
     bool *is_wanted = calloc(count, sizeof *is_wanted);
     consumption->sources = calloc(count, sizeof *consumption->sources);
     ASSERT(is_wanted != NULL);
-    err = wanted_find(consumption, is_wanted, count, reterr);
+    err = select_partitions(consumption, is_wanted, count, reterr);
     if (err == PYR_OK) {
         err = partitions_consume(consumption, is_wanted, count, reterr);
     }
@@ -358,14 +363,14 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
     return options->format ? format_check(options->format, reterr) : PYR_OK;
 }
 
-static void consumption_close(struct consumption *consumption)
+static void consumption_close(struct consume_state *consumption)
 {
     for (uint32_t index = 0; index < consumption->source_count; index++) {
         client_reader_close(consumption->sources[index].reader);
     }
     free(consumption->sources);
     client_topic_close(consumption->reach.client, consumption->topic);
-    reach_close(&consumption->reach);
+    connect_close(&consumption->reach);
     if (consumption->options.group) {
         signals_close(&consumption->signals);
     }
@@ -373,10 +378,10 @@ static void consumption_close(struct consumption *consumption)
 
 static int consume_run(const struct args_command *command, int argc, char **argv)
 {
-    struct consumption consumption = {.left = -1};
+    struct consume_state consumption = {.left = -1};
     struct args_found found;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &consumption.options, &found);
+    int status = args_parse_or_help(command, argc, argv, &consumption.options, &found);
     if (status < 0 && options_check(&consumption.options, &error) != PYR_OK) {
         status = args_fail(command, &error);
     }
@@ -386,13 +391,13 @@ static int consume_run(const struct args_command *command, int argc, char **argv
     }
     if (status < 0) {
         consumption.topic_name = found.operands[0];
-        status = reach_open(command, &consumption.options.reach, &consumption.reach);
+        status = connect_open(command, &consumption.options.reach, &consumption.reach);
     }
     if (status >= 0) {
         return status;
     }
     if ((enum client_level)consumption.options.level == CLIENT_LEVEL_LOCAL) {
-        consumption.reach.end = CLIENT_PLACE_END_LOCAL;
+        consumption.reach.end = CLIENT_POSITION_END_LOCAL;
     }
     consumption.left = consumption.options.count > 0 ? consumption.options.count : -1;
     enum pyr_err err = consumption.options.group ? group_consume(&consumption, &error)
@@ -407,14 +412,14 @@ static const char *const level_names[] = {"leader", "local", "quorum"};
 
 static const struct args_option consume_table[] = {
     {.name = "partition",
-     .letter = 'p',
+     .short_name = 'p',
      .value = "N",
      .kind = ARGS_LIST,
      FIELD(partitions),
      .help = "comma-separated partitions to read (default: all)"},
     {.name = "from",
      .aliases = {"offset"},
-     .letter = 'o',
+     .short_name = 'o',
      .value = "POSITION",
      .kind = ARGS_TEXT,
      FIELD(from),
@@ -432,7 +437,7 @@ static const struct args_option consume_table[] = {
      .range = {1, INT64_MAX},
      .help = "start N offsets before the end of each partition"},
     {.name = "count",
-     .letter = 'c',
+     .short_name = 'c',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(count),
@@ -443,45 +448,45 @@ static const struct args_option consume_table[] = {
      FIELD(is_following),
      .help = "keep waiting for new records"},
     {.name = "group",
-     .letter = 'G',
+     .short_name = 'G',
      .value = "NAME",
      .kind = ARGS_TEXT,
      FIELD(group),
      .help = "join this consumer group and resume from its committed offsets; --from applies to "
              "partitions without one"},
     {.name = "format",
-     .letter = 'f',
+     .short_name = 'f',
      .value = "FORMAT",
      .kind = ARGS_TEXT,
      FIELD(format),
      .help = "output format: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in "
              "ms, %h headers, %S value size, %K key size, \\n newline"},
     {.name = "key-delimiter",
-     .letter = 'K',
+     .short_name = 'K',
      .value = "TEXT",
      .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
      .help = "print each record's key and this delimiter before its value"},
     {.name = "delimiter",
-     .letter = 'D',
+     .short_name = 'D',
      .value = "TEXT",
-     .fallback = "\\n",
+     .default_value = "\\n",
      .kind = ARGS_DELIMITER,
      FIELD(delimiter),
      .help = "print this after each record; \\n, \\t, \\r, \\\\, \\0 and \\xNN are decoded, here "
              "and in --key-delimiter"},
     {.name = "level",
      .value = "LEVEL",
-     .fallback = "leader",
+     .default_value = "leader",
      .kind = ARGS_CHOICE,
      FIELD(level),
      .names = level_names,
      .name_count = sizeof level_names / sizeof *level_names,
      .help = "read consistency: leader (every acknowledged record), local (records that one "
              "replica knows are committed), or quorum (confirmed with a quorum on each read)"},
-    REACH_ROWS(offsetof(struct consume_options, reach),
-               "print a JSON object for each record; a key or value that is not UTF-8 is printed "
-               "as base64, with a key_encoding or value_encoding field"),
+    CONNECT_ROWS(offsetof(struct consume_options, reach),
+                 "print a JSON object for each record; a key or value that is not UTF-8 is printed "
+                 "as base64, with a key_encoding or value_encoding field"),
 };
 
 static const char *const consume_usage[] = {"pyralog consume [options] TOPIC", NULL};

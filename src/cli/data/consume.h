@@ -13,7 +13,7 @@
 #include "server/signals.h"
 
 struct consume_options {
-    struct reach_options reach;
+    struct connect_options reach;
     struct args_list partitions; /* Comma-separated partition numbers; empty for all. */
     const char *from;            /* NULL for the log start, or the group's committed offset. */
     struct args_delimiter key_delimiter;
@@ -37,10 +37,10 @@ struct source {
     bool is_done;       /* Reached @offset_end. */
 };
 
-struct consumption {
+struct consume_state {
     struct consume_options options;
     const char *topic_name;
-    struct reach reach;
+    struct cli_session reach;
     struct client_topic *topic;
     struct source *sources;
     uint32_t source_count;
@@ -48,19 +48,19 @@ struct consumption {
     struct signals signals; /* Open only with --group. */
 };
 
-/** Resolve @place, the value of @option, to an offset in @partition. It may be start, end, an
+/** Resolve @position, the value of @option, to an offset in @partition. It may be start, end, an
  * offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error of
- * client_find. */
-MUST_CHECK enum pyr_err place_find(struct reach *reach,
-                                   struct client_partition *partition,
-                                   const char *option,
-                                   const char *place,
-                                   int64_t *ret_offset,
-                                   struct pyr_error *reterr);
+ * client_find_offset. */
+MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
+                                               struct client_partition *partition,
+                                               const char *option,
+                                               const char *position,
+                                               int64_t *ret_offset,
+                                               struct pyr_error *reterr);
 
 /** Start reading @partition at @offset, or at the position in the options if it is -1. Fails like
- * client_find. The caller must close @source->reader. */
-MUST_CHECK enum pyr_err source_open(struct consumption *consumption,
+ * client_find_offset. The caller must close @source->reader. */
+MUST_CHECK enum pyr_err source_open(struct consume_state *consume_state,
                                     struct client_partition *partition,
                                     uint32_t number,
                                     int64_t offset,
@@ -69,19 +69,20 @@ MUST_CHECK enum pyr_err source_open(struct consumption *consumption,
 
 /** Print a bounded number of records from @source, waiting up to @timeout_ms for the first. Returns
  * PYR_ERR_TIMEOUT if none arrived, or PYR_ERR_NOT_FOUND at the end. */
-MUST_CHECK enum pyr_err source_print(struct consumption *consumption,
+MUST_CHECK enum pyr_err source_print(struct consume_state *consume_state,
                                      struct source *source,
                                      uint32_t timeout_ms,
                                      struct pyr_error *reterr);
 
 /** Flush stdout and sleep briefly. Called when no partition has records. */
-MUST_CHECK enum pyr_err sources_rest(struct pyr_error *reterr);
+MUST_CHECK enum pyr_err consume_flush_and_wait(struct pyr_error *reterr);
 
 /** Consume as a group member until done or interrupted. */
-MUST_CHECK enum pyr_err group_consume(struct consumption *consumption, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err group_consume(struct consume_state *consume_state,
+                                      struct pyr_error *reterr);
 
 /** Print @record of partition @number. */
-void record_print(const struct consumption *consumption,
+void record_print(const struct consume_state *consume_state,
                   uint32_t number,
                   const struct record_view *record);
 
@@ -89,7 +90,7 @@ void record_print(const struct consumption *consumption,
 MUST_CHECK enum pyr_err format_check(const char *format, struct pyr_error *reterr);
 
 /** Report that the offsets [@offset, @offset_end) of partition @number were deleted. */
-void gap_print(const struct consumption *consumption,
+void gap_print(const struct consume_state *consume_state,
                uint32_t number,
                int64_t offset,
                int64_t offset_end);

@@ -18,93 +18,96 @@
 #define STEP_MS   1000
 
 /* State of this group member. */
-struct member_work {
-    struct consumption *consumption;
+struct group_consumer {
+    struct consume_state *consumption;
     struct client_group *group;
-    const struct client_share *shares; /* Assigned partitions, parallel to the sources. */
-    int64_t *committed;                /* Committed offset of each source. */
-    uint64_t commit_ns;                /* Time of the next commit. */
-    bool has_been_given;
-    bool is_marked;         /* The start positions have been committed. */
-    struct pyr_error error; /* Error raised in a rebalance callback. */
+    const struct client_assignment *shares; /* Assigned partitions, parallel to the sources. */
+    int64_t *committed;                     /* Committed offset of each source. */
+    uint64_t commit_ns;                     /* Time of the next commit. */
+    bool has_assignment;
+    bool is_start_committed; /* The start positions have been committed. */
+    struct pyr_error error;  /* Error raised in a rebalance callback. */
 };
 
 /* Flush stdout and commit the offsets of the printed records. */
-static enum pyr_err work_commit(struct member_work *work, struct pyr_error *reterr)
+static enum pyr_err commit_offsets(struct group_consumer *consumer, struct pyr_error *reterr)
 {
-    const struct consumption *consumption = work->consumption;
+    const struct consume_state *consumption = consumer->consumption;
     uint32_t count = 0;
     enum pyr_err err = PYR_OK;
     if (fflush(stdout) != 0) {
         return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
     }
-    struct client_progress *rows = calloc(consumption->source_count + 1U, sizeof *rows);
+    struct client_commit_offset *rows = calloc(consumption->source_count + 1U, sizeof *rows);
     ASSERT(rows != NULL);
     for (uint32_t index = 0; index < consumption->source_count; index++) {
         const struct source *source = &consumption->sources[index];
         int64_t offset = source->reader ? client_reader_offset(source->reader) : source->offset;
-        if (offset > work->committed[index]) {
-            rows[count++] =
-                (struct client_progress){.share = &work->shares[index], .offset = offset};
-            work->committed[index] = offset;
+        if (offset > consumer->committed[index]) {
+            rows[count++] = (struct client_commit_offset){.assignment = &consumer->shares[index],
+                                                          .offset = offset};
+            consumer->committed[index] = offset;
         }
     }
     if (count > 0) {
-        err = client_group_commit(work->group, rows, count, 0, reterr);
+        err = client_group_commit(consumer->group, rows, count, 0, reterr);
     }
     free(rows);
-    work->commit_ns = io_now_mono_ns(consumption->reach.io) + COMMIT_NS;
+    consumer->commit_ns = io_now_mono_ns(consumption->reach.io) + COMMIT_NS;
     /* The assignment changed; the next step handles it. */
     return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }
 
-static void given(void *ctx, const struct client_share *shares, uint32_t count)
+static void on_assigned(void *ctx, const struct client_assignment *shares, uint32_t count)
 {
-    struct member_work *work = ctx;
-    struct consumption *consumption = work->consumption;
+    struct group_consumer *consumer = ctx;
+    struct consume_state *consumption = consumer->consumption;
     ASSERT(consumption->source_count == 0);
     consumption->sources = calloc(count + 1U, sizeof *consumption->sources);
-    work->committed = calloc(count + 1U, sizeof *work->committed);
-    work->shares = shares;
-    work->has_been_given = true;
-    work->is_marked = false;
-    for (uint32_t index = 0; index < count && work->error.code == PYR_OK; index++) {
-        const struct client_share *share = &shares[index];
+    consumer->committed = calloc(count + 1U, sizeof *consumer->committed);
+    consumer->shares = shares;
+    consumer->has_assignment = true;
+    consumer->is_start_committed = false;
+    for (uint32_t index = 0; index < count && consumer->error.code == PYR_OK; index++) {
+        const struct client_assignment *share = &shares[index];
         struct source *source = &consumption->sources[consumption->source_count++];
-        work->committed[index] = share->offset;
+        consumer->committed[index] = share->offset;
         if (source_open(consumption, share->partition, share->number, share->offset, source,
-                        &work->error) == PYR_OK) {
-            work->error.code = PYR_OK;
+                        &consumer->error) == PYR_OK) {
+            consumer->error.code = PYR_OK;
         }
     }
 }
 
-static void taken(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost)
+static void on_revoked(void *ctx,
+                       const struct client_assignment *shares,
+                       uint32_t count,
+                       bool is_lost)
 {
-    struct member_work *work = ctx;
-    struct consumption *consumption = work->consumption;
+    struct group_consumer *consumer = ctx;
+    struct consume_state *consumption = consumer->consumption;
     struct pyr_error error;
-    ASSERT(shares == work->shares);
+    ASSERT(shares == consumer->shares);
     ASSERT(count >= consumption->source_count);
-    if (!is_lost && work_commit(work, &error) != PYR_OK && work->error.code == PYR_OK) {
-        work->error = error;
+    if (!is_lost && commit_offsets(consumer, &error) != PYR_OK && consumer->error.code == PYR_OK) {
+        consumer->error = error;
     }
     for (uint32_t index = 0; index < consumption->source_count; index++) {
         client_reader_close(consumption->sources[index].reader);
     }
     free(consumption->sources);
-    free(work->committed);
+    free(consumer->committed);
     consumption->sources = NULL;
     consumption->source_count = 0;
-    work->committed = NULL;
+    consumer->committed = NULL;
 }
 
 /* Print the available records. Return true when consumption is finished or has failed. */
-static bool work_print(struct member_work *work, struct pyr_error *reterr)
+static bool print_available(struct group_consumer *consumer, struct pyr_error *reterr)
 {
-    struct consumption *consumption = work->consumption;
+    struct consume_state *consumption = consumer->consumption;
     bool has_any = false;
-    bool is_done = work->has_been_given && !consumption->options.is_following;
+    bool is_done = consumer->has_assignment && !consumption->options.is_following;
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < consumption->source_count; index++) {
         struct source *source = &consumption->sources[index];
@@ -118,7 +121,7 @@ static bool work_print(struct member_work *work, struct pyr_error *reterr)
         is_done = is_done && source->is_done;
     }
     reterr->code = PYR_OK;
-    if (!has_any && !is_done && sources_rest(reterr) != PYR_OK) {
+    if (!has_any && !is_done && consume_flush_and_wait(reterr) != PYR_OK) {
         return true;
     }
     ASSERT(reterr->code == PYR_OK);
@@ -126,40 +129,43 @@ static bool work_print(struct member_work *work, struct pyr_error *reterr)
 }
 
 /* Print records and commit when due. After a new assignment, commit the start positions first. */
-static enum pyr_err work_turn(struct member_work *work, bool *is_done, struct pyr_error *reterr)
+static enum pyr_err consume_step(struct group_consumer *consumer,
+                                 bool *is_done,
+                                 struct pyr_error *reterr)
 {
     ASSERT(reterr->code == PYR_OK);
-    if (!work->is_marked) {
-        work->is_marked = true;
-        return work_commit(work, reterr);
+    if (!consumer->is_start_committed) {
+        consumer->is_start_committed = true;
+        return commit_offsets(consumer, reterr);
     }
-    *is_done = work_print(work, reterr);
-    if (reterr->code == PYR_OK && io_now_mono_ns(work->consumption->reach.io) >= work->commit_ns) {
-        (void)(work_commit(work, reterr) == PYR_OK);
+    *is_done = print_available(consumer, reterr);
+    if (reterr->code == PYR_OK &&
+        io_now_mono_ns(consumer->consumption->reach.io) >= consumer->commit_ns) {
+        (void)(commit_offsets(consumer, reterr) == PYR_OK);
     }
     return reterr->code == PYR_ERR_CONDITION ? PYR_OK : reterr->code;
 }
 
 /* Consume until finished or interrupted. */
-static enum pyr_err work_run(struct member_work *work, struct pyr_error *reterr)
+static enum pyr_err consume_loop(struct group_consumer *consumer, struct pyr_error *reterr)
 {
-    struct consumption *consumption = work->consumption;
+    struct consume_state *consumption = consumer->consumption;
     bool is_done = false;
     enum pyr_err err = PYR_OK;
     while (!is_done && signals_wait(&consumption->signals, 0) != SIGNALS_STOP) {
-        err = client_group_step(work->group, STEP_MS, reterr);
+        err = client_group_step(consumer->group, STEP_MS, reterr);
         if (err == PYR_ERR_TIMEOUT) {
             continue; /* Waiting for the rebalance to complete. */
         }
-        if (err == PYR_OK && work->error.code != PYR_OK) {
-            *reterr = work->error;
+        if (err == PYR_OK && consumer->error.code != PYR_OK) {
+            *reterr = consumer->error;
             err = reterr->code;
         }
         if (err != PYR_OK) {
             return err;
         }
         reterr->code = PYR_OK;
-        err = work_turn(work, &is_done, reterr);
+        err = consume_step(consumer, &is_done, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -167,24 +173,25 @@ static enum pyr_err work_run(struct member_work *work, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-enum pyr_err group_consume(struct consumption *consumption, struct pyr_error *reterr)
+enum pyr_err group_consume(struct consume_state *consume_state, struct pyr_error *reterr)
 {
-    struct member_work work = {.consumption = consumption};
-    const struct client_group_options options = {.name = consumption->options.group,
-                                                 .topics = &consumption->topic_name,
+    struct group_consumer consumer = {.consumption = consume_state};
+    const struct client_group_options options = {.name = consume_state->options.group,
+                                                 .topics = &consume_state->topic_name,
                                                  .topic_count = 1,
-                                                 .given = given,
-                                                 .taken = taken,
-                                                 .ctx = &work};
-    enum pyr_err err = client_group_open(consumption->reach.client, &options, &work.group, reterr);
+                                                 .on_assigned = on_assigned,
+                                                 .on_revoked = on_revoked,
+                                                 .ctx = &consumer};
+    enum pyr_err err =
+        client_group_open(consume_state->reach.client, &options, &consumer.group, reterr);
     if (err == PYR_OK) {
-        err = work_run(&work, reterr);
-        client_group_close(work.group); /* Commits the final offsets. */
-        if (err == PYR_OK && work.error.code != PYR_OK) {
-            *reterr = work.error;
+        err = consume_loop(&consumer, reterr);
+        client_group_close(consumer.group); /* Commits the final offsets. */
+        if (err == PYR_OK && consumer.error.code != PYR_OK) {
+            *reterr = consumer.error;
             err = reterr->code;
         }
     }
-    ASSERT(consumption->source_count == 0);
+    ASSERT(consume_state->source_count == 0);
     return err;
 }

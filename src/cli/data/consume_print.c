@@ -10,7 +10,7 @@
 #include "cli/common/json.h"
 #include "cli/data/consume.h"
 
-#define FORMAT_LETTERS "skSKtpoTh%"
+#define FORMAT_DIRECTIVES "skSKtpoTh%"
 
 static void put_bytes(struct bytes bytes)
 {
@@ -30,7 +30,7 @@ enum pyr_err format_check(const char *format, struct pyr_error *reterr)
         }
         uint8_t byte = 0;
         bool is_known = is_escape ? args_unescape(at, &byte) > 0
-                                  : at[1] != '\0' && strchr(FORMAT_LETTERS, at[1]) != NULL;
+                                  : at[1] != '\0' && strchr(FORMAT_DIRECTIVES, at[1]) != NULL;
         at++;
         if (!is_known) {
             return err_set(reterr, PYR_ERR_INVALID,
@@ -56,12 +56,12 @@ static void put_headers(const struct record_view *record)
     }
 }
 
-static void put_field(const struct consumption *consumption,
+static void put_field(const struct consume_state *consumption,
                       uint32_t number,
                       const struct record_view *record,
-                      char letter)
+                      char directive)
 {
-    switch (letter) {
+    switch (directive) {
     case 's':
         put_bytes(record->value);
         return;
@@ -90,13 +90,13 @@ static void put_field(const struct consumption *consumption,
         put_headers(record);
         return;
     default:
-        ASSERT(letter == '%');
+        ASSERT(directive == '%');
         (void)putchar('%');
         return;
     }
 }
 
-static void put_formatted(const struct consumption *consumption,
+static void put_formatted(const struct consume_state *consumption,
                           uint32_t number,
                           const struct record_view *record)
 {
@@ -116,7 +116,7 @@ static void put_formatted(const struct consumption *consumption,
 
 /* -- JSON -- */
 
-static void put_json(const struct consumption *consumption,
+static void put_json(const struct consume_state *consumption,
                      uint32_t number,
                      const struct record_view *record)
 {
@@ -141,17 +141,17 @@ static void put_json(const struct consumption *consumption,
 
 /* -- Entry points -- */
 
-void record_print(const struct consumption *consumption,
+void record_print(const struct consume_state *consume_state,
                   uint32_t number,
                   const struct record_view *record)
 {
-    const struct consume_options *options = &consumption->options;
+    const struct consume_options *options = &consume_state->options;
     if (options->reach.is_json) {
-        put_json(consumption, number, record);
+        put_json(consume_state, number, record);
         return;
     }
     if (options->format) {
-        put_formatted(consumption, number, record);
+        put_formatted(consume_state, number, record);
         return;
     }
     if (options->key_delimiter.count > 0 && !record_is_null(record->key)) {
@@ -162,17 +162,17 @@ void record_print(const struct consumption *consumption,
     put_bytes((struct bytes){options->delimiter.data, options->delimiter.count});
 }
 
-void gap_print(const struct consumption *consumption,
+void gap_print(const struct consume_state *consume_state,
                uint32_t number,
                int64_t offset,
                int64_t offset_end)
 {
     ASSERT(offset < offset_end);
-    if (consumption->options.reach.is_json) {
+    if (consume_state->options.reach.is_json) {
         (void)printf("{");
-        json_field(false, "topic", consumption->topic_name);
-        (void)printf(",\"partition\":%" PRIu32 ",\"gone_offset\":%" PRId64
-                     ",\"gone_offset_end\":%" PRId64 "}\n",
+        json_field(false, "topic", consume_state->topic_name);
+        (void)printf(",\"partition\":%" PRIu32 ",\"deleted_offset\":%" PRId64
+                     ",\"deleted_offset_end\":%" PRId64 "}\n",
                      number, offset, offset_end);
         return;
     }
@@ -180,5 +180,5 @@ void gap_print(const struct consumption *consumption,
     (void)fprintf(stderr,
                   "pyralog: consume: %s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
                   " were deleted before they could be read\n",
-                  consumption->topic_name, number, offset, offset_end - 1);
+                  consume_state->topic_name, number, offset, offset_end - 1);
 }

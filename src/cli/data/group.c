@@ -15,23 +15,23 @@
 #include "client/admin/groups.h"
 
 struct group_options {
-    struct reach_options reach;
+    struct connect_options reach;
     const char *to;
 };
 
 /* State of a running group command. */
-struct desk {
+struct context {
     struct group_options options;
     const char *name; /* Group name. */
     const char *topic;
-    struct reach reach;
+    struct cli_session reach;
 };
 
 static const char *state_name(enum pyr_group_state state)
 {
     static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
-                                        [PYR_GROUP_JOINING] = "joining",
-                                        [PYR_GROUP_SHARING] = "assigning",
+                                        [PYR_GROUP_PREPARING_REBALANCE] = "joining",
+                                        [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
                                         [PYR_GROUP_STABLE] = "stable"};
     ASSERT(names[0] != NULL);
     return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
@@ -40,27 +40,30 @@ static const char *state_name(enum pyr_group_state state)
 /* -- Setup and teardown -- */
 
 /* Parse the arguments and connect. Returns -1 on success, otherwise the exit status. */
-static int desk_open(const struct args_command *command, int argc, char **argv, struct desk *desk)
+static int context_open(const struct args_command *command,
+                        int argc,
+                        char **argv,
+                        struct context *context)
 {
     struct args_found found;
-    *desk = (struct desk){.options = {.to = NULL}};
-    int status = args_begin(command, argc, argv, &desk->options, &found);
+    *context = (struct context){.options = {.to = NULL}};
+    int status = args_parse_or_help(command, argc, argv, &context->options, &found);
     if (status < 0) {
-        status = reach_open(command, &desk->options.reach, &desk->reach);
+        status = connect_open(command, &context->options.reach, &context->reach);
     }
     if (status >= 0) {
         return status;
     }
-    desk->name = found.operand_count > 0 ? found.operands[0] : NULL;
-    desk->topic = found.operand_count > 1 ? found.operands[1] : NULL;
+    context->name = found.operand_count > 0 ? found.operands[0] : NULL;
+    context->topic = found.operand_count > 1 ? found.operands[1] : NULL;
     return -1;
 }
 
 /* Disconnect and return the exit status for @err, adding a hint to common errors. */
-static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *error)
+static int context_close(struct context *context, enum pyr_err err, struct pyr_error *error)
 {
-    const struct args_command *command = desk->reach.command;
-    reach_close(&desk->reach);
+    const struct args_command *command = context->reach.command;
+    connect_close(&context->reach);
     if (err == PYR_OK) {
         return 0;
     }
@@ -68,9 +71,9 @@ static int desk_close(struct desk *desk, enum pyr_err err, struct pyr_error *err
         (void)err_set(
             error, err,
             "group '%s' has active members; stop them first (see pyralog group describe %s)",
-            desk->name, desk->name);
-    } else if (err == PYR_ERR_NOT_FOUND && desk->name && !desk->topic) {
-        (void)err_set(error, err, "group '%s' not found; see pyralog group list", desk->name);
+            context->name, context->name);
+    } else if (err == PYR_ERR_NOT_FOUND && context->name && !context->topic) {
+        (void)err_set(error, err, "group '%s' not found; see pyralog group list", context->name);
     }
     return args_fail(command, error);
 }
@@ -103,20 +106,20 @@ static void groups_print(const struct pyr_groups *groups, bool is_json)
 
 static int list_run(const struct args_command *command, int argc, char **argv)
 {
-    struct desk desk;
+    struct context context;
     struct pyr_error error;
     struct pyr_groups *groups = NULL;
-    int status = desk_open(command, argc, argv, &desk);
+    int status = context_open(command, argc, argv, &context);
     if (status >= 0) {
         return status;
     }
-    enum pyr_err err = client_groups_read(desk.reach.client, &groups, &error);
+    enum pyr_err err = client_groups_read(context.reach.client, &groups, &error);
     if (err == PYR_OK) {
         ASSERT(groups != NULL);
-        groups_print(groups, desk.options.reach.is_json);
+        groups_print(groups, context.options.reach.is_json);
         pyr_groups_free(groups);
     }
-    return desk_close(&desk, err, &error);
+    return context_close(&context, err, &error);
 }
 
 /* -- Describe -- */
@@ -195,25 +198,25 @@ static void group_print(const char *name, const struct pyr_group *group, bool is
 
 static int describe_run(const struct args_command *command, int argc, char **argv)
 {
-    struct desk desk;
+    struct context context;
     struct pyr_error error;
     struct pyr_group *group = NULL;
-    int status = desk_open(command, argc, argv, &desk);
+    int status = context_open(command, argc, argv, &context);
     if (status >= 0) {
         return status;
     }
-    enum pyr_err err = client_group_read(desk.reach.client, desk.name, &group, &error);
+    enum pyr_err err = client_group_read(context.reach.client, context.name, &group, &error);
     if (err == PYR_OK) {
         ASSERT(group != NULL);
-        group_print(desk.name, group, desk.options.reach.is_json);
+        group_print(context.name, group, context.options.reach.is_json);
         pyr_group_free(group);
     }
-    return desk_close(&desk, err, &error);
+    return context_close(&context, err, &error);
 }
 
 /* -- Reset -- */
 
-static void place_print(const struct view_partition *partition, int64_t offset, bool is_json)
+static void print_new_offset(const struct view_partition *partition, int64_t offset, bool is_json)
 {
     if (is_json) {
         (void)printf("{");
@@ -225,13 +228,13 @@ static void place_print(const struct view_partition *partition, int64_t offset, 
 }
 
 /* Reset the group's offsets in @count @partitions of one topic to the --to position. */
-static enum pyr_err partitions_reset(struct desk *desk,
+static enum pyr_err partitions_reset(struct context *context,
                                      const struct view_partition *partitions,
                                      uint32_t count,
                                      struct pyr_error *reterr)
 {
-    struct client *client = desk->reach.client;
-    struct client_group_places places = {.first = partitions->row->number, .count = count};
+    struct client *client = context->reach.client;
+    struct client_group_offsets places = {.first = partitions->row->number, .count = count};
     char name[TOPIC_NAME_BYTES_MAX + 1];
     int64_t *offsets = calloc(count, sizeof *offsets);
     struct bytes text = partitions->topic->name;
@@ -239,14 +242,14 @@ static enum pyr_err partitions_reset(struct desk *desk,
     (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
     enum pyr_err err = client_topic_open(client, name, 0, &places.topic, reterr);
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        err = place_find(&desk->reach,
-                         client_topic_partition(client, places.topic, places.first + index), "--to",
-                         desk->options.to, &offsets[index], reterr);
+        err = consume_resolve_offset(
+            &context->reach, client_topic_partition(client, places.topic, places.first + index),
+            "--to", context->options.to, &offsets[index], reterr);
     }
     places.offsets = offsets;
-    err = err == PYR_OK ? client_group_reset(client, desk->name, &places, reterr) : err;
+    err = err == PYR_OK ? client_group_reset(client, context->name, &places, reterr) : err;
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        place_print(&partitions[index], offsets[index], desk->options.reach.is_json);
+        print_new_offset(&partitions[index], offsets[index], context->options.reach.is_json);
     }
     client_topic_close(client, places.topic);
     free(offsets);
@@ -255,53 +258,53 @@ static enum pyr_err partitions_reset(struct desk *desk,
 
 static int reset_run(const struct args_command *command, int argc, char **argv)
 {
-    struct desk desk;
+    struct context context;
     struct pyr_error error;
     struct view *view = NULL;
     uint32_t first = 0;
     uint32_t count = 0;
-    int status = desk_open(command, argc, argv, &desk);
+    int status = context_open(command, argc, argv, &context);
     if (status >= 0) {
         return status;
     }
-    ASSERT(desk.topic != NULL);
-    enum pyr_err err = view_open(&desk.reach, NULL, &view, &error);
+    ASSERT(context.topic != NULL);
+    enum pyr_err err = view_open(&context.reach, NULL, &view, &error);
     if (err == PYR_OK) {
-        err = view_scope(view, desk.topic, &first, &count, &error);
+        err = view_scope(view, context.topic, &first, &count, &error);
     }
     if (err == PYR_OK) {
-        err = partitions_reset(&desk, &view->partitions[first], count, &error);
+        err = partitions_reset(&context, &view->partitions[first], count, &error);
     }
-    view_close(&desk.reach, view);
-    return desk_close(&desk, err, &error);
+    view_close(&context.reach, view);
+    return context_close(&context, err, &error);
 }
 
 /* -- Delete -- */
 
 static int delete_run(const struct args_command *command, int argc, char **argv)
 {
-    struct desk desk;
+    struct context context;
     struct pyr_error error;
-    int status = desk_open(command, argc, argv, &desk);
+    int status = context_open(command, argc, argv, &context);
     if (status >= 0) {
         return status;
     }
-    ASSERT(desk.name != NULL);
-    enum pyr_err err = client_group_delete(desk.reach.client, desk.name, &error);
-    if (err == PYR_OK && desk.options.reach.is_json) {
+    ASSERT(context.name != NULL);
+    enum pyr_err err = client_group_delete(context.reach.client, context.name, &error);
+    if (err == PYR_OK && context.options.reach.is_json) {
         (void)printf("{");
-        json_field(false, "deleted", desk.name);
+        json_field(false, "deleted", context.name);
         (void)printf("}\n");
     } else if (err == PYR_OK) {
-        (void)printf("deleted group '%s'\n", desk.name);
+        (void)printf("deleted group '%s'\n", context.name);
     }
-    return desk_close(&desk, err, &error);
+    return context_close(&context, err, &error);
 }
 
 /* -- Tables -- */
 
 static const struct args_option group_table[] = {
-    REACH_ROWS(offsetof(struct group_options, reach), "print JSON"),
+    CONNECT_ROWS(offsetof(struct group_options, reach), "print JSON"),
 };
 
 static const char *const list_usage[] = {"pyralog group list", NULL};
@@ -342,11 +345,11 @@ const struct args_command group_describe_command = {
 static const struct args_option reset_table[] = {
     {.name = "to",
      .value = "POSITION",
-     .fallback = "start",
+     .default_value = "start",
      .kind = ARGS_TEXT,
      .field = offsetof(struct group_options, to),
      .help = "new position: start, end, an offset, an age such as 10m, or a time"},
-    REACH_ROWS(offsetof(struct group_options, reach), "print a JSON object for each partition"),
+    CONNECT_ROWS(offsetof(struct group_options, reach), "print a JSON object for each partition"),
 };
 
 static const char *const reset_usage[] = {

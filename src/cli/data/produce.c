@@ -46,7 +46,7 @@ static const char *const compression_names[] =
     {[PYR_COMPRESSION_NONE] = "none", [PYR_COMPRESSION_LZ4] = "lz4"};
 
 struct produce_options {
-    struct reach_options reach;
+    struct connect_options reach;
     const char *key;
     struct args_delimiter key_delimiter;
     struct args_delimiter delimiter;
@@ -63,7 +63,7 @@ struct produce_options {
 /* A batch in flight. */
 struct batch_sent {
     struct client_append append;
-    struct production *production;
+    struct produce_state *produce_state;
     uint64_t line_first;
     uint64_t records;
     uint32_t partition;
@@ -71,7 +71,7 @@ struct batch_sent {
 };
 
 /* Per-partition state: the open batch and the totals so far. */
-struct lane {
+struct partition_queue {
     struct client_producer *producer; /* NULL until first used. */
     struct client_batch batch;        /* Its frame is NULL if no batch is open. */
     uint64_t line_first;              /* First input line in the open batch. */
@@ -82,7 +82,7 @@ struct lane {
     struct client_receipt receipt;
 };
 
-struct production {
+struct produce_state {
     struct produce_options options;
     const char *topic_name;
     struct record_header headers[ARGS_LIST_MAX]; /* Added to every record. */
@@ -91,12 +91,12 @@ struct production {
     const char *unit;               /* What errors call one input record: "line" or "record". */
     struct bytes_mut lz4_workspace; /* Empty without --compression. */
     struct interrupt interrupt;
-    struct reach reach;
+    struct cli_session reach;
     struct client_topic *topic;
-    struct lane *lanes; /* One for each partition. */
-    uint32_t lane_count;
-    uint32_t turn; /* Current partition for records without a key. */
-    uint64_t line; /* Number of the next input line. */
+    struct partition_queue *queues; /* One for each partition. */
+    uint32_t queue_count;
+    uint32_t keyless_partition; /* Current partition for records without a key. */
+    uint64_t line;              /* Number of the next input line. */
 
     pthread_mutex_t lock;
     pthread_cond_t ended;
@@ -107,18 +107,18 @@ struct production {
     struct input input;
     uint8_t *read; /* Input that does not form a complete line yet. */
     size_t read_bytes;
-    size_t read_room;
+    size_t read_capacity;
 };
 
 /* -- Receipts -- */
 
 /* Add the receipt of @sent to its partition's totals. */
-static void receipt_take(struct production *production, const struct batch_sent *sent)
+static void add_receipt(struct produce_state *produce_state, const struct batch_sent *sent)
 {
     const struct client_receipt *receipt = &sent->append.receipt;
-    struct lane *lane = &production->lanes[sent->partition];
-    struct client_receipt *sum = &lane->receipt;
-    if (lane->records_done == 0) {
+    struct partition_queue *partition_queue = &produce_state->queues[sent->partition];
+    struct client_receipt *sum = &partition_queue->receipt;
+    if (partition_queue->records_done == 0) {
         *sum = *receipt;
     }
     sum->offset_end = receipt->offset_end;
@@ -129,10 +129,10 @@ static void receipt_take(struct production *production, const struct batch_sent 
     if (receipt->copies_durable < sum->copies_durable) {
         sum->copies_durable = receipt->copies_durable;
     }
-    lane->records_done += sent->records;
-    if (production->options.has_receipts) {
-        receipt_print(receipt, production->topic_name, sent->records, production->acks,
-                      production->options.reach.is_json);
+    partition_queue->records_done += sent->records;
+    if (produce_state->options.has_receipts) {
+        receipt_print(receipt, produce_state->topic_name, sent->records, produce_state->acks,
+                      produce_state->options.reach.is_json);
         (void)fflush(stdout);
     }
 }
@@ -142,50 +142,51 @@ static void receipt_take(struct production *production, const struct batch_sent 
 static void sent_done(struct client_append *append)
 {
     struct batch_sent *sent = append->ctx;
-    struct production *production = sent->production;
-    (void)pthread_mutex_lock(&production->lock);
+    struct produce_state *produce_state = sent->produce_state;
+    (void)pthread_mutex_lock(&produce_state->lock);
     ASSERT(!sent->has_ended);
     sent->has_ended = true;
-    (void)pthread_cond_signal(&production->ended);
-    (void)pthread_mutex_unlock(&production->lock);
+    (void)pthread_cond_signal(&produce_state->ended);
+    (void)pthread_mutex_unlock(&produce_state->lock);
 }
 
 /* Wait for the oldest batch in flight. */
-static enum pyr_err sent_wait(struct production *production, struct pyr_error *reterr)
+static enum pyr_err sent_wait(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    struct batch_sent *sent = &production->sent[production->sent_first % SENT_MAX];
-    ASSERT(production->sent_first < production->sent_end);
-    (void)pthread_mutex_lock(&production->lock);
+    struct batch_sent *sent = &produce_state->sent[produce_state->sent_first % SENT_MAX];
+    ASSERT(produce_state->sent_first < produce_state->sent_end);
+    (void)pthread_mutex_lock(&produce_state->lock);
     while (!sent->has_ended) {
-        (void)pthread_cond_wait(&production->ended, &production->lock);
+        (void)pthread_cond_wait(&produce_state->ended, &produce_state->lock);
     }
-    (void)pthread_mutex_unlock(&production->lock);
-    production->sent_first++;
+    (void)pthread_mutex_unlock(&produce_state->lock);
+    produce_state->sent_first++;
     if (sent->append.error.code == PYR_OK) {
-        receipt_take(production, sent);
+        add_receipt(produce_state, sent);
         return PYR_OK;
     }
     *reterr = sent->append.error;
-    const char *fate = reterr->code == PYR_ERR_TIMEOUT ? "outcome unknown, may have been appended"
-                                                       : "not appended";
+    const char *outcome = reterr->code == PYR_ERR_TIMEOUT
+                              ? "outcome unknown, may have been appended"
+                              : "not appended";
     if (sent->records == 1) {
-        err_wrap(reterr, "%s %" PRIu64 " of the input: %s", production->unit, sent->line_first,
-                 fate);
+        err_wrap(reterr, "%s %" PRIu64 " of the input: %s", produce_state->unit, sent->line_first,
+                 outcome);
     } else {
-        err_wrap(reterr, "%ss %" PRIu64 " to %" PRIu64 " of the input: %s", production->unit,
-                 sent->line_first, sent->line_first + sent->records - 1, fate);
+        err_wrap(reterr, "%ss %" PRIu64 " to %" PRIu64 " of the input: %s", produce_state->unit,
+                 sent->line_first, sent->line_first + sent->records - 1, outcome);
     }
     return reterr->code;
 }
 
 /* Wait for all batches in flight. Return the first error. */
-static enum pyr_err sent_drain(struct production *production, struct pyr_error *reterr)
+static enum pyr_err sent_drain(struct produce_state *produce_state, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(production->sent_end - production->sent_first <= SENT_MAX);
-    while (production->sent_first < production->sent_end) {
+    ASSERT(produce_state->sent_end - produce_state->sent_first <= SENT_MAX);
+    while (produce_state->sent_first < produce_state->sent_end) {
         struct pyr_error error;
-        if (sent_wait(production, &error) != PYR_OK && err == PYR_OK) {
+        if (sent_wait(produce_state, &error) != PYR_OK && err == PYR_OK) {
             err = error.code;
             *reterr = error;
         }
@@ -194,46 +195,48 @@ static enum pyr_err sent_drain(struct production *production, struct pyr_error *
 }
 
 /* Send the open batch of partition @number, if any. */
-static enum pyr_err lane_send(struct production *production,
-                              uint32_t number,
-                              struct pyr_error *reterr)
+static enum pyr_err send_batch(struct produce_state *produce_state,
+                               uint32_t number,
+                               struct pyr_error *reterr)
 {
-    struct lane *lane = &production->lanes[number];
+    struct partition_queue *partition_queue = &produce_state->queues[number];
     enum pyr_err err = PYR_OK;
-    ASSERT(number < production->lane_count);
-    if (!lane->batch.frame) {
+    ASSERT(number < produce_state->queue_count);
+    if (!partition_queue->batch.frame) {
         return PYR_OK;
     }
-    if (production->sent_end - production->sent_first == SENT_MAX) {
-        err = sent_wait(production, reterr);
+    if (produce_state->sent_end - produce_state->sent_first == SENT_MAX) {
+        err = sent_wait(produce_state, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    struct batch_sent *sent = &production->sent[production->sent_end % SENT_MAX];
+    struct batch_sent *sent = &produce_state->sent[produce_state->sent_end % SENT_MAX];
     *sent = (struct batch_sent){.append = {.done = sent_done, .ctx = sent},
-                                .production = production,
-                                .line_first = lane->line_first,
-                                .records = lane->records,
+                                .produce_state = produce_state,
+                                .line_first = partition_queue->line_first,
+                                .records = partition_queue->records,
                                 .partition = number};
-    if (production->lz4_workspace.data) {
-        client_batch_pack(production->reach.client, &lane->batch, &lane->adaptive,
-                          production->lz4_workspace);
+    if (produce_state->lz4_workspace.data) {
+        client_batch_compress(produce_state->reach.client, &partition_queue->batch,
+                              &partition_queue->adaptive, produce_state->lz4_workspace);
     }
-    err = client_produce_start(lane->producer, &lane->batch, &sent->append, reterr);
+    err = client_produce_start(partition_queue->producer, &partition_queue->batch, &sent->append,
+                               reterr);
     if (err == PYR_OK) {
-        production->sent_end++;
-        production->turn = (production->turn + 1) % production->lane_count;
+        produce_state->sent_end++;
+        produce_state->keyless_partition =
+            (produce_state->keyless_partition + 1) % produce_state->queue_count;
     }
-    lane->records = 0;
+    partition_queue->records = 0;
     return err;
 }
 
-static enum pyr_err lanes_send(struct production *production, struct pyr_error *reterr)
+static enum pyr_err send_batches(struct produce_state *produce_state, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    for (uint32_t number = 0; number < production->lane_count && err == PYR_OK; number++) {
-        err = lane_send(production, number, reterr);
+    for (uint32_t number = 0; number < produce_state->queue_count && err == PYR_OK; number++) {
+        err = send_batch(produce_state, number, reterr);
     }
     return err;
 }
@@ -241,59 +244,61 @@ static enum pyr_err lanes_send(struct production *production, struct pyr_error *
 /* Wait for all batches in flight. With --acks=0 a batch is done once it is queued on its
  * connection, and exiting then would discard it. A round trip on that connection empties the
  * queue. */
-static enum pyr_err production_flush(struct production *production, struct pyr_error *reterr)
+static enum pyr_err produce_flush(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    struct client *client = production->reach.client;
-    enum pyr_err err = sent_drain(production, reterr);
-    for (uint32_t number = 0; number < production->lane_count && err == PYR_OK; number++) {
+    struct client *client = produce_state->reach.client;
+    enum pyr_err err = sent_drain(produce_state, reterr);
+    for (uint32_t number = 0; number < produce_state->queue_count && err == PYR_OK; number++) {
         int64_t end = 0;
-        if (production->acks == CLIENT_ACKS_NONE && production->lanes[number].producer) {
-            err = client_find(client, client_topic_partition(client, production->topic, number),
-                              CLIENT_PLACE_END, 0, &end, reterr);
+        if (produce_state->acks == CLIENT_ACKS_NONE && produce_state->queues[number].producer) {
+            err = client_find_offset(client,
+                                     client_topic_partition(client, produce_state->topic, number),
+                                     CLIENT_POSITION_END, 0, &end, reterr);
         }
     }
     return err;
 }
 
 /* Open a batch for partition @number with space for at least @bytes of records. */
-static enum pyr_err lane_begin(struct production *production,
+static enum pyr_err open_batch(struct produce_state *produce_state,
                                uint32_t number,
                                size_t bytes,
                                struct pyr_error *reterr)
 {
-    struct lane *lane = &production->lanes[number];
-    struct client *client = production->reach.client;
-    size_t room =
+    struct partition_queue *partition_queue = &produce_state->queues[number];
+    struct client *client = produce_state->reach.client;
+    size_t capacity =
         BATCH_HEADER_BYTES + bytes > BATCH_BYTES ? BATCH_HEADER_BYTES + bytes : (size_t)BATCH_BYTES;
     enum pyr_err err = PYR_OK;
-    ASSERT(!lane->batch.frame);
-    if (!lane->producer) {
+    ASSERT(!partition_queue->batch.frame);
+    if (!partition_queue->producer) {
         const struct client_producer_options options = {
-            .partition = client_topic_partition(client, production->topic, number),
-            .acks = production->acks,
-            .timeout_ms = production->reach.timeout_ms};
-        err = client_producer_open(client, &options, &lane->producer, reterr);
+            .partition = client_topic_partition(client, produce_state->topic, number),
+            .acks = produce_state->acks,
+            .timeout_ms = produce_state->reach.timeout_ms};
+        err = client_producer_open(client, &options, &partition_queue->producer, reterr);
     }
     if (err == PYR_OK) {
-        err = client_batch_begin(client, room, &lane->batch, reterr);
+        err = client_batch_begin(client, capacity, &partition_queue->batch, reterr);
     }
     if (err == PYR_ERR_BUSY) { /* The client's buffers are exhausted; flush and retry. */
-        err = lanes_send(production, reterr);
-        err = err == PYR_OK ? production_flush(production, reterr) : err;
-        err = err == PYR_OK ? client_batch_begin(client, room, &lane->batch, reterr) : err;
+        err = send_batches(produce_state, reterr);
+        err = err == PYR_OK ? produce_flush(produce_state, reterr) : err;
+        err = err == PYR_OK ? client_batch_begin(client, capacity, &partition_queue->batch, reterr)
+                            : err;
     }
-    lane->line_first = production->line;
+    partition_queue->line_first = produce_state->line;
     return err;
 }
 
 /* -- Lines -- */
 
-static struct record record_of(const struct production *production, struct bytes line)
+static struct record record_of(const struct produce_state *produce_state, struct bytes line)
 {
-    const struct produce_options *options = &production->options;
-    struct record record = {.timestamp = io_now_wall_ms(production->reach.io),
+    const struct produce_options *options = &produce_state->options;
+    struct record record = {.timestamp = io_now_wall_ms(produce_state->reach.io),
                             .value = line,
-                            .headers = production->headers,
+                            .headers = produce_state->headers,
                             .header_count = options->headers.count};
     if (options->key) {
         record.key = bytes_of_text(options->key);
@@ -314,163 +319,169 @@ static struct record record_of(const struct production *production, struct bytes
 }
 
 /* Enforce --rate: send the open batches and sleep until the next line is due. */
-static enum pyr_err line_await(struct production *production, struct pyr_error *reterr)
+static enum pyr_err throttle(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    uint64_t lines = production->line - 1;
-    uint64_t early_ns = input_early_ns(&production->input, lines, production->options.rate);
-    ASSERT(production->line > 0);
+    uint64_t lines = produce_state->line - 1;
+    uint64_t early_ns =
+        input_throttle_ns(&produce_state->input, lines, produce_state->options.rate);
+    ASSERT(produce_state->line > 0);
     if (early_ns == 0) {
         return PYR_OK;
     }
-    enum pyr_err err = lanes_send(production, reterr);
-    input_rest(&production->input, lines, early_ns);
+    enum pyr_err err = send_batches(produce_state, reterr);
+    input_sleep(&produce_state->input, lines, early_ns);
     return err;
 }
 
 /* Add @line to the batch of its partition. */
-static enum pyr_err line_take(struct production *production,
-                              struct bytes line,
-                              struct pyr_error *reterr)
+static enum pyr_err add_line(struct produce_state *produce_state,
+                             struct bytes line,
+                             struct pyr_error *reterr)
 {
-    const struct record record = record_of(production, line);
-    uint32_t number = production->turn;
+    const struct record record = record_of(produce_state, line);
+    uint32_t number = produce_state->keyless_partition;
     enum pyr_err err = PYR_OK;
-    if (production->options.partition != PARTITION_ANY) {
-        number = (uint32_t)production->options.partition;
+    if (produce_state->options.partition != PARTITION_ANY) {
+        number = (uint32_t)produce_state->options.partition;
     } else if (record.key.data) {
-        number = (uint32_t)partitioner_partition(record.key, (int32_t)production->lane_count);
+        number = (uint32_t)partitioner_partition(record.key, (int32_t)produce_state->queue_count);
     }
-    ASSERT(number < production->lane_count);
-    struct lane *lane = &production->lanes[number];
-    if (lane->batch.frame && builder_add(&lane->batch.builder, &record, NULL) == PYR_OK) {
-        lane->records++;
-        production->line++;
+    ASSERT(number < produce_state->queue_count);
+    struct partition_queue *partition_queue = &produce_state->queues[number];
+    if (partition_queue->batch.frame &&
+        builder_add(&partition_queue->batch.builder, &record, NULL) == PYR_OK) {
+        partition_queue->records++;
+        produce_state->line++;
         return PYR_OK;
     }
-    err = lane_send(production, number, reterr);
+    err = send_batch(produce_state, number, reterr);
     if (err == PYR_OK) {
-        err = lane_begin(production, number, line.count + production->extra_bytes, reterr);
+        err = open_batch(produce_state, number, line.count + produce_state->extra_bytes, reterr);
     }
     if (err == PYR_OK) {
-        err = builder_add(&lane->batch.builder, &record, reterr);
-        lane->records = err == PYR_OK;
-        production->line++;
+        err = builder_add(&partition_queue->batch.builder, &record, reterr);
+        partition_queue->records = err == PYR_OK;
+        produce_state->line++;
     }
     return err;
 }
 
 /* Process the complete lines in the buffer, and at end of input also an unterminated one. Stops
  * after a signal, because the last line may be incomplete. */
-static enum pyr_err lines_take(struct production *production, bool is_end, struct pyr_error *reterr)
+static enum pyr_err add_lines(struct produce_state *produce_state,
+                              bool is_end,
+                              struct pyr_error *reterr)
 {
-    const struct args_delimiter *delimiter = &production->options.delimiter;
-    const uint8_t *at = production->read;
-    const uint8_t *end = at + production->read_bytes;
+    const struct args_delimiter *delimiter = &produce_state->options.delimiter;
+    const uint8_t *at = produce_state->read;
+    const uint8_t *end = at + produce_state->read_bytes;
     enum pyr_err err = PYR_OK;
-    while (at < end && err == PYR_OK && !interrupt_has_come(&production->interrupt)) {
+    while (at < end && err == PYR_OK && !interrupt_is_requested(&produce_state->interrupt)) {
         const uint8_t *stop = memmem(at, (size_t)(end - at), delimiter->data, delimiter->count);
         if (!stop && !is_end) {
             break;
         }
-        err = line_await(production, reterr);
+        err = throttle(produce_state, reterr);
         if (err == PYR_OK) {
-            err = line_take(production, (struct bytes){at, (size_t)((stop ? stop : end) - at)},
-                            reterr);
+            err = add_line(produce_state, (struct bytes){at, (size_t)((stop ? stop : end) - at)},
+                           reterr);
         }
         at = stop ? stop + delimiter->count : end;
     }
-    production->read_bytes = (size_t)(end - at);
-    ASSERT(production->read_bytes <= production->read_room);
-    memmove(production->read, at, production->read_bytes);
+    produce_state->read_bytes = (size_t)(end - at);
+    ASSERT(produce_state->read_bytes <= produce_state->read_capacity);
+    memmove(produce_state->read, at, produce_state->read_bytes);
     return err;
 }
 
 /* For --whole-file: at the end of a file, turn all of its bytes into one record. */
-static enum pyr_err file_add_record(struct production *production,
+static enum pyr_err file_add_record(struct produce_state *produce_state,
                                     bool is_end,
                                     struct pyr_error *reterr)
 {
-    if (!is_end || interrupt_has_come(&production->interrupt)) {
+    if (!is_end || interrupt_is_requested(&produce_state->interrupt)) {
         return PYR_OK;
     }
-    const struct bytes content = {production->read, production->read_bytes};
-    production->read_bytes = 0;
-    enum pyr_err err = line_await(production, reterr);
-    return err == PYR_OK ? line_take(production, content, reterr) : err;
+    const struct bytes content = {produce_state->read, produce_state->read_bytes};
+    produce_state->read_bytes = 0;
+    enum pyr_err err = throttle(produce_state, reterr);
+    return err == PYR_OK ? add_line(produce_state, content, reterr) : err;
 }
 
 /* Read more input, blocking if none is available. */
-static enum pyr_err lines_read(struct production *production,
+static enum pyr_err lines_read(struct produce_state *produce_state,
                                bool *ret_is_end,
                                struct pyr_error *reterr)
 {
-    size_t room = production->read_bytes + READ_BYTES;
+    size_t capacity = produce_state->read_bytes + READ_BYTES;
     size_t count = 0;
-    if (room > BATCH_BYTES_MAX) {
+    if (capacity > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "%s %" PRIu64 " of the input exceeds the maximum batch size of %s",
-                       production->unit, production->line, show_bytes(BATCH_BYTES_MAX).text);
+                       produce_state->unit, produce_state->line, show_bytes(BATCH_BYTES_MAX).text);
     }
-    if (room > production->read_room) {
-        uint8_t *read = realloc(production->read, 2 * room);
+    if (capacity > produce_state->read_capacity) {
+        uint8_t *read = realloc(produce_state->read, 2 * capacity);
         if (!read) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an input line");
         }
-        production->read = read;
-        production->read_room = 2 * room;
+        produce_state->read = read;
+        produce_state->read_capacity = 2 * capacity;
     }
-    enum pyr_err err = input_read(
-        &production->input,
-        (struct bytes_mut){production->read + production->read_bytes, READ_BYTES}, &count, reterr);
+    enum pyr_err err =
+        input_read(&produce_state->input,
+                   (struct bytes_mut){produce_state->read + produce_state->read_bytes, READ_BYTES},
+                   &count, reterr);
     ASSERT(count <= READ_BYTES);
-    production->read_bytes += count;
+    produce_state->read_bytes += count;
     *ret_is_end = count == 0;
     return err;
 }
 
 /* Add state for newly created partitions. */
-static enum pyr_err lanes_grow(struct production *production, struct pyr_error *reterr)
+static enum pyr_err grow_queues(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    uint32_t count = client_topic_partitions(production->reach.client, production->topic);
-    uint32_t before = production->lane_count;
+    uint32_t count = client_topic_partitions(produce_state->reach.client, produce_state->topic);
+    uint32_t before = produce_state->queue_count;
     ASSERT(count > 0);
     if (count <= before) {
         return PYR_OK;
     }
-    struct lane *lanes = realloc(production->lanes, count * sizeof *lanes);
-    if (!lanes) {
+    struct partition_queue *queues = realloc(produce_state->queues, count * sizeof *queues);
+    if (!queues) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " partitions",
                        count);
     }
-    memset(lanes + before, 0, (count - before) * sizeof *lanes);
-    production->lanes = lanes;
-    production->lane_count = count;
+    memset(queues + before, 0, (count - before) * sizeof *queues);
+    produce_state->queues = queues;
+    produce_state->queue_count = count;
     return PYR_OK;
 }
 
-static enum pyr_err production_run(struct production *production, struct pyr_error *reterr)
+static enum pyr_err produce_loop(struct produce_state *produce_state, struct pyr_error *reterr)
 {
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
     bool is_end = false;
-    while (!input_is_over(&production->input) && err == PYR_OK) {
-        err = lines_read(production, &is_end, reterr);
+    while (!input_is_over(&produce_state->input) && err == PYR_OK) {
+        err = lines_read(produce_state, &is_end, reterr);
         if (err == PYR_OK) {
-            err = production->options.is_whole_file ? file_add_record(production, is_end, reterr)
-                                                    : lines_take(production, is_end, reterr);
-        }
-        if (err == PYR_OK) {
-            err = lanes_send(production, reterr);
-        }
-        if (err == PYR_OK && !input_is_ready(&production->input)) {
-            err = sent_drain(production, reterr);
+            err = produce_state->options.is_whole_file
+                      ? file_add_record(produce_state, is_end, reterr)
+                      : add_lines(produce_state, is_end, reterr);
         }
         if (err == PYR_OK) {
-            err = lanes_grow(production, reterr);
+            err = send_batches(produce_state, reterr);
         }
-        input_show(&production->input, production->line - 1);
+        if (err == PYR_OK && !input_is_ready(&produce_state->input)) {
+            err = sent_drain(produce_state, reterr);
+        }
+        if (err == PYR_OK) {
+            err = grow_queues(produce_state, reterr);
+        }
+        input_show_progress(&produce_state->input, produce_state->line - 1);
     }
-    if (production_flush(production, &error) != PYR_OK && err == PYR_OK) {
+    if (produce_flush(produce_state, &error) != PYR_OK && err == PYR_OK) {
         err = error.code;
         *reterr = error;
     }
@@ -480,112 +491,115 @@ static enum pyr_err production_run(struct production *production, struct pyr_err
 /* -- Opening and closing -- */
 
 /* Parse the --header options. */
-static enum pyr_err headers_read(struct production *production, struct pyr_error *reterr)
+static enum pyr_err headers_read(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    const struct produce_options *options = &production->options;
-    production->extra_bytes = RECORD_EXTRA_BYTES + (options->key ? strlen(options->key) : 0);
+    const struct produce_options *options = &produce_state->options;
+    produce_state->extra_bytes = RECORD_EXTRA_BYTES + (options->key ? strlen(options->key) : 0);
     for (size_t index = 0; index < options->headers.count; index++) {
         const char *text = options->headers.texts[index];
         const char *equals = strchr(text, '=');
         if (!equals || equals == text) {
             return err_set(reterr, PYR_ERR_INVALID, "--header: '%s' is not NAME=VALUE", text);
         }
-        production->headers[index] =
+        produce_state->headers[index] =
             (struct record_header){.key = {(const uint8_t *)text, (size_t)(equals - text)},
                                    .value = bytes_of_text(equals + 1)};
-        production->extra_bytes += strlen(text) + RECORD_EXTRA_BYTES;
+        produce_state->extra_bytes += strlen(text) + RECORD_EXTRA_BYTES;
     }
-    ASSERT(production->extra_bytes >= RECORD_EXTRA_BYTES);
+    ASSERT(produce_state->extra_bytes >= RECORD_EXTRA_BYTES);
     return PYR_OK;
 }
 
-static enum pyr_err production_open(struct production *production, struct pyr_error *reterr)
+static enum pyr_err produce_open(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    const struct produce_options *options = &production->options;
+    const struct produce_options *options = &produce_state->options;
     int64_t wanted = options->partition;
-    (void)pthread_mutex_init(&production->lock, NULL);
-    (void)pthread_cond_init(&production->ended, NULL);
-    production->line = 1;
-    production->acks = acks_values[options->acks];
+    (void)pthread_mutex_init(&produce_state->lock, NULL);
+    (void)pthread_cond_init(&produce_state->ended, NULL);
+    produce_state->line = 1;
+    produce_state->acks = acks_values[options->acks];
     bool has_lines = !options->is_whole_file && options->delimiter.count == 1 &&
                      options->delimiter.data[0] == '\n';
-    production->unit = has_lines ? "line" : "record";
+    produce_state->unit = has_lines ? "line" : "record";
     if (options->compression == PYR_COMPRESSION_LZ4) {
-        size_t bytes = compress_pack_workspace_bytes();
-        production->lz4_workspace = (struct bytes_mut){malloc(bytes), bytes};
-        if (!production->lz4_workspace.data) {
+        size_t bytes = compress_encode_workspace_bytes();
+        produce_state->lz4_workspace = (struct bytes_mut){malloc(bytes), bytes};
+        if (!produce_state->lz4_workspace.data) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate %zu bytes for LZ4", bytes);
         }
     }
-    enum pyr_err err =
-        reach_topic(&production->reach, production->topic_name, &production->topic, reterr);
+    enum pyr_err err = connect_open_topic(&produce_state->reach, produce_state->topic_name,
+                                          &produce_state->topic, reterr);
     if (err == PYR_OK) {
-        err = lanes_grow(production, reterr);
+        err = grow_queues(produce_state, reterr);
     }
-    if (err == PYR_OK && wanted >= (int64_t)production->lane_count) {
+    if (err == PYR_OK && wanted >= (int64_t)produce_state->queue_count) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--partition: topic '%s' has partitions 0 to %" PRIu32,
-                       production->topic_name, production->lane_count - 1);
+                       produce_state->topic_name, produce_state->queue_count - 1);
     }
     if (err == PYR_OK) { /* Otherwise every short run would write to partition 0. */
-        production->turn =
-            (uint32_t)(io_random_seed(production->reach.io) % production->lane_count);
+        produce_state->keyless_partition =
+            (uint32_t)(io_random_seed(produce_state->reach.io) % produce_state->queue_count);
     }
     return err;
 }
 
-/* Free @production, even if it never connected. */
-static void production_close(struct production *production)
+/* Free @produce_state, even if it never connected. */
+static void produce_close(struct produce_state *produce_state)
 {
-    ASSERT(production->sent_first == production->sent_end);
-    for (uint32_t number = 0; production->lanes && number < production->lane_count; number++) {
-        struct lane *lane = &production->lanes[number];
-        if (lane->batch.frame) {
-            client_batch_drop(&lane->batch);
+    ASSERT(produce_state->sent_first == produce_state->sent_end);
+    for (uint32_t number = 0; produce_state->queues && number < produce_state->queue_count;
+         number++) {
+        struct partition_queue *partition_queue = &produce_state->queues[number];
+        if (partition_queue->batch.frame) {
+            client_batch_drop(&partition_queue->batch);
         }
-        client_producer_close(lane->producer);
+        client_producer_close(partition_queue->producer);
     }
-    client_topic_close(production->reach.client, production->topic);
-    reach_close(&production->reach);
-    (void)pthread_cond_destroy(&production->ended);
-    (void)pthread_mutex_destroy(&production->lock);
-    free(production->lanes);
-    free(production->read);
-    free(production->lz4_workspace.data);
-    free(production);
+    client_topic_close(produce_state->reach.client, produce_state->topic);
+    connect_close(&produce_state->reach);
+    (void)pthread_cond_destroy(&produce_state->ended);
+    (void)pthread_mutex_destroy(&produce_state->lock);
+    free(produce_state->queues);
+    free(produce_state->read);
+    free(produce_state->lz4_workspace.data);
+    free(produce_state);
 }
 
 /* Produce all input to the topic in @operands and print the receipts. Return the exit status. */
-static int produce_all(struct production *production,
+static int produce_all(struct produce_state *produce_state,
                        const struct args_command *command,
                        const struct args_found *operands)
 {
     struct pyr_error error;
     ASSERT(operands->operand_count > 0);
     enum pyr_err err =
-        input_open(production->reach.io, &production->interrupt, operands->operands + 1,
-                   operands->operand_count - 1, &production->input, &error);
+        input_open(produce_state->reach.io, &produce_state->interrupt, operands->operands + 1,
+                   operands->operand_count - 1, &produce_state->input, &error);
     if (err == PYR_OK) {
-        err = production_open(production, &error);
+        err = produce_open(produce_state, &error);
     }
     if (err == PYR_OK) {
-        err = production_run(production, &error);
+        err = produce_loop(produce_state, &error);
     }
-    input_close(&production->input);
-    if (interrupt_has_come(&production->interrupt) && show_is_terminal(stderr)) {
+    input_close(&produce_state->input);
+    if (interrupt_is_requested(&produce_state->interrupt) && show_is_terminal(stderr)) {
         (void)fputc('\n', stderr); /* End the line that shows ^C. */
     }
-    for (uint32_t number = 0; production->lanes && number < production->lane_count; number++) {
-        const struct lane *lane = &production->lanes[number];
-        if (lane->records_done > 0 && !production->options.has_receipts) {
-            receipt_print(&lane->receipt, production->topic_name, lane->records_done,
-                          production->acks, production->options.reach.is_json);
+    for (uint32_t number = 0; produce_state->queues && number < produce_state->queue_count;
+         number++) {
+        const struct partition_queue *partition_queue = &produce_state->queues[number];
+        if (partition_queue->records_done > 0 && !produce_state->options.has_receipts) {
+            receipt_print(&partition_queue->receipt, produce_state->topic_name,
+                          partition_queue->records_done, produce_state->acks,
+                          produce_state->options.reach.is_json);
         }
     }
-    if (err == PYR_OK && interrupt_has_come(&production->interrupt)) {
+    if (err == PYR_OK && interrupt_is_requested(&produce_state->interrupt)) {
         (void)fflush(stdout);
         (void)err_set(&error, PYR_ERR_CLOSED, "interrupted after %s %" PRIu64 " of the input",
-                      production->unit, production->line - 1);
+                      produce_state->unit, produce_state->line - 1);
         (void)args_fail(command, &error);
         return INTERRUPT_STATUS;
     }
@@ -594,33 +608,33 @@ static int produce_all(struct production *production,
 
 static int produce_run(const struct args_command *command, int argc, char **argv)
 {
-    struct production *production = calloc(1, sizeof *production);
+    struct produce_state *produce_state = calloc(1, sizeof *produce_state);
     struct args_found found;
     struct pyr_error error;
-    ASSERT(production != NULL);
-    production->options.partition = PARTITION_ANY;
-    int status = args_begin(command, argc, argv, &production->options, &found);
-    if (status < 0 && headers_read(production, &error) != PYR_OK) {
+    ASSERT(produce_state != NULL);
+    produce_state->options.partition = PARTITION_ANY;
+    int status = args_parse_or_help(command, argc, argv, &produce_state->options, &found);
+    if (status < 0 && headers_read(produce_state, &error) != PYR_OK) {
         status = args_fail(command, &error);
     }
     if (status < 0 &&
         interrupt_begin(
-            &production->interrupt,
+            &produce_state->interrupt,
             "pyralog: produce: stopped immediately; the outcome of the last appends is unknown\n",
             &error) != PYR_OK) {
         status = args_fail(command, &error);
     }
     if (status >= 0) {
-        free(production);
+        free(produce_state);
         return status;
     }
-    production->topic_name = found.operands[0];
-    status = reach_open(command, &production->options.reach, &production->reach);
+    produce_state->topic_name = found.operands[0];
+    status = connect_open(command, &produce_state->options.reach, &produce_state->reach);
     if (status < 0) {
-        status = produce_all(production, command, &found);
+        status = produce_all(produce_state, command, &found);
     }
-    interrupt_end(&production->interrupt);
-    production_close(production);
+    interrupt_end(&produce_state->interrupt);
+    produce_close(produce_state);
     return status;
 }
 
@@ -628,7 +642,7 @@ static int produce_run(const struct args_command *command, int argc, char **argv
 
 static const struct args_option produce_table[] = {
     {.name = "partition",
-     .letter = 'p',
+     .short_name = 'p',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(partition),
@@ -636,21 +650,21 @@ static const struct args_option produce_table[] = {
      .help = "write to this partition (default: by key hash, as Kafka's clients do; records "
              "without a key go to a random partition, then to the next one after each batch)"},
     {.name = "key",
-     .letter = 'k',
+     .short_name = 'k',
      .value = "TEXT",
      .kind = ARGS_TEXT,
      FIELD(key),
      .help = "use this key for every record"},
     {.name = "key-delimiter",
-     .letter = 'K',
+     .short_name = 'K',
      .value = "TEXT",
      .kind = ARGS_DELIMITER,
      FIELD(key_delimiter),
      .help = "split each line into key and value at this delimiter; lines without it have no key"},
     {.name = "delimiter",
-     .letter = 'D',
+     .short_name = 'D',
      .value = "TEXT",
-     .fallback = "\\n",
+     .default_value = "\\n",
      .kind = ARGS_DELIMITER,
      FIELD(delimiter),
      .help = "split the input into records at this delimiter; \\n, \\t, \\r, \\\\, \\0 and \\xNN "
@@ -661,13 +675,13 @@ static const struct args_option produce_table[] = {
      .help = "send each file, or all of standard input, as one record instead of splitting it at "
              "--delimiter"},
     {.name = "tombstone",
-     .letter = 'Z',
+     .short_name = 'Z',
      .kind = ARGS_FLAG,
      FIELD(has_tombstones),
      .help = "send empty values as null; in a compacted topic, that deletes the key"},
     {.name = "acks",
      .value = "ACKS",
-     .fallback = "all",
+     .default_value = "all",
      .kind = ARGS_CHOICE,
      FIELD(acks),
      .names = acks_names,
@@ -676,16 +690,16 @@ static const struct args_option produce_table[] = {
              "until the leader has the records in memory, so a leader failure can lose them; 0: do "
              "not wait, so rejected or lost records go unreported"},
     {.name = "compression",
-     .letter = 'z',
+     .short_name = 'z',
      .value = "CODEC",
-     .fallback = "none",
+     .default_value = "none",
      .kind = ARGS_CHOICE,
      FIELD(compression),
      .names = compression_names,
      .name_count = sizeof compression_names / sizeof *compression_names,
      .help = "none or lz4; batches that are small or compress poorly are sent uncompressed"},
     {.name = "header",
-     .letter = 'H',
+     .short_name = 'H',
      .value = "NAME=VALUE",
      .kind = ARGS_LIST,
      FIELD(headers),
@@ -700,8 +714,8 @@ static const struct args_option produce_table[] = {
      .kind = ARGS_FLAG,
      FIELD(has_receipts),
      .help = "print a receipt per batch instead of a summary per partition"},
-    REACH_ROWS(offsetof(struct produce_options, reach),
-               "print receipts as JSON, one object per line"),
+    CONNECT_ROWS(offsetof(struct produce_options, reach),
+                 "print receipts as JSON, one object per line"),
 };
 
 static const char *const produce_usage[] = {"pyralog produce [options] TOPIC [FILE]...", NULL};

@@ -13,9 +13,9 @@
 #include "base/time_units.h"
 #include "cli/common/format.h"
 
-#define SHOW_NS    UINT64_C(200000000)
-#define PATIENT_NS NS_PER_S           /* Shorter runs show no progress. */
-#define BURST_NS   UINT64_C(10000000) /* Minimum sleep, so that high rates still form batches. */
+#define SHOW_NS           UINT64_C(200000000)
+#define PROGRESS_DELAY_NS NS_PER_S           /* Shorter runs show no progress. */
+#define BURST_NS          UINT64_C(10000000) /* Minimum sleep, so that high rates still form batches. */
 
 enum { BAR_COLUMNS = 20 };
 
@@ -66,7 +66,7 @@ void input_close(struct input *input)
 }
 
 enum pyr_err input_read(struct input *input,
-                        struct bytes_mut room,
+                        struct bytes_mut buffer,
                         size_t *ret_count,
                         struct pyr_error *reterr)
 {
@@ -77,7 +77,7 @@ enum pyr_err input_read(struct input *input,
         return PYR_OK;
     }
     do {
-        count = read(input->files[input->file], room.data, room.count);
+        count = read(input->files[input->file], buffer.data, buffer.count);
     } while (count < 0 && errno == EINTR);
     if (count < 0) {
         return err_set_errno(reterr, errno, "read the input");
@@ -91,7 +91,7 @@ enum pyr_err input_read(struct input *input,
 bool input_is_over(const struct input *input)
 {
     ASSERT(input->file <= input->file_count);
-    return input->file == input->file_count || interrupt_has_come(input->interrupt);
+    return input->file == input->file_count || interrupt_is_requested(input->interrupt);
 }
 
 bool input_is_ready(const struct input *input)
@@ -102,12 +102,12 @@ bool input_is_ready(const struct input *input)
     return poll(&file, 1, 0) > 0;
 }
 
-void input_show(struct input *input, uint64_t lines)
+void input_show_progress(struct input *input, uint64_t lines)
 {
     uint64_t now_ns = io_now_mono_ns(input->io);
     uint64_t since_ns = now_ns - input->start_ns;
     ASSERT(now_ns >= input->start_ns);
-    if (!input->is_live || since_ns < PATIENT_NS || now_ns - input->shown_ns < SHOW_NS) {
+    if (!input->is_live || since_ns < PROGRESS_DELAY_NS || now_ns - input->shown_ns < SHOW_NS) {
         return;
     }
     input->shown_ns = now_ns;
@@ -123,7 +123,7 @@ void input_show(struct input *input, uint64_t lines)
     (void)fflush(stderr);
 }
 
-uint64_t input_early_ns(const struct input *input, uint64_t lines, int64_t rate)
+uint64_t input_throttle_ns(const struct input *input, uint64_t lines, int64_t rate)
 {
     ASSERT(rate >= 0);
     if (rate == 0) {
@@ -134,8 +134,8 @@ uint64_t input_early_ns(const struct input *input, uint64_t lines, int64_t rate)
     return due_ns > now_ns + BURST_NS ? due_ns - now_ns : 0;
 }
 
-void input_rest(struct input *input, uint64_t lines, uint64_t ns)
+void input_sleep(struct input *input, uint64_t lines, uint64_t ns)
 {
-    input_show(input, lines);
+    input_show_progress(input, lines);
     interrupt_wait(input->interrupt, -1, (int)((ns + NS_PER_MS - 1) / NS_PER_MS));
 }

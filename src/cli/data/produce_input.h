@@ -39,10 +39,10 @@ MUST_CHECK enum pyr_err input_open(struct io *io,
 /** Close the files and erase the progress line. */
 void input_close(struct input *input);
 
-/** Read from the current file into @room, blocking until data arrives. At end of file, sets
+/** Read from the current file into @buffer, blocking until data arrives. At end of file, sets
  * *@ret_count to 0 and advances to the next file. Reads nothing after a signal. */
 MUST_CHECK enum pyr_err input_read(struct input *input,
-                                   struct bytes_mut room,
+                                   struct bytes_mut buffer,
                                    size_t *ret_count,
                                    struct pyr_error *reterr);
 
@@ -54,12 +54,12 @@ bool input_is_ready(const struct input *input);
 
 /** Return how long to wait after @lines lines to stay at @rate lines per second. Returns 0 if the
  * wait is negligible or @rate is 0. */
-uint64_t input_early_ns(const struct input *input, uint64_t lines, int64_t rate);
+uint64_t input_throttle_ns(const struct input *input, uint64_t lines, int64_t rate);
 
 /** Update the progress line and sleep for @ns. */
-void input_rest(struct input *input, uint64_t lines, uint64_t ns);
+void input_sleep(struct input *input, uint64_t lines, uint64_t ns);
 
 /** Update the progress line with @lines, if an update is due. */
-void input_show(struct input *input, uint64_t lines);
+void input_show_progress(struct input *input, uint64_t lines);
 
 #endif /* DATA_PRODUCE_INPUT_H */

@@ -21,10 +21,10 @@
 #define LEADERS_NS UINT64_C(5000000000)
 #define PAUSE_NS   20000000
 
-enum { ALTERS_AGAIN = 250 }; /* Retries after a concurrent change to the topic. */
+enum { ALTER_RETRIES = 250 }; /* Retries after a concurrent change to the topic. */
 
 struct topic_options {
-    struct reach_options reach;
+    struct connect_options reach;
     int64_t partitions;
     int64_t replicas;
     int64_t write_quorum;
@@ -45,12 +45,12 @@ struct topic_options {
 /* State of a running topic command. */
 struct change {
     struct topic_options options;
-    struct reach reach;
+    struct cli_session reach;
     const char *name;
     struct wire_message message;
 };
 
-/* Parse the arguments and connect. Returns the same as reach_open. */
+/* Parse the arguments and connect. Returns the same as connect_open. */
 static int change_begin(const struct args_command *command,
                         int argc,
                         char **argv,
@@ -58,21 +58,22 @@ static int change_begin(const struct args_command *command,
 {
     struct args_found found;
     *ret_change = (struct change){.options.sync = PYR_SYNC_DEFAULT};
-    int status = args_begin(command, argc, argv, &ret_change->options, &found);
+    int status = args_parse_or_help(command, argc, argv, &ret_change->options, &found);
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 1);
     ret_change->name = found.operands[0];
-    return reach_open(command, &ret_change->options.reach, &ret_change->reach);
+    return connect_open(command, &ret_change->options.reach, &ret_change->reach);
 }
 
 /* Send the request of @change to the controller. */
-static enum pyr_err change_ask(struct change *change, struct pyr_error *reterr)
+static enum pyr_err send_request(struct change *change, struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     ASSERT(change->message.kind >= WIRE_TOPIC_CREATE);
-    enum pyr_err err = client_ask(change->reach.client, &call, &change->message, NULL, reterr);
+    enum pyr_err err =
+        client_call_sync(change->reach.client, &call, &change->message, NULL, reterr);
     client_call_release(change->reach.client, &call);
     return err;
 }
@@ -84,7 +85,7 @@ static int change_end(struct change *change,
                       const char *word)
 {
     const struct args_command *command = change->reach.command;
-    reach_close(&change->reach);
+    connect_close(&change->reach);
     if (err != PYR_OK) {
         return args_fail(command, error);
     }
@@ -103,9 +104,9 @@ static int change_show(struct change *change)
 {
     struct client_call call;
     struct pyr_error error;
-    enum pyr_err err = reach_metadata(&change->reach, change->name, &call, &error);
+    enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, &error);
     if (err == PYR_OK) {
-        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
+        const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         ASSERT(topic->partition_count > 0);
         if (change->options.reach.is_json) {
             topic_put_json(topic);
@@ -116,7 +117,7 @@ static int change_show(struct change *change)
     }
     client_call_release(change->reach.client, &call);
     int status = err == PYR_OK ? 0 : args_fail(change->reach.command, &error);
-    reach_close(&change->reach);
+    connect_close(&change->reach);
     return status;
 }
 
@@ -165,7 +166,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
     change.message = (struct wire_message){
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {
-            .request = reach_uuid(&change.reach),
+            .request = connect_request_id(&change.reach),
             .name = change_name(&change),
             .partition_count = (uint32_t)options->partitions,
             .settings = {.replication_factor = (uint32_t)options->replicas,
@@ -183,7 +184,7 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                                                 : (uint64_t)options->retention_bytes,
                          .is_compacted = options->is_compacted},
             .timeout_ms = change.reach.timeout_ms}};
-    enum pyr_err err = change_ask(&change, &error);
+    enum pyr_err err = send_request(&change, &error);
     if (err != PYR_OK && !(err == PYR_ERR_EXISTS && options->if_not_exists)) {
         return change_end(&change, err, &error, "");
     }
@@ -237,23 +238,23 @@ static bool has_change(const struct topic_options *options)
 }
 
 /* Read the current settings and request the change, conditional on their version. */
-static enum pyr_err alter_ask(struct change *change, struct pyr_error *reterr)
+static enum pyr_err request_alter(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call;
-    enum pyr_err err = reach_metadata(&change->reach, change->name, &call, reterr);
+    enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, reterr);
     if (err == PYR_OK) {
-        const struct wire_topic *topic = &call.answer.as.metadata_answer.topics[0];
+        const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         ASSERT(topic->error == PYR_OK);
         change->message = (struct wire_message){
             .kind = WIRE_TOPIC_ALTER,
-            .as.topic_alter = {.request = reach_uuid(&change->reach),
+            .as.topic_alter = {.request = connect_request_id(&change->reach),
                                .topic = topic->topic,
                                .version = topic->version,
                                .partition_count = (uint32_t)change->options.partitions,
                                .settings = topic->settings,
                                .timeout_ms = change->reach.timeout_ms}};
         settings_alter(&change->options, &change->message.as.topic_alter.settings);
-        err = change_ask(change, reterr);
+        err = send_request(change, reterr);
     }
     client_call_release(change->reach.client, &call);
     return err;
@@ -268,17 +269,17 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
         return status;
     }
     if (!has_change(&change.options)) {
-        reach_close(&change.reach);
+        connect_close(&change.reach);
         (void)err_set(&error, PYR_ERR_INVALID,
                       "no setting to change; see pyralog topic alter --help");
         return args_fail(command, &error);
     }
     /* A reassignment or another client may change the topic between the read and the request. */
-    enum pyr_err err = alter_ask(&change, &error);
+    enum pyr_err err = request_alter(&change, &error);
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    for (int again = 0; err == PYR_ERR_CONDITION && again < ALTERS_AGAIN; again++) {
+    for (int retries = 0; err == PYR_ERR_CONDITION && retries < ALTER_RETRIES; retries++) {
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = alter_ask(&change, &error);
+        err = request_alter(&change, &error);
     }
     if (err != PYR_OK) {
         return change_end(&change, err, &error, "");
@@ -290,11 +291,11 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
 }
 
 /* Delete or restore a topic. */
-static int choice_run(const struct args_command *command,
-                      int argc,
-                      char **argv,
-                      enum wire_kind kind,
-                      const char *word)
+static int delete_or_restore(const struct args_command *command,
+                             int argc,
+                             char **argv,
+                             enum wire_kind kind,
+                             const char *word)
 {
     struct change change;
     struct pyr_error error;
@@ -305,21 +306,21 @@ static int choice_run(const struct args_command *command,
     ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
     change.message =
         (struct wire_message){.kind = kind,
-                              .as.topic_choice = {.request = reach_uuid(&change.reach),
-                                                  .name = change_name(&change),
-                                                  .timeout_ms = change.reach.timeout_ms}};
-    enum pyr_err err = change_ask(&change, &error);
+                              .as.topic_selector = {.request = connect_request_id(&change.reach),
+                                                    .name = change_name(&change),
+                                                    .timeout_ms = change.reach.timeout_ms}};
+    enum pyr_err err = send_request(&change, &error);
     return change_end(&change, err, &error, word);
 }
 
 static int delete_run(const struct args_command *command, int argc, char **argv)
 {
-    return choice_run(command, argc, argv, WIRE_TOPIC_DELETE, "deleted");
+    return delete_or_restore(command, argc, argv, WIRE_TOPIC_DELETE, "deleted");
 }
 
 static int restore_run(const struct args_command *command, int argc, char **argv)
 {
-    return choice_run(command, argc, argv, WIRE_TOPIC_RESTORE, "restored");
+    return delete_or_restore(command, argc, argv, WIRE_TOPIC_RESTORE, "restored");
 }
 
 /* -- Tables -- */
@@ -328,16 +329,16 @@ static int restore_run(const struct args_command *command, int argc, char **argv
 
 static const struct args_option create_table[] = {
     {.name = "partitions",
-     .letter = 'p',
+     .short_name = 'p',
      .value = "N",
-     .fallback = "1",
+     .default_value = "1",
      .kind = ARGS_NUMBER,
      FIELD(partitions),
      .range = {1, WIRE_PARTITIONS_MAX},
      .help = "number of partitions; records are ordered within each"},
     {.name = "replicas",
      .aliases = {"replication-factor"},
-     .letter = 'r',
+     .short_name = 'r',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(replicas),
@@ -405,7 +406,7 @@ static const struct args_option create_table[] = {
      .kind = ARGS_FLAG,
      FIELD(if_not_exists),
      .help = "succeed if the topic already exists, and leave its settings unchanged"},
-    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
 };
 
 static const char *const create_usage[] = {"pyralog topic create [options] TOPIC", NULL};
@@ -433,7 +434,7 @@ const struct args_command topic_create_command = {
 
 static const struct args_option alter_table[] = {
     {.name = "partitions",
-     .letter = 'p',
+     .short_name = 'p',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(partitions),
@@ -447,7 +448,7 @@ static const struct args_option alter_table[] = {
      .help = "size of new segment files (default: unchanged)"},
     {.name = "replicas",
      .aliases = {"replication-factor"},
-     .letter = 'r',
+     .short_name = 'r',
      .value = "N",
      .kind = ARGS_NUMBER,
      FIELD(replicas),
@@ -499,7 +500,7 @@ static const struct args_option alter_table[] = {
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
      .help = "turn off retention and compaction; explicit options still apply"},
-    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
 };
 
 static const char *const alter_usage[] = {"pyralog topic alter [options] TOPIC", NULL};
@@ -526,7 +527,7 @@ const struct args_command topic_alter_command = {
 };
 
 static const struct args_option choice_table[] = {
-    REACH_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
 };
 
 static const char *const delete_usage[] = {"pyralog topic delete TOPIC", NULL};

@@ -13,13 +13,13 @@
 
 /* -- List -- */
 
-static void list_print(const struct wire_metadata_answer *answer,
-                       const struct reach_options *options)
+static void list_print(const struct wire_metadata_response *response,
+                       const struct connect_options *options)
 {
     uint32_t listed = 0;
     (void)printf("%s", options->is_json ? "{\"topics\":[" : "");
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *topic = &answer->topics[index];
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *topic = &response->topics[index];
         if (topic_is_internal(topic) && !options->lists_internal) {
             continue;
         }
@@ -50,23 +50,23 @@ static int list_run(const struct args_command *command, int argc, char **argv)
 {
     struct view_options options = {.reach = {.is_json = false}};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct client_call call;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 0);
-    enum pyr_err err = reach_metadata(&reach, NULL, &call, &error);
+    enum pyr_err err = connect_get_metadata(&reach, NULL, &call, &error);
     if (err == PYR_OK) {
-        list_print(&call.answer.as.metadata_answer, &options.reach);
+        list_print(&call.response.as.metadata_response, &options.reach);
     }
     client_call_release(reach.client, &call);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
@@ -79,7 +79,7 @@ static void replicas_print(const struct view_partition *partition)
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
         (void)printf("%s%" PRId32, index > 0 ? ", " : "", replica->node.value);
-        if (!replica->has_answer) {
+        if (!replica->has_response) {
             (void)printf(replica->is_up ? " (not created)" : " (down)");
         } else if (lag > 0) {
             (void)printf(" (%s behind)", show_count((uint64_t)lag).text);
@@ -89,7 +89,7 @@ static void replicas_print(const struct view_partition *partition)
 
 static void describe_text(const struct view *view)
 {
-    topic_put_text(&view->answer->topics[0]);
+    topic_put_text(&view->response->topics[0]);
     (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "START",
                  "COMMITTED", "REPLICAS");
     for (uint32_t index = 0; index < view->partition_count; index++) {
@@ -113,7 +113,7 @@ static void describe_text(const struct view *view)
 
 static void describe_json(const struct view *view)
 {
-    topic_put_json(&view->answer->topics[0]);
+    topic_put_json(&view->response->topics[0]);
     view_put_partitions(view);
 }
 
@@ -127,11 +127,11 @@ static int describe_run(const struct args_command *command, int argc, char **arg
 
 static const struct args_option list_table[] = {
     INTERNAL_ROW(offsetof(struct view_options, reach)),
-    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
 };
 
 static const struct args_option describe_table[] = {
-    REACH_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
 };
 
 static const char *const list_usage[] = {"pyralog topic list [options]",

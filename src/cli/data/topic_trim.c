@@ -16,13 +16,13 @@
 #include "cli/data/consume.h"
 
 struct trim_options {
-    struct reach_options reach;
+    struct connect_options reach;
     const char *before;
 };
 
 /* The partitions to trim, all of one topic. */
 struct trimming {
-    struct reach *reach;
+    struct cli_session *reach;
     const struct trim_options *options;
     const struct view *view;
     struct client_topic *topic;
@@ -39,7 +39,7 @@ static struct client_partition *partition_of(const struct trimming *trimming, ui
 }
 
 /* Resolve --before to an offset in each partition. */
-static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *reterr)
+static enum pyr_err resolve_offsets(struct trimming *trimming, struct pyr_error *reterr)
 {
     static const struct parse_range offsets = {0, INT64_MAX};
     const char *before = trimming->options->before;
@@ -53,11 +53,11 @@ static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *ret
     }
     for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
         struct client_partition *partition = partition_of(trimming, index);
-        err =
-            client_find(trimming->reach->client, partition, CLIENT_PLACE_START, 0, &offset, reterr);
+        err = client_find_offset(trimming->reach->client, partition, CLIENT_POSITION_START, 0,
+                                 &offset, reterr);
         if (err == PYR_OK) {
-            err = place_find(trimming->reach, partition, "--before", before,
-                             &trimming->offsets[index], reterr);
+            err = consume_resolve_offset(trimming->reach, partition, "--before", before,
+                                         &trimming->offsets[index], reterr);
         }
         if (trimming->offsets[index] < offset) { /* Already trimmed. */
             trimming->offsets[index] = offset;
@@ -66,7 +66,7 @@ static enum pyr_err places_find(struct trimming *trimming, struct pyr_error *ret
     return err;
 }
 
-static void begin_print(const struct trimming *trimming, uint32_t index)
+static void print_new_start(const struct trimming *trimming, uint32_t index)
 {
     const char *name = trimming->view->partitions[trimming->first + index].name;
     int64_t offset = trimming->offsets[index];
@@ -79,21 +79,21 @@ static void begin_print(const struct trimming *trimming, uint32_t index)
     }
 }
 
-static enum pyr_err places_trim(const struct trimming *trimming, struct pyr_error *reterr)
+static enum pyr_err trim_partitions(const struct trimming *trimming, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
         err = client_trim(trimming->reach->client, partition_of(trimming, index),
                           trimming->offsets[index], reterr);
         if (err == PYR_OK) {
-            begin_print(trimming, index);
+            print_new_start(trimming, index);
         }
     }
     return err;
 }
 
 /* Delete the oldest records of @name, a topic or a partition. */
-static enum pyr_err trim(struct reach *reach,
+static enum pyr_err trim(struct cli_session *reach,
                          const struct trim_options *options,
                          const char *name,
                          struct pyr_error *reterr)
@@ -109,16 +109,16 @@ static enum pyr_err trim(struct reach *reach,
         struct bytes text = view->partitions[trimming.first].topic->name;
         ASSERT(text.count < sizeof topic);
         (void)snprintf(topic, sizeof topic, "%.*s", (int)text.count, (const char *)text.data);
-        err = reach_topic(reach, topic, &trimming.topic, reterr);
+        err = connect_open_topic(reach, topic, &trimming.topic, reterr);
     }
     if (err == PYR_OK) {
         trimming.view = view;
         trimming.offsets = calloc(trimming.count, sizeof *trimming.offsets);
         ASSERT(trimming.offsets != NULL);
-        err = places_find(&trimming, reterr);
+        err = resolve_offsets(&trimming, reterr);
     }
     if (err == PYR_OK) {
-        err = places_trim(&trimming, reterr);
+        err = trim_partitions(&trimming, reterr);
     }
     free(trimming.offsets);
     client_topic_close(reach->client, trimming.topic);
@@ -130,23 +130,23 @@ static int trim_run(const struct args_command *command, int argc, char **argv)
 {
     struct trim_options options = {.before = NULL};
     struct args_found found;
-    struct reach reach;
+    struct cli_session reach;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status < 0 && !options.before) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "missing --before=POSITION; records before it are deleted permanently");
         status = args_fail(command, &error);
     }
     if (status < 0) {
-        status = reach_open(command, &options.reach, &reach);
+        status = connect_open(command, &options.reach, &reach);
     }
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 1);
     enum pyr_err err = trim(&reach, &options, found.operands[0], &error);
-    reach_close(&reach);
+    connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
@@ -157,7 +157,7 @@ static const struct args_option trim_table[] = {
      .field = offsetof(struct trim_options, before),
      .help = "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, "
              "an age such as 24h, or end for all records"},
-    REACH_ROWS(offsetof(struct trim_options, reach), "print a JSON object for each partition"),
+    CONNECT_ROWS(offsetof(struct trim_options, reach), "print a JSON object for each partition"),
 };
 
 static const char *const trim_usage[] = {"pyralog topic trim --before=POSITION TOPIC[-PARTITION]",

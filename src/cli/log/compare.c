@@ -37,11 +37,11 @@ struct side {
     struct cursor_batch batch; /* Current batch, valid if @has_batch is set. */
     bool has_batch;
     bool has_batches;
-    uint8_t *unpacked;
+    uint8_t *decompressed;
 };
 
 /* Result for one log. */
-struct verdict {
+struct result {
     char findings[FINDINGS_MAX][2 * PATH_BYTES_MAX + 256];
     size_t finding_count;
     uint64_t same;     /* Number of identical batches. */
@@ -51,7 +51,7 @@ struct verdict {
 struct comparison {
     struct offline replicas[SIDES];
     struct side sides[SIDES];
-    struct verdict verdict; /* For the current log. */
+    struct result result; /* For the current log. */
     bool is_json;
     uint64_t logs;
     uint64_t different;
@@ -59,12 +59,12 @@ struct comparison {
 };
 
 /* Return the buffer for the next finding. When full, the last buffer is reused. */
-static char *finding_add(struct verdict *verdict)
+static char *finding_add(struct result *result)
 {
     size_t index =
-        verdict->finding_count < FINDINGS_MAX ? verdict->finding_count++ : FINDINGS_MAX - 1;
+        result->finding_count < FINDINGS_MAX ? result->finding_count++ : FINDINGS_MAX - 1;
     ASSERT(index < FINDINGS_MAX);
-    return verdict->findings[index];
+    return result->findings[index];
 }
 
 #define FINDING(verdict, ...) \
@@ -85,14 +85,14 @@ static void side_step(struct comparison *comparison, struct side *side)
     side->has_batch = cursor_next(&side->cursor, batch);
     if (!side->has_batch) {
         if (side->cursor.fault[0] != '\0') {
-            FINDING(&comparison->verdict, "%s", side->cursor.fault);
+            FINDING(&comparison->result, "%s", side->cursor.fault);
         }
         return;
     }
     ASSERT(batch->end > batch->offset);
     side->has_batches = true;
     if (batch->is_damaged) {
-        FINDING(&comparison->verdict,
+        FINDING(&comparison->result,
                 "'%s' at position %zu: offsets %" PRId64 " to %" PRId64
                 ": the checksum does not match",
                 batch->path, batch->position, batch->offset, batch->end - 1);
@@ -100,17 +100,18 @@ static void side_step(struct comparison *comparison, struct side *side)
 }
 
 /* Start iterating over the records of the current batch. Return false if it is unreadable. */
-static bool side_walk(struct side *side, struct walk *ret_walk)
+static bool side_walk(struct side *side, struct record_iter *ret_walk)
 {
     struct batch_header header;
     struct bytes records;
     ASSERT(side->has_batch);
     if (batch_header_read(side->batch.data, &header, NULL) != PYR_OK ||
         batch_verify(side->batch.data, &header, NULL) != PYR_OK ||
-        dump_records_unpack(&side->unpacked, side->batch.data, &header, &records, NULL) != PYR_OK) {
+        dump_records_decompress(&side->decompressed, side->batch.data, &header, &records, NULL) !=
+            PYR_OK) {
         return false;
     }
-    walk_init(ret_walk, &header, records);
+    record_iter_init(ret_walk, &header, records);
     return true;
 }
 
@@ -118,14 +119,14 @@ static bool side_walk(struct side *side, struct walk *ret_walk)
  * differs, or -1. */
 static int64_t records_compare(struct side *one, struct side *two)
 {
-    struct walk walks[SIDES];
+    struct record_iter walks[SIDES];
     struct record_view left = {.offset = -1};
     struct record_view right = {.offset = -1};
     ASSERT(one != two);
     if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
         return -1; /* Damage was already reported; an unknown codec cannot be compared. */
     }
-    bool has_both = walk_next(&walks[0], &left) && walk_next(&walks[1], &right);
+    bool has_both = record_iter_next(&walks[0], &left) && record_iter_next(&walks[1], &right);
     while (has_both) {
         bool is_same = bytes_equal(left.key, right.key) && bytes_equal(left.value, right.value) &&
                        record_is_null(left.value) == record_is_null(right.value);
@@ -133,14 +134,14 @@ static int64_t records_compare(struct side *one, struct side *two)
             return left.offset;
         }
         int64_t offset = left.offset;
-        has_both = offset > right.offset || walk_next(&walks[0], &left);
-        has_both = has_both && (right.offset > offset || walk_next(&walks[1], &right));
+        has_both = offset > right.offset || record_iter_next(&walks[0], &left);
+        has_both = has_both && (right.offset > offset || record_iter_next(&walks[1], &right));
     }
     return -1;
 }
 
 /* Record how the two current batches differ. Return whether the comparison can continue. */
-static bool difference_tell(struct comparison *comparison)
+static bool report_difference(struct comparison *comparison)
 {
     const struct cursor_batch *one = &comparison->sides[0].batch;
     const struct cursor_batch *two = &comparison->sides[1].batch;
@@ -151,7 +152,7 @@ static bool difference_tell(struct comparison *comparison)
     int64_t offset = one->offset > two->offset ? one->offset : two->offset;
     bool is_same_place = one->offset == two->offset && one->end == two->end;
     if (one->epoch != two->epoch && offset >= committed) {
-        comparison->verdict.undecided = offset;
+        comparison->result.undecided = offset;
         return false;
     }
     if (is_same_place && (one->is_damaged || two->is_damaged)) {
@@ -163,7 +164,7 @@ static bool difference_tell(struct comparison *comparison)
            one->data.data[at] == two->data.data[at]) {
         at++;
     }
-    FINDING(&comparison->verdict,
+    FINDING(&comparison->result,
             "at offset %" PRId64 " the first has offsets %" PRId64 " to %" PRId64
             " of epoch %" PRId32 " ('%s'), the second %" PRId64 " to %" PRId64 " of epoch %" PRId32
             " ('%s'); the first difference is at byte %zu",
@@ -173,11 +174,11 @@ static bool difference_tell(struct comparison *comparison)
 }
 
 /* Compare two overlapping batches and advance. Return false if the comparison cannot continue. */
-static bool pair_take(struct comparison *comparison)
+static bool compare_batches(struct comparison *comparison)
 {
     struct side *one = &comparison->sides[0];
     struct side *two = &comparison->sides[1];
-    struct verdict *verdict = &comparison->verdict;
+    struct result *result = &comparison->result;
     int64_t ends[SIDES] = {one->batch.end, two->batch.end};
     ASSERT(one->has_batch && two->has_batch);
     bool is_same =
@@ -185,19 +186,19 @@ static bool pair_take(struct comparison *comparison)
     bool is_compacted = one->cursor.is_cleaned || two->cursor.is_cleaned;
     if (is_same) {
         bool has_digests = one->cursor.has_digest && two->cursor.has_digest;
-        bool is_first = verdict->same == 0 && verdict->finding_count == 0;
+        bool is_first = result->same == 0 && result->finding_count == 0;
         if (is_first && has_digests && one->cursor.digest != two->cursor.digest) {
-            FINDING(verdict,
+            FINDING(result,
                     "the data before offset %" PRId64 " was different: the digests do not match",
                     one->batch.offset);
         }
-        verdict->same++;
+        result->same++;
     } else if (is_compacted) {
         int64_t offset = records_compare(one, two);
         if (offset >= 0) {
-            FINDING(verdict, "the records at offset %" PRId64 " differ", offset);
+            FINDING(result, "the records at offset %" PRId64 " differ", offset);
         }
-    } else if (!difference_tell(comparison)) {
+    } else if (!report_difference(comparison)) {
         return false;
     }
     if (ends[0] <= ends[1]) {
@@ -215,17 +216,17 @@ static void pairs_compare(struct comparison *comparison)
     struct side *one = &comparison->sides[0];
     struct side *two = &comparison->sides[1];
     bool is_going = true;
-    ASSERT(comparison->verdict.finding_count == 0);
+    ASSERT(comparison->result.finding_count == 0);
     side_step(comparison, one);
     side_step(comparison, two);
     while (is_going && one->has_batch && two->has_batch &&
-           comparison->verdict.finding_count < FINDINGS_MAX) {
+           comparison->result.finding_count < FINDINGS_MAX) {
         if (one->batch.end <= two->batch.offset) {
             side_step(comparison, one);
         } else if (two->batch.end <= one->batch.offset) {
             side_step(comparison, two);
         } else {
-            is_going = pair_take(comparison);
+            is_going = compare_batches(comparison);
         }
     }
     for (size_t index = 0; index < SIDES; index++) { /* Check the remaining batches for damage. */
@@ -244,22 +245,22 @@ static void range_json(const char *name, const struct side *side)
                  committed_end(side->cursor.log));
 }
 
-static void verdict_json(const struct comparison *comparison, const char *name)
+static void print_result_json(const struct comparison *comparison, const char *name)
 {
-    const struct verdict *verdict = &comparison->verdict;
+    const struct result *result = &comparison->result;
     ASSERT(comparison->is_json);
     (void)printf("%s{", comparison->logs > 1 ? "," : "");
     json_field(false, "log", name);
-    (void)printf(",\"same_batches\":%" PRIu64, verdict->same);
+    (void)printf(",\"same_batches\":%" PRIu64, result->same);
     range_json("first", &comparison->sides[0]);
     range_json("second", &comparison->sides[1]);
-    if (verdict->undecided >= 0) {
-        (void)printf(",\"undecided_from\":%" PRId64, verdict->undecided);
+    if (result->undecided >= 0) {
+        (void)printf(",\"undecided_from\":%" PRId64, result->undecided);
     }
     (void)printf(",\"findings\":[");
-    for (size_t index = 0; index < verdict->finding_count; index++) {
+    for (size_t index = 0; index < result->finding_count; index++) {
         (void)printf("%s{", index > 0 ? "," : "");
-        json_field(false, "text", verdict->findings[index]);
+        json_field(false, "text", result->findings[index]);
         (void)printf("}");
     }
     (void)printf("]}");
@@ -276,13 +277,13 @@ static void range_print(const struct side *side, char *text, size_t text_bytes)
     }
 }
 
-static void verdict_print(const struct comparison *comparison, const char *name)
+static void print_result(const struct comparison *comparison, const char *name)
 {
-    const struct verdict *verdict = &comparison->verdict;
+    const struct result *result = &comparison->result;
     char ranges[SIDES][48];
     ASSERT(!comparison->is_json);
-    for (size_t index = 0; index < verdict->finding_count; index++) {
-        (void)printf("DIFFERENT  %s: %s\n", name, verdict->findings[index]);
+    for (size_t index = 0; index < result->finding_count; index++) {
+        (void)printf("DIFFERENT  %s: %s\n", name, result->findings[index]);
     }
     if (comparison->logs == 1) {
         (void)printf("%-24s %-18s %-18s %12s\n", "LOG", "FIRST DIR", "SECOND DIR", "SAME BATCHES");
@@ -290,11 +291,11 @@ static void verdict_print(const struct comparison *comparison, const char *name)
     range_print(&comparison->sides[0], ranges[0], sizeof ranges[0]);
     range_print(&comparison->sides[1], ranges[1], sizeof ranges[1]);
     (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
-                 show_count(verdict->same).text);
-    if (verdict->undecided >= 0) {
-        (void)printf("  uncommitted data differs from offset %" PRId64 "", verdict->undecided);
+                 show_count(result->same).text);
+    if (result->undecided >= 0) {
+        (void)printf("  uncommitted data differs from offset %" PRId64 "", result->undecided);
     }
-    (void)printf("%s\n", verdict->finding_count > 0 ? "  DIFFERENT" : "");
+    (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
 }
 
 static void summary_print(const struct comparison *comparison)
@@ -325,7 +326,7 @@ static enum pyr_err log_compare(struct comparison *comparison,
     const struct offline_log *logs[SIDES] = {one, two};
     enum pyr_err err = PYR_OK;
     ASSERT(strcmp(one->name, two->name) == 0);
-    comparison->verdict = (struct verdict){.undecided = -1};
+    comparison->result = (struct result){.undecided = -1};
     comparison->logs++;
     for (size_t index = 0; index < SIDES; index++) {
         struct side *side = &comparison->sides[index];
@@ -335,20 +336,20 @@ static enum pyr_err log_compare(struct comparison *comparison,
         }
     }
     if (err == PYR_OK && !log_id_equal(&one->id, &two->id)) {
-        FINDING(&comparison->verdict, "the log IDs differ: the log was deleted and recreated, or "
-                                      "the directories belong to different clusters");
+        FINDING(&comparison->result, "the log IDs differ: the log was deleted and recreated, or "
+                                     "the directories belong to different clusters");
     } else if (err == PYR_OK) {
         pairs_compare(comparison);
     }
-    comparison->different += comparison->verdict.finding_count > 0 ? 1 : 0;
+    comparison->different += comparison->result.finding_count > 0 ? 1 : 0;
     if (err == PYR_OK && comparison->is_json) {
-        verdict_json(comparison, one->name);
+        print_result_json(comparison, one->name);
     } else if (err == PYR_OK) {
-        verdict_print(comparison, one->name);
+        print_result(comparison, one->name);
     }
     for (size_t index = 0; index < SIDES; index++) {
         cursor_close(&comparison->sides[index].cursor);
-        free(comparison->sides[index].unpacked);
+        free(comparison->sides[index].decompressed);
     }
     return err;
 }
@@ -406,7 +407,7 @@ int log_compare_run(const struct args_command *command, const char *const *paths
     }
     int status = err != PYR_OK               ? args_fail(command, &error)
                  : comparison->different > 0 ? err_exit_status(PYR_ERR_CORRUPT)
-                                             : args_end(command, 0);
+                                             : args_finish(command, 0);
     for (size_t index = 0; index < SIDES; index++) {
         offline_close(&comparison->replicas[index]);
     }

@@ -92,13 +92,13 @@ static void digest_load(struct cursor *cursor, int64_t base)
     const struct segment_identity identity = {cursor->log->id, base};
     struct cursor_file file = {0};
     struct segment_digest_header header;
-    struct segment_point first;
-    size_t first_at = (size_t)segment_point_position(0);
+    struct digest_entry first;
+    size_t first_at = (size_t)digest_entry_position(0);
     bool exists = segment_map(cursor, base, SEGMENT_KIND_DIGEST, &file, NULL) == PYR_OK &&
-                  file.data.count >= first_at + SEGMENT_POINT_BYTES;
+                  file.data.count >= first_at + DIGEST_ENTRY_BYTES;
     bool is_valid = exists &&
                     segment_digest_header_get(file.data.data, &identity, &header) == PYR_OK &&
-                    segment_point_get(file.data.data + first_at, &identity, 0, &first);
+                    digest_entry_get(file.data.data + first_at, &identity, 0, &first);
     if (is_valid && cursor->has_digest && cursor->digest != first.digest) {
         FAULT(cursor, "'%s': the digest does not match the preceding segments", file.path);
     } else if (exists && !is_valid && base < cursor->segments_end) {
@@ -190,7 +190,7 @@ static void recovery_point_check(struct cursor *cursor)
 /* -- Checkpoint and WAL -- */
 
 /* Map the WAL file that holds @position, unless it is mapped already. */
-static void wal_map(struct cursor *cursor, const struct offline_journal *wal, uint64_t position)
+static void wal_map(struct cursor *cursor, const struct offline_wal *wal, uint64_t position)
 {
     struct wal_inspect_file file = {0};
     struct pyr_error error;
@@ -199,7 +199,7 @@ static void wal_map(struct cursor *cursor, const struct offline_journal *wal, ui
         bool exists = wal_inspect_file(wal->inspect, index, &file);
         ASSERT(exists); /* The entry was read from one of these files. */
     }
-    (void)snprintf(path, sizeof path, "%s/%08" PRIu32 ".wal", wal->folder, file.slot);
+    (void)snprintf(path, sizeof path, "%s/%08" PRIu32 ".wal", wal->dir, file.slot);
     if (strcmp(path, cursor->file.path) != 0 &&
         file_map(cursor->offline->io, path, &cursor->file, &error) != PYR_OK) {
         FAULT(cursor, "%s", error.message);
@@ -210,7 +210,7 @@ static void wal_map(struct cursor *cursor, const struct offline_journal *wal, ui
 static bool wal_next(struct cursor *cursor, struct cursor_batch *ret_batch)
 {
     const struct offline_log *log = cursor->log;
-    const struct offline_journal *wal = &cursor->offline->journals[log->shard];
+    const struct offline_wal *wal = &cursor->offline->wals[log->shard];
     while (cursor->batch_next < log->batch_count &&
            log->batches[cursor->batch_next].offset_end <= cursor->offset) {
         cursor->batch_next++;
@@ -218,8 +218,8 @@ static bool wal_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     if (cursor->batch_next == log->batch_count) {
         if (wal->end.is_corrupt) {
             FAULT(cursor, "%s", wal->end.reason);
-        } else if (log->has_hole) {
-            FAULT(cursor, "'%s': entries are missing after offset %" PRId64, wal->folder,
+        } else if (log->has_gap) {
+            FAULT(cursor, "'%s': entries are missing after offset %" PRId64, wal->dir,
                   cursor->offset);
         }
         return false;
@@ -233,11 +233,10 @@ static bool wal_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     } else {
         struct bytes data = {log->checkpoint_batches.data, log->checkpoint_batches.count};
         is_read = batch_decode(cursor, data, batch->position, ret_batch);
-        ret_batch->path = wal->folder;
+        ret_batch->path = wal->dir;
     }
     if (cursor->fault[0] == '\0' && (!is_read || ret_batch->offset != cursor->offset)) {
-        FAULT(cursor, "'%s': the batch at offset %" PRId64 " is missing", wal->folder,
-              cursor->offset);
+        FAULT(cursor, "'%s': the batch at offset %" PRId64 " is missing", wal->dir, cursor->offset);
     }
     return cursor->fault[0] == '\0';
 }
@@ -261,8 +260,8 @@ enum pyr_err cursor_open(const struct offline *offline,
         .segments_end = wal_start < log->offset_segments ? wal_start : log->offset_segments,
         .offset = -1,
     };
-    folder_path(&offline->folder, log->name, cursor->directory);
-    if (!log->has_folder) {
+    dir_path(&offline->dir, log->name, cursor->directory);
+    if (!log->has_dir) {
         FAULT(cursor, "'%s' is missing or has no valid %s", cursor->directory,
               SEGMENT_METADATA_FILE_NAME);
         return PYR_OK;
@@ -300,7 +299,7 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
         is_read = wal_next(cursor, ret_batch);
     }
     if (is_read) {
-        const struct segment_step step = {.log = cursor->log->id,
+        const struct digest_input step = {.log = cursor->log->id,
                                           .offset_base = ret_batch->offset,
                                           .epoch = ret_batch->epoch,
                                           .bytes = (uint32_t)ret_batch->data.count,

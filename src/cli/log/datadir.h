@@ -32,7 +32,7 @@ struct offline_log {
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
     uint32_t shard;
-    bool has_folder;
+    bool has_dir;
     bool is_deleted;   /* Its directory is awaiting removal. */
     bool has_row;      /* Has saved state in a checkpoint or in a deleted log's directory. */
     bool is_misplaced; /* Its row is in the checkpoint of the wrong shard. */
@@ -46,16 +46,16 @@ struct offline_log {
     int32_t epoch;            /* Of the last batch; -1 if none. */
     uint64_t segments;        /* Number of .log files. */
     uint64_t bytes;           /* Their total size. */
-    uint64_t journal_batches; /* Batches that recovery replays from the WAL and checkpoint. */
-    uint64_t journal_records;
-    uint64_t journal_bytes;
-    uint64_t entry_number;  /* Sequence number of its last WAL entry. */
-    uint64_t entry_claimed; /* The checkpoint row covers entries up to this number. */
-    bool has_hole;          /* Its WAL entries have a gap. */
+    uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
+    uint64_t wal_records;
+    uint64_t wal_bytes;
+    uint64_t entry_number;       /* Sequence number of its last WAL entry. */
+    uint64_t entry_checkpointed; /* The checkpoint row covers entries up to this number. */
+    bool has_gap;                /* Its WAL entries have a gap. */
     bool is_replicated;
     struct segment_epoch *epochs; /* A replica's epoch history since its checkpoint row. */
     size_t epoch_count;
-    size_t epoch_room;
+    size_t epoch_capacity;
     bool has_digest;
     uint64_t digest; /* Running digest at offset_segments. */
 
@@ -68,11 +68,11 @@ struct offline_log {
 };
 
 /* The result of reading one shard's WAL. */
-struct offline_journal {
+struct offline_wal {
     struct wal_inspect *inspect;
     struct wal_inspect_info info;
     struct wal_inspect_end end;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     uint64_t flushes;
     uint64_t entries;
     bool was_clean; /* The last flush marks a clean shutdown. */
@@ -84,12 +84,12 @@ struct offline {
     bool owns_io;
     bool keeps_batches; /* See offline_open_batches. */
     struct io_loop *loop;
-    struct folder folder;
-    struct offline_journal *journals; /* One per shard, each read to its end. */
-    uint32_t journal_count;
+    struct dir dir;
+    struct offline_wal *wals; /* One per shard, each read to its end. */
+    uint32_t wal_count;
     struct offline_log *logs; /* Sorted by name. */
     size_t log_count;
-    size_t log_room;
+    size_t log_capacity;
     uint64_t quarantined; /* Entries of quarantine/. */
 };
 
@@ -120,10 +120,10 @@ void offline_close(struct offline *offline);
 
 /** Reopen the WAL of shard @index to read it from the start. The caller must call
  * wal_inspect_close. */
-MUST_CHECK enum pyr_err offline_journal_open(const struct offline *offline,
-                                             uint32_t index,
-                                             struct wal_inspect **ret_inspect,
-                                             struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offline_wal_open(const struct offline *offline,
+                                         uint32_t index,
+                                         struct wal_inspect **ret_inspect,
+                                         struct pyr_error *reterr);
 
 /** Return the log called @name or with id @id (either may be NULL), or NULL. */
 struct offline_log *offline_log_find(const struct offline *offline,
@@ -131,13 +131,13 @@ struct offline_log *offline_log_find(const struct offline *offline,
                                      const struct log_id *id);
 
 /** Initialize @log from its saved @state. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offline_log_begin(struct offline_log *log,
-                                          const struct log_state *state,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offline_log_init(struct offline_log *log,
+                                         const struct log_state *state,
+                                         struct pyr_error *reterr);
 
 /** Apply the next WAL @entry to @log. Fails only with PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err offline_log_take(struct offline_log *log,
-                                         const struct wal_inspect_entry *entry,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err offline_log_apply(struct offline_log *log,
+                                          const struct wal_inspect_entry *entry,
+                                          struct pyr_error *reterr);
 
 #endif /* LOG_DATADIR_H */

@@ -90,11 +90,11 @@ static enum pyr_err batch_read(struct dump *dump,
 }
 
 /* Report an unreadable batch at @position of @file. */
-static void damage_tell(const struct offline_log *log,
-                        const char *file,
-                        int64_t position,
-                        bool is_damage,
-                        const struct pyr_error *error)
+static void report_bad_batch(const struct offline_log *log,
+                             const char *file,
+                             int64_t position,
+                             bool is_damage,
+                             const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
 
@@ -111,11 +111,11 @@ static enum pyr_err segment_dump(struct dump *dump,
                                  const char *name,
                                  struct pyr_error *reterr)
 {
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct io_file *file;
-    folder_path(&dump->offline->folder, log->name, folder);
-    if (!segment_path_join(path, folder, name)) {
+    dir_path(&dump->offline->dir, log->name, dir);
+    if (!segment_path_join(path, dir, name)) {
         return err_set(reterr, PYR_ERR_INVALID, "path of '%s' is too long", name);
     }
     int error = io_open(dump->offline->io, path, IO_OPEN_READ, &file);
@@ -153,7 +153,7 @@ static enum pyr_err segment_dump(struct dump *dump,
     if (err != PYR_OK) {
         bool is_damage = offset_next < log->offset_segments;
         dump->damaged += is_damage ? 1 : 0;
-        damage_tell(log, name, position, is_damage, &damage);
+        report_bad_batch(log, name, position, is_damage, &damage);
     }
     return PYR_OK;
 }
@@ -162,12 +162,12 @@ static enum pyr_err log_dump(struct dump *dump,
                              const struct offline_log *log,
                              struct pyr_error *reterr)
 {
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     struct io_entries entries;
-    folder_path(&dump->offline->folder, log->name, folder);
-    int error = io_list(dump->offline->io, folder, &entries);
+    dir_path(&dump->offline->dir, log->name, dir);
+    int error = io_list(dump->offline->io, dir, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", folder);
+        return err_set_errno(reterr, error, "list '%s'", dir);
     }
     ASSERT(entries.rows != NULL || entries.count == 0);
     enum pyr_err err = PYR_OK;
@@ -182,10 +182,10 @@ static enum pyr_err log_dump(struct dump *dump,
         }
     }
     io_entries_free(dump->offline->io, &entries);
-    if (err == PYR_OK && log->journal_batches > 0 && !dump->options->is_json) {
+    if (err == PYR_OK && log->wal_batches > 0 && !dump->options->is_json) {
         (void)printf("%s: %s with %s only in the WAL; use --wal to show them\n", log->name,
-                     plural(log->journal_batches, "batch").text,
-                     plural(log->journal_records, "record").text);
+                     plural(log->wal_batches, "batch").text,
+                     plural(log->wal_records, "record").text);
     }
     return err;
 }
@@ -275,22 +275,22 @@ static void flush_dump(const struct dump *dump, const struct wal_flush_header *h
 
 /* Print the batches stored in the checkpoint of @inspect. They were uncommitted at checkpoint time,
  * so they are in no segment, and their WAL entries are gone. */
-static enum pyr_err kept_dump(struct dump *dump,
-                              const struct wal_inspect *inspect,
-                              struct pyr_error *reterr)
+static enum pyr_err dump_checkpoint_batches(struct dump *dump,
+                                            const struct wal_inspect *inspect,
+                                            struct pyr_error *reterr)
 {
     struct wal_inspect_info info;
     wal_inspect_info(inspect, &info);
     uint32_t count = 0;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
     enum pyr_err err = PYR_OK;
     if (info.checkpoint_body.count > 0) {
-        err = state_header_get(info.checkpoint_body, &count, reterr);
+        err = checkpoint_header_decode(info.checkpoint_body, &count, reterr);
     }
     for (uint32_t index = 0; err == PYR_OK && index < count; index++) {
         struct log_state state;
         struct batch_header header;
-        err = state_row_get(info.checkpoint_body, &position, &state, reterr);
+        err = checkpoint_entry_decode(info.checkpoint_body, &position, &state, reterr);
         struct bytes rest = err == PYR_OK ? state.cached : (struct bytes){0};
         while (err == PYR_OK && !dump_is_full(dump) &&
                batch_header_read(rest, &header, NULL) == PYR_OK && header.bytes <= rest.count) {
@@ -340,9 +340,9 @@ static enum pyr_err flushes_dump(struct dump *dump,
 
 /* Print the intact flushes after the corruption in @error, which a repair would discard. The
  * command still fails. */
-static enum pyr_err rest_dump(struct dump *dump,
-                              struct wal_inspect *inspect,
-                              const struct pyr_error *error)
+static enum pyr_err dump_after_damage(struct dump *dump,
+                                      struct wal_inspect *inspect,
+                                      const struct pyr_error *error)
 {
     struct wal_inspect_end end;
     struct pyr_error rest_error;
@@ -358,15 +358,15 @@ static enum pyr_err rest_dump(struct dump *dump,
                      ". The following entries are intact, but a repair discards them:\n",
                      end.position);
     }
-    enum pyr_err err = flushes_dump(dump, inspect, wal_inspect_rest, &is_damage, &rest_error);
+    enum pyr_err err = flushes_dump(dump, inspect, wal_inspect_next_lost, &is_damage, &rest_error);
     return err == PYR_ERR_IO || err == PYR_ERR_NO_MEMORY ? err : PYR_ERR_CORRUPT;
 }
 
 /* Print the WAL of shard @index, starting at its checkpoint. */
-static enum pyr_err journal_dump(struct dump *dump, uint32_t index, struct pyr_error *reterr)
+static enum pyr_err wal_dump(struct dump *dump, uint32_t index, struct pyr_error *reterr)
 {
     struct wal_inspect *inspect;
-    enum pyr_err err = offline_journal_open(dump->offline, index, &inspect, reterr);
+    enum pyr_err err = offline_wal_open(dump->offline, index, &inspect, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -377,12 +377,12 @@ static enum pyr_err journal_dump(struct dump *dump, uint32_t index, struct pyr_e
     }
     struct pyr_error error = {.code = PYR_OK};
     bool is_damage = false;
-    err = kept_dump(dump, inspect, &error);
+    err = dump_checkpoint_batches(dump, inspect, &error);
     if (err == PYR_OK) {
         err = flushes_dump(dump, inspect, wal_inspect_flush, &is_damage, &error);
     }
     if (is_damage) {
-        err = rest_dump(dump, inspect, &error);
+        err = dump_after_damage(dump, inspect, &error);
     }
     if (err != PYR_OK) {
         *reterr = error;
@@ -402,14 +402,14 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
                        dump->options->log);
     }
     for (uint32_t index = 0;
-         dump->options->shows_wal && index < offline->journal_count && err == PYR_OK; index++) {
-        err = journal_dump(dump, index, reterr);
+         dump->options->shows_wal && index < offline->wal_count && err == PYR_OK; index++) {
+        err = wal_dump(dump, index, reterr);
     }
     for (size_t index = 0; !dump->options->shows_wal && index < offline->log_count && err == PYR_OK;
          index++) {
         const struct offline_log *log = &offline->logs[index];
         bool is_wanted = !dump->options->log || strcmp(dump->options->log, log->name) == 0;
-        if (is_wanted && log->has_folder && !dump_is_full(dump)) {
+        if (is_wanted && log->has_dir && !dump_is_full(dump)) {
             err = log_dump(dump, log, reterr);
         }
     }
@@ -422,7 +422,7 @@ static int dump_run(const struct args_command *command, int argc, char **argv)
     struct args_found found;
     struct offline offline;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
@@ -436,7 +436,7 @@ static int dump_run(const struct args_command *command, int argc, char **argv)
              : dump.damaged > 0 ? err_exit_status(PYR_ERR_CORRUPT)
                                 : 0;
     free(dump.batch);
-    free(dump.unpacked);
+    free(dump.decompressed);
     offline_close(&offline);
     return status;
 }
@@ -449,7 +449,7 @@ static const struct args_option dump_table[] = {
      .help = "only this log, such as orders-0"},
     {.name = "from",
      .value = "OFFSET",
-     .fallback = "0",
+     .default_value = "0",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct dump_options, from),
      .range = {0, INT64_MAX},

@@ -21,11 +21,11 @@ struct dump_options {
 struct dump {
     const struct dump_options *options;
     struct offline *offline;
-    uint64_t printed;   /* Lines counted against --limit. */
-    uint64_t damaged;   /* Corrupt batches found below the recovery point. */
-    uint8_t *batch;     /* Buffer for the current batch. */
-    size_t batch_bytes; /* Its capacity. */
-    uint8_t *unpacked;  /* Buffer for decompressed records. */
+    uint64_t printed;      /* Lines counted against --limit. */
+    uint64_t damaged;      /* Corrupt batches found below the recovery point. */
+    uint8_t *batch;        /* Buffer for the current batch. */
+    size_t batch_bytes;    /* Its capacity. */
+    uint8_t *decompressed; /* Buffer for decompressed records. */
 };
 
 /** Return whether --limit is reached. */
@@ -42,11 +42,11 @@ MUST_CHECK enum pyr_err dump_batch(struct dump *dump,
 
 /** Return the records of the batch @data in @ret_records, decompressing if necessary. *@memory,
  * initially NULL, holds them until the next call; the caller must free it. */
-MUST_CHECK enum pyr_err dump_records_unpack(uint8_t **memory,
-                                            struct bytes data,
-                                            const struct batch_header *header,
-                                            struct bytes *ret_records,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dump_records_decompress(uint8_t **memory,
+                                                struct bytes data,
+                                                const struct batch_header *header,
+                                                struct bytes *ret_records,
+                                                struct pyr_error *reterr);
 
 /** Print the column headings for @file. */
 void dump_heading(const struct dump *dump, const char *log, const char *file);

@@ -89,38 +89,38 @@ static void record_print(const struct record_view *view)
     (void)putchar('\n');
 }
 
-enum pyr_err dump_records_unpack(uint8_t **memory,
-                                 struct bytes data,
-                                 const struct batch_header *header,
-                                 struct bytes *ret_records,
-                                 struct pyr_error *reterr)
+enum pyr_err dump_records_decompress(uint8_t **memory,
+                                     struct bytes data,
+                                     const struct batch_header *header,
+                                     struct bytes *ret_records,
+                                     struct pyr_error *reterr)
 {
-    struct bytes packed = batch_records(data, header);
+    struct bytes compressed = batch_records(data, header);
     enum batch_codec codec = batch_codec(header);
     if (codec == BATCH_CODEC_NONE) {
-        *ret_records = packed;
+        *ret_records = compressed;
         return PYR_OK;
     }
-    size_t room_bytes = 0;
-    enum pyr_err err = compress_unpacked_bytes_max(codec, packed, &room_bytes, reterr);
+    size_t capacity = 0;
+    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &capacity, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    room_bytes = room_bytes > 0 ? room_bytes : 1;
-    size_t workspace_bytes = compress_unpack_workspace_bytes(codec);
+    capacity = capacity > 0 ? capacity : 1;
+    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
     free(*memory);
-    *memory = malloc(room_bytes);
+    *memory = malloc(capacity);
     uint8_t *workspace = malloc(workspace_bytes > 0 ? workspace_bytes : 1);
     if (!*memory || !workspace) {
         free(workspace);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress %zu bytes",
-                       room_bytes);
+                       capacity);
     }
     size_t bytes = 0;
-    err = compress_unpack(codec, packed, (struct bytes_mut){workspace, workspace_bytes},
-                          (struct bytes_mut){*memory, room_bytes}, &bytes, reterr);
+    err = compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
+                          (struct bytes_mut){*memory, capacity}, &bytes, reterr);
     free(workspace);
-    ASSERT(bytes <= room_bytes);
+    ASSERT(bytes <= capacity);
     *ret_records = (struct bytes){*memory, bytes};
     return err;
 }
@@ -132,15 +132,15 @@ static enum pyr_err records_print(struct dump *dump,
                                   struct pyr_error *reterr)
 {
     struct bytes records = {NULL, 0};
-    enum pyr_err err = dump_records_unpack(&dump->unpacked, data, header, &records, reterr);
+    enum pyr_err err = dump_records_decompress(&dump->decompressed, data, header, &records, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(header->bytes <= data.count);
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, header, records);
-    while (!dump_is_full(dump) && walk_next(&walk, &view)) {
+    record_iter_init(&walk, header, records);
+    while (!dump_is_full(dump) && record_iter_next(&walk, &view)) {
         if (view.offset < dump->options->from) {
             continue;
         }
@@ -151,7 +151,7 @@ static enum pyr_err records_print(struct dump *dump,
             record_print(&view);
         }
     }
-    return dump_is_full(dump) ? PYR_OK : walk_end(&walk, reterr);
+    return dump_is_full(dump) ? PYR_OK : record_iter_end(&walk, reterr);
 }
 
 /* -- Batches -- */

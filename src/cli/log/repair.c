@@ -29,14 +29,14 @@
 
 struct repair_options {
     bool is_dry_run;
-    bool is_agreed;
+    bool is_confirmed;
     bool accepts_loss;
     bool is_json;
 };
 
 struct outcome {
     uint32_t damaged; /* Number of corrupt WALs. */
-    bool goes_aside;  /* Move the data aside instead of truncating. */
+    bool moves_aside; /* Move the data aside instead of truncating. */
     bool is_done;
     char aside[PATH_BYTES_MAX]; /* Where it was moved. */
 };
@@ -80,26 +80,26 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
     }
 }
 
-/* Scan the flushes after the corruption in @journal. */
+/* Scan the flushes after the corruption in @wal. */
 static enum pyr_err losses_read(const struct offline *offline,
-                                const struct offline_journal *journal,
+                                const struct offline_wal *wal,
                                 struct loss *losses,
                                 uint64_t *ret_flushes,
                                 struct pyr_error *reterr)
 {
     const struct wal_flush_header *header = NULL;
     uint64_t flushes = 0;
-    enum pyr_err err = wal_inspect_rest(journal->inspect, &header, reterr);
+    enum pyr_err err = wal_inspect_next_lost(wal->inspect, &header, reterr);
     while (err == PYR_OK && header) {
         struct wal_inspect_entry entry;
         flushes++;
-        while (wal_inspect_entry(journal->inspect, &entry)) {
+        while (wal_inspect_entry(wal->inspect, &entry)) {
             const struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
             /* The extra last element collects entries of unknown logs. */
             size_t index = log ? (size_t)(log - offline->logs) : offline->log_count;
             loss_count(&losses[index], &entry);
         }
-        err = wal_inspect_rest(journal->inspect, &header, reterr);
+        err = wal_inspect_next_lost(wal->inspect, &header, reterr);
     }
     ASSERT(err != PYR_OK || header == NULL);
     *ret_flushes = flushes;
@@ -132,15 +132,13 @@ static void losses_print(const struct offline *offline,
                          const struct loss *losses,
                          uint64_t flushes)
 {
-    const struct offline_journal *journal = &offline->journals[index];
-    ASSERT(journal->end.is_corrupt);
+    const struct offline_wal *wal = &offline->wals[index];
+    ASSERT(wal->end.is_corrupt);
 
-    (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, journal->folder,
-                 journal->end.reason);
+    (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, wal->dir, wal->end.reason);
     (void)printf("A repair truncates it at position %" PRIu64 " (file %" PRIu32
                  ", position %" PRId64 ") and discards the %s after that:\n",
-                 journal->end.position, journal->end.slot, journal->end.in_file,
-                 plural(flushes, "flush").text);
+                 wal->end.position, wal->end.slot, wal->end.in_file, plural(flushes, "flush").text);
     bool has_any = false;
     for (size_t log = 0; log < offline->log_count; log++) {
         bool has_loss = losses[log].number > 0;
@@ -157,13 +155,13 @@ static void losses_print(const struct offline *offline,
 
 static void losses_json(const struct offline *offline, uint32_t index, const struct loss *losses)
 {
-    const struct offline_journal *journal = &offline->journals[index];
-    ASSERT(journal->end.is_corrupt);
+    const struct offline_wal *wal = &offline->wals[index];
+    ASSERT(wal->end.is_corrupt);
 
     (void)printf("{\"shard\":%" PRIu32 ",\"position\":%" PRIu64 ",\"file\":%" PRIu32
                  ",\"position_in_file\":%" PRId64,
-                 index, journal->end.position, journal->end.slot, journal->end.in_file);
-    json_field(true, "reason", journal->end.reason);
+                 index, wal->end.position, wal->end.slot, wal->end.in_file);
+    json_field(true, "reason", wal->end.reason);
     (void)printf(",\"lost\":[");
     bool is_next = false;
     for (size_t log = 0; log < offline->log_count; log++) {
@@ -187,21 +185,21 @@ static void losses_json(const struct offline *offline, uint32_t index, const str
 
 /* Return whether other nodes may depend on this data. Assumes so if the identity file is
  * unreadable. */
-static bool is_counted_on(const struct offline *offline)
+static bool has_peers(const struct offline *offline)
 {
     struct identity identity = {0};
 
-    return identity_load(&offline->folder, &identity, NULL) != PYR_OK || identity.has_company;
+    return identity_load(&offline->dir, &identity, NULL) != PYR_OK || identity.has_peers;
 }
 
 /* Print what truncating the WAL of shard @index would lose. */
-static enum pyr_err journal_tell(const struct repair_options *options,
-                                 const struct offline *offline,
-                                 uint32_t index,
-                                 bool is_next,
-                                 struct pyr_error *reterr)
+static enum pyr_err report_losses(const struct repair_options *options,
+                                  const struct offline *offline,
+                                  uint32_t index,
+                                  bool is_next,
+                                  struct pyr_error *reterr)
 {
-    const struct offline_journal *journal = &offline->journals[index];
+    const struct offline_wal *wal = &offline->wals[index];
     struct loss *losses = calloc(offline->log_count + 1, sizeof *losses);
     uint64_t flushes = 0;
     if (!losses) {
@@ -210,7 +208,7 @@ static enum pyr_err journal_tell(const struct repair_options *options,
     for (size_t log = 0; log < offline->log_count; log++) {
         losses[log] = (struct loss){.log = &offline->logs[log], .offset_end = -1};
     }
-    enum pyr_err err = losses_read(offline, journal, losses, &flushes, reterr);
+    enum pyr_err err = losses_read(offline, wal, losses, &flushes, reterr);
     if (err == PYR_OK && options->is_json) {
         (void)printf("%s", is_next ? "," : "");
         losses_json(offline, index, losses);
@@ -228,15 +226,15 @@ static enum pyr_err repair_do(const struct repair_options *options,
                               struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    ASSERT(options->is_agreed); /* FIX-1 */
+    ASSERT(options->is_confirmed); /* FIX-1 */
     ASSERT(!options->is_dry_run);
 
-    if (outcome->goes_aside) { /* FIX-2 */
-        return folder_set_aside(&offline->folder, outcome->aside, reterr);
+    if (outcome->moves_aside) { /* FIX-2 */
+        return dir_quarantine_store(&offline->dir, outcome->aside, reterr);
     }
-    for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {
-        if (offline->journals[index].end.is_corrupt) {
-            err = wal_inspect_repair(offline->journals[index].inspect, reterr);
+    for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
+        if (offline->wals[index].end.is_corrupt) {
+            err = wal_inspect_repair(offline->wals[index].inspect, reterr);
         }
     }
     return err;
@@ -248,14 +246,14 @@ static void outcome_print(const struct outcome *outcome)
 
     if (outcome->damaged == 0) {
         (void)printf("Nothing to repair: the WAL is intact.\n");
-    } else if (outcome->goes_aside && outcome->is_done) {
+    } else if (outcome->moves_aside && outcome->is_done) {
         (void)printf(
             "Other nodes depend on this one, so nothing was truncated. Its data was moved to\n"
             "  %s\n"
             "Start the node: it will replicate from the others. Remove that directory once\n"
             "'pyralog cluster check' passes.\n",
             outcome->aside);
-    } else if (outcome->goes_aside) {
+    } else if (outcome->moves_aside) {
         (void)printf(
             "Nothing was changed. This node belongs to a cluster: with a truncated WAL, its vote\n"
             "could lose records that another node still has. Move its data aside and let it\n"
@@ -276,24 +274,24 @@ static enum pyr_err repair_all(const struct repair_options *options,
                                uint32_t *ret_damaged,
                                struct pyr_error *reterr)
 {
-    struct outcome outcome = {.goes_aside = !options->accepts_loss && is_counted_on(offline)};
+    struct outcome outcome = {.moves_aside = !options->accepts_loss && has_peers(offline)};
     enum pyr_err err = PYR_OK;
     if (options->is_json) {
         (void)printf("{\"program\":\"pyralog log repair\",\"format\":1,\"wals\":[");
     }
-    for (uint32_t index = 0; index < offline->journal_count && err == PYR_OK; index++) {
-        if (offline->journals[index].end.is_corrupt) {
-            err = journal_tell(options, offline, index, outcome.damaged > 0, reterr);
+    for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
+        if (offline->wals[index].end.is_corrupt) {
+            err = report_losses(options, offline, index, outcome.damaged > 0, reterr);
             outcome.damaged++;
         }
     }
-    if (err == PYR_OK && outcome.damaged > 0 && options->is_agreed) {
+    if (err == PYR_OK && outcome.damaged > 0 && options->is_confirmed) {
         err = repair_do(options, offline, &outcome, reterr);
         outcome.is_done = err == PYR_OK;
     }
     if (options->is_json) {
         (void)printf("]");
-        if (outcome.is_done && outcome.goes_aside) {
+        if (outcome.is_done && outcome.moves_aside) {
             json_field(true, "set_aside", outcome.aside);
         }
         (void)printf(",\"is_repaired\":%s}\n", outcome.is_done ? "true" : "false");
@@ -311,19 +309,19 @@ static int repair_run(const struct args_command *command, int argc, char **argv)
     struct offline offline = {.io = NULL};
     struct pyr_error error;
     uint32_t damaged = 0;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }
     ASSERT(found.operand_count == 1);
-    enum pyr_err err = options.is_agreed && options.is_dry_run
+    enum pyr_err err = options.is_confirmed && options.is_dry_run
                            ? err_set(&error, PYR_ERR_INVALID, "--dry-run or --yes, not both")
                            : offline_open(found.operands[0], &offline, &error);
     if (err != PYR_OK) {
         return args_fail(command, &error);
     }
     err = repair_all(&options, &offline, &damaged, &error);
-    bool is_left = damaged > 0 && !options.is_agreed;
+    bool is_left = damaged > 0 && !options.is_confirmed;
     status = err != PYR_OK ? args_fail(command, &error)
              : is_left     ? err_exit_status(PYR_ERR_CORRUPT)
                            : 0;
@@ -338,7 +336,7 @@ static const struct args_option repair_table[] = {
      .help = "only report what would be lost (the default)"},
     {.name = "yes",
      .kind = ARGS_FLAG,
-     .field = offsetof(struct repair_options, is_agreed),
+     .field = offsetof(struct repair_options, is_confirmed),
      .help = "perform the repair"},
     {.name = "accept-loss",
      .kind = ARGS_FLAG,

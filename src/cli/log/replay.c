@@ -26,14 +26,14 @@ static enum pyr_err epoch_add(struct offline_log *log,
     if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].epoch == epoch) {
         return PYR_OK;
     }
-    if (log->epoch_count == log->epoch_room) {
-        size_t room = log->epoch_room ? 2 * log->epoch_room : EPOCHS_MIN;
-        struct segment_epoch *rows = realloc(log->epochs, room * sizeof *rows);
+    if (log->epoch_count == log->epoch_capacity) {
+        size_t capacity = log->epoch_capacity ? 2 * log->epoch_capacity : EPOCHS_MIN;
+        struct segment_epoch *rows = realloc(log->epochs, capacity * sizeof *rows);
         if (!rows) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a log's epoch history");
         }
         log->epochs = rows;
-        log->epoch_room = room;
+        log->epoch_capacity = capacity;
     }
     log->epochs[log->epoch_count++] = (struct segment_epoch){epoch, offset};
     return PYR_OK;
@@ -42,9 +42,9 @@ static enum pyr_err epoch_add(struct offline_log *log,
 /* Count a batch that recovery would replay. */
 static void batch_count(struct offline_log *log, const struct batch_header *header)
 {
-    log->journal_batches++;
-    log->journal_records += (uint64_t)header->record_count;
-    log->journal_bytes += header->bytes;
+    log->wal_batches++;
+    log->wal_records += (uint64_t)header->record_count;
+    log->wal_bytes += header->bytes;
 }
 
 /* Forget the locations of the batches that end after @offset. */
@@ -96,9 +96,9 @@ static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
 }
 
 /* Append a batch from the checkpoint row or the WAL to the replica @log. */
-static enum pyr_err replica_append(struct offline_log *log,
-                                   const struct batch_header *header,
-                                   struct pyr_error *reterr)
+static enum pyr_err apply_replicated_append(struct offline_log *log,
+                                            const struct batch_header *header,
+                                            struct pyr_error *reterr)
 {
     int64_t offset = header->base_offset;
     ASSERT(log->is_replicated);
@@ -107,7 +107,7 @@ static enum pyr_err replica_append(struct offline_log *log,
         return PYR_OK; /* Already truncated, or already present. */
     }
     if (offset > log->offset_end) {
-        log->has_hole = true;
+        log->has_gap = true;
         return PYR_OK;
     }
     log->offset_end = batch_offset_end(header);
@@ -116,7 +116,7 @@ static enum pyr_err replica_append(struct offline_log *log,
     return epoch_add(log, header->epoch, offset, reterr);
 }
 
-static void replica_cut(struct offline_log *log, int64_t offset)
+static void apply_truncate(struct offline_log *log, int64_t offset)
 {
     ASSERT(log->is_replicated);
 
@@ -131,24 +131,24 @@ static void replica_cut(struct offline_log *log, int64_t offset)
     }
 }
 
-enum pyr_err offline_log_begin(struct offline_log *log,
-                               const struct log_state *state,
-                               struct pyr_error *reterr)
+enum pyr_err offline_log_init(struct offline_log *log,
+                              const struct log_state *state,
+                              struct pyr_error *reterr)
 {
     ASSERT(state->offset_start <= state->offset_end);
 
     log->has_row = true;
-    log->has_hole = false;
-    log->journal_batches = 0;
-    log->journal_records = 0;
-    log->journal_bytes = 0;
+    log->has_gap = false;
+    log->wal_batches = 0;
+    log->wal_records = 0;
+    log->wal_bytes = 0;
     log->offset_start = state->offset_start;
     log->offset_segments = state->offset_end;
     log->offset_end = state->offset_end;
     log->offset_committed = state->offset_end;
     log->epoch = state->epoch_last;
     log->entry_number = state->entry_number;
-    log->entry_claimed = state->entry_number;
+    log->entry_checkpointed = state->entry_number;
     log->is_replicated = state->is_replicated;
     log->epoch_count = 0;
     log->has_digest = true;
@@ -161,14 +161,14 @@ enum pyr_err offline_log_begin(struct offline_log *log,
     struct bytes batches = state->cached;
     while (err == PYR_OK && batches.count > 0) {
         struct batch_header header;
-        bool is_whole =
+        bool is_intact =
             batch_header_read(batches, &header, NULL) == PYR_OK && header.bytes <= batches.count &&
             batch_verify((struct bytes){batches.data, header.bytes}, &header, NULL) == PYR_OK;
-        if (!is_whole || header.base_offset != log->offset_end || !log->is_replicated) {
-            log->has_hole = true;
+        if (!is_intact || header.base_offset != log->offset_end || !log->is_replicated) {
+            log->has_gap = true;
             return PYR_OK;
         }
-        err = replica_append(log, &header, reterr);
+        err = apply_replicated_append(log, &header, reterr);
         if (err == PYR_OK && log->offset_end > header.base_offset) {
             const struct offline_batch batch = {.offset = header.base_offset,
                                                 .offset_end = log->offset_end,
@@ -181,9 +181,9 @@ enum pyr_err offline_log_begin(struct offline_log *log,
 }
 
 /* Reset @log to an empty log that starts at the offset in @entry. */
-static enum pyr_err replica_restart(struct offline_log *log,
-                                    const struct wal_entry *entry,
-                                    struct pyr_error *reterr)
+static enum pyr_err apply_reset(struct offline_log *log,
+                                const struct wal_entry *entry,
+                                struct pyr_error *reterr)
 {
     ASSERT(entry->kind == WAL_ENTRY_RESTART);
 
@@ -197,16 +197,16 @@ static enum pyr_err replica_restart(struct offline_log *log,
     log->has_digest = entry->parts[0].count >= sizeof log->digest;
     log->digest = log->has_digest ? get_le64(entry->parts[0].data) : 0;
     log->batch_count = 0;
-    log->journal_batches = 0;
-    log->journal_records = 0;
-    log->journal_bytes = 0;
+    log->wal_batches = 0;
+    log->wal_records = 0;
+    log->wal_bytes = 0;
     return epoch_add(log, log->epoch, log->offset_end - 1, reterr);
 }
 
 /* Apply a WAL append to an unreplicated log. */
-static void append_take(struct offline_log *log,
-                        const struct wal_entry *entry,
-                        const struct batch_header *header)
+static void apply_append(struct offline_log *log,
+                         const struct wal_entry *entry,
+                         const struct batch_header *header)
 {
     ASSERT(!log->is_replicated);
 
@@ -214,14 +214,14 @@ static void append_take(struct offline_log *log,
     if (is_covered) {
         return;
     }
-    log->has_hole |= entry->offset > log->offset_end;
+    log->has_gap |= entry->offset > log->offset_end;
     log->offset_end = batch_offset_end(header);
     log->epoch = entry->epoch;
     batch_count(log, header);
 }
 
 /* Advance the high watermark from @entry. */
-static void commit_take(struct offline_log *log, const struct wal_entry *entry)
+static void apply_commit(struct offline_log *log, const struct wal_entry *entry)
 {
     int64_t committed = wal_entry_commit(entry);
     ASSERT(log->offset_committed <= log->offset_end || !log->is_replicated);
@@ -239,22 +239,22 @@ static enum pyr_err entry_apply(struct offline_log *log,
 {
     ASSERT(entry->kind >= WAL_ENTRY_APPEND);
 
-    log->has_hole |= entry->number > log->entry_number + 1;
+    log->has_gap |= entry->number > log->entry_number + 1;
     log->entry_number = entry->number > log->entry_number ? entry->number : log->entry_number;
-    if (log->is_replicated && entry->number <= log->entry_claimed) {
+    if (log->is_replicated && entry->number <= log->entry_checkpointed) {
         return PYR_OK;
     }
-    commit_take(log, entry);
+    apply_commit(log, entry);
     if (entry->kind == WAL_ENTRY_TRUNCATE) {
         if (log->is_replicated) {
-            replica_cut(log, entry->offset);
+            apply_truncate(log, entry->offset);
         } else if (entry->offset < log->offset_end) {
             log->offset_end = entry->offset;
         }
         return PYR_OK;
     }
     if (entry->kind == WAL_ENTRY_RESTART) {
-        return replica_restart(log, entry, reterr);
+        return apply_reset(log, entry, reterr);
     }
     struct batch_header header;
     if (entry->kind != WAL_ENTRY_APPEND ||
@@ -262,20 +262,20 @@ static enum pyr_err entry_apply(struct offline_log *log,
         return PYR_OK;
     }
     if (log->is_replicated) {
-        return replica_append(log, &header, reterr);
+        return apply_replicated_append(log, &header, reterr);
     }
-    append_take(log, entry, &header);
+    apply_append(log, entry, &header);
     return PYR_OK;
 }
 
-enum pyr_err offline_log_take(struct offline_log *log,
-                              const struct wal_inspect_entry *entry,
-                              struct pyr_error *reterr)
+enum pyr_err offline_log_apply(struct offline_log *log,
+                               const struct wal_inspect_entry *entry,
+                               struct pyr_error *reterr)
 {
-    uint64_t batches_before = log->journal_batches;
+    uint64_t batches_before = log->wal_batches;
     enum pyr_err err = entry_apply(log, &entry->entry, reterr);
     batches_truncate(log, log->offset_end);
-    if (err == PYR_OK && log->journal_batches > batches_before) {
+    if (err == PYR_OK && log->wal_batches > batches_before) {
         const struct offline_batch batch = {.offset = entry->entry.offset,
                                             .offset_end = log->offset_end,
                                             .position = entry->position + WAL_ENTRY_HEADER_BYTES,

@@ -16,33 +16,32 @@ struct stat_options {
 
 static void stat_json(const struct offline *offline)
 {
-    char id[2 * FOLDER_STORAGE_ID_BYTES + 1];
+    char id[2 * DIR_STORAGE_ID_BYTES + 1];
 
-    offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
+    format_hex(offline->dir.storage_id, DIR_STORAGE_ID_BYTES, id);
     (void)printf("{\"program\":\"pyralog log stat\",\"format\":1");
-    json_field(true, "directory", offline->folder.path);
+    json_field(true, "directory", offline->dir.path);
     json_field(true, "storage_id", id);
     json_field(true, "backend", io_describe(offline->io));
     (void)printf(",\"shards\":%" PRIu32 ",\"quarantined\":%" PRIu64 ",\"wals\":[",
-                 offline->folder.shards, offline->quarantined);
-    for (uint32_t index = 0; index < offline->journal_count; index++) {
-        const struct offline_journal *journal = &offline->journals[index];
+                 offline->dir.shards, offline->quarantined);
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        const struct offline_wal *wal = &offline->wals[index];
         (void)printf("%s{\"shard\":%" PRIu32 ",\"files\":%" PRIu32 ",\"file_bytes\":%" PRIu64
                      ",\"run\":%" PRIu64 ",\"checkpoint\":%" PRIu64 ",\"position_first\":%" PRIu64
                      ",\"position_end\":%" PRIu64 ",\"flushes\":%" PRIu64 ",\"entries\":%" PRIu64
                      ",\"was_clean\":%s,\"is_corrupt\":%s",
-                     index > 0 ? "," : "", index, journal->info.files, journal->info.file_bytes,
-                     journal->info.run, journal->info.checkpoint_number,
-                     journal->info.resume_position, journal->end.position, journal->flushes,
-                     journal->entries, journal->was_clean ? "true" : "false",
-                     journal->end.is_corrupt ? "true" : "false");
-        json_field(true, "reason", journal->end.reason);
+                     index > 0 ? "," : "", index, wal->info.files, wal->info.file_bytes,
+                     wal->info.run, wal->info.checkpoint_number, wal->info.resume_position,
+                     wal->end.position, wal->flushes, wal->entries,
+                     wal->was_clean ? "true" : "false", wal->end.is_corrupt ? "true" : "false");
+        json_field(true, "reason", wal->end.reason);
         (void)printf("}");
     }
     (void)printf("],\"logs\":[");
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
-        offline_hex(log->id.value, LOG_ID_BYTES, id);
+        format_hex(log->id.value, LOG_ID_BYTES, id);
         (void)printf("%s{", index > 0 ? "," : "");
         json_field(false, "name", log->name);
         json_field(true, "log_id", id);
@@ -51,7 +50,7 @@ static void stat_json(const struct offline *offline)
                      ",\"wal_batches\":%" PRIu64 ",\"wal_records\":%" PRIu64
                      ",\"wal_bytes\":%" PRIu64 ",\"is_deleted\":%s",
                      log->shard, log->offset_start, log->offset_end, log->epoch, log->segments,
-                     log->bytes, log->journal_batches, log->journal_records, log->journal_bytes,
+                     log->bytes, log->wal_batches, log->wal_records, log->wal_bytes,
                      log->is_deleted ? "true" : "false");
         if (log->is_replicated) {
             (void)printf(",\"is_replicated\":true,\"offset_committed\":%" PRId64,
@@ -65,25 +64,25 @@ static void stat_json(const struct offline *offline)
     (void)printf("]}\n");
 }
 
-static void journal_print(const struct offline_journal *journal, uint32_t index)
+static void wal_print(const struct offline_wal *wal, uint32_t index)
 {
     (void)printf("WAL %" PRIu32 "\n", index);
-    (void)printf("  files       %" PRIu32 " of %s\n", journal->info.files,
-                 show_bytes(journal->info.file_bytes).text);
+    (void)printf("  files       %" PRIu32 " of %s\n", wal->info.files,
+                 show_bytes(wal->info.file_bytes).text);
     (void)printf("  checkpoint  %s, at position %s; run %s\n",
-                 show_count(journal->info.checkpoint_number).text,
-                 show_count(journal->info.resume_position).text,
-                 journal->info.is_run_readable ? show_count(journal->info.run).text : "unreadable");
+                 show_count(wal->info.checkpoint_number).text,
+                 show_count(wal->info.resume_position).text,
+                 wal->info.is_run_readable ? show_count(wal->info.run).text : "unreadable");
     (void)printf("  to replay   %s entries in %s, up to position %s\n",
-                 show_count(journal->entries).text, plural(journal->flushes, "flush").text,
-                 show_count(journal->end.position).text);
-    if (journal->end.is_corrupt) {
-        (void)printf("  CORRUPT     %s\n", journal->end.reason);
+                 show_count(wal->entries).text, plural(wal->flushes, "flush").text,
+                 show_count(wal->end.position).text);
+    if (wal->end.is_corrupt) {
+        (void)printf("  CORRUPT     %s\n", wal->end.reason);
         (void)printf("              run pyralog log repair to see what a repair would lose\n");
     } else {
-        (void)printf("  last stop   %s%s%s%s\n", journal->was_clean ? "clean" : "unclean",
-                     journal->end.reason[0] ? " (" : "", journal->end.reason,
-                     journal->end.reason[0] ? ")" : "");
+        (void)printf("  last stop   %s%s%s%s\n", wal->was_clean ? "clean" : "unclean",
+                     wal->end.reason[0] ? " (" : "", wal->end.reason,
+                     wal->end.reason[0] ? ")" : "");
     }
 }
 
@@ -93,10 +92,10 @@ static const char *log_note(const struct offline_log *log)
     if (log->is_deleted) {
         return log->name_deleted[0] != '\0' ? "  deleted, was " : "  deleted";
     }
-    if (!log->has_folder) {
+    if (!log->has_dir) {
         return "  directory missing";
     }
-    if (log->has_hole) {
+    if (log->has_gap) {
         return "  gap in the WAL";
     }
     return log->is_replicated ? "  replica" : "";
@@ -104,17 +103,17 @@ static const char *log_note(const struct offline_log *log)
 
 static void stat_text(const struct offline *offline)
 {
-    char id[2 * FOLDER_STORAGE_ID_BYTES + 1];
+    char id[2 * DIR_STORAGE_ID_BYTES + 1];
 
-    offline_hex(offline->folder.storage_id, FOLDER_STORAGE_ID_BYTES, id);
+    format_hex(offline->dir.storage_id, DIR_STORAGE_ID_BYTES, id);
     (void)printf("data directory %s\n  storage id  %s\n  backend     %s\n  shards      %" PRIu32
                  "\n",
-                 offline->folder.path, id, io_describe(offline->io), offline->folder.shards);
+                 offline->dir.path, id, io_describe(offline->io), offline->dir.shards);
     if (offline->quarantined > 0) {
         (void)printf("  quarantine  %s\n", show_count(offline->quarantined).text);
     }
-    for (uint32_t index = 0; index < offline->journal_count; index++) {
-        journal_print(&offline->journals[index], index);
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        wal_print(&offline->wals[index], index);
     }
     if (offline->log_count == 0) {
         (void)printf("no logs\n");
@@ -128,7 +127,7 @@ static void stat_text(const struct offline *offline)
                      show_count((uint64_t)log->offset_start).text,
                      show_count((uint64_t)log->offset_end).text, log->epoch,
                      show_count(log->segments).text, show_bytes(log->bytes).text,
-                     show_count(log->journal_records).text, log_note(log), log->name_deleted);
+                     show_count(log->wal_records).text, log_note(log), log->name_deleted);
     }
 }
 
@@ -138,7 +137,7 @@ static int stat_run(const struct args_command *command, int argc, char **argv)
     struct args_found found;
     struct offline offline;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }

@@ -24,7 +24,8 @@ struct verify_options {
 struct verification {
     const struct verify_options *options;
     struct offline *offline;
-    struct segment_verdict *verdict; /* Result for the current log; too large for the stack. */
+    struct segment_verify_result
+        *verdict; /* Result for the current log; too large for the stack. */
     uint64_t findings;
     uint64_t logs;
     uint64_t segments;
@@ -35,7 +36,7 @@ struct verification {
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
-static void finding_tell(struct verification *verification, const char *log, const char *text)
+static void report_finding(struct verification *verification, const char *log, const char *text)
 {
     if (verification->options->is_json) {
         (void)printf("%s{", verification->findings > 0 ? "," : "");
@@ -48,50 +49,48 @@ static void finding_tell(struct verification *verification, const char *log, con
     verification->findings++;
 }
 
-static void journals_verify(struct verification *verification)
+static void wals_verify(struct verification *verification)
 {
     const struct offline *offline = verification->offline;
 
-    for (uint32_t index = 0; index < offline->journal_count; index++) {
-        const struct offline_journal *journal = &offline->journals[index];
-        if (journal->end.is_corrupt) {
-            finding_tell(verification, NULL, journal->end.reason);
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
+        const struct offline_wal *wal = &offline->wals[index];
+        if (wal->end.is_corrupt) {
+            report_finding(verification, NULL, wal->end.reason);
         }
-        if (journal->info.checkpoint_copies_bad > 0) {
+        if (wal->info.checkpoint_copies_bad > 0) {
             char text[PATH_BYTES_MAX + 96];
             (void)snprintf(
                 text, sizeof text,
                 "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
-                journal->folder);
-            finding_tell(verification, NULL, text);
+                wal->dir);
+            report_finding(verification, NULL, text);
         }
     }
 }
 
 /* Report inconsistencies between the checkpoint, the WAL and the directory name of @log. */
-static void place_verify(struct verification *verification, const struct offline_log *log)
+static void verify_placement(struct verification *verification, const struct offline_log *log)
 {
     char text[2 * PATH_BYTES_MAX];
     const struct offline *offline = verification->offline;
-    ASSERT(log->shard < offline->folder.shards);
-    const char *journal = offline->journals[log->shard].folder;
+    ASSERT(log->shard < offline->dir.shards);
+    const char *wal = offline->wals[log->shard].dir;
     if (log->name_wanted[0] != '\0') {
         (void)snprintf(text, sizeof text,
                        "'%s/%s' holds the log that the checkpoint of '%s' calls '%s'",
-                       offline->folder.path, log->name, journal, log->name_wanted);
-        finding_tell(verification, log->name, text);
+                       offline->dir.path, log->name, wal, log->name_wanted);
+        report_finding(verification, log->name, text);
     }
     if (log->is_misplaced) {
         (void)snprintf(text, sizeof text,
-                       "it is listed in the checkpoint of '%s', but belongs to another shard",
-                       journal);
-        finding_tell(verification, log->name, text);
+                       "it is listed in the checkpoint of '%s', but belongs to another shard", wal);
+        report_finding(verification, log->name, text);
     }
-    if (log->has_hole) {
+    if (log->has_gap) {
         (void)snprintf(text, sizeof text,
-                       "the entries in '%s' have a gap, or do not continue from the segments",
-                       journal);
-        finding_tell(verification, log->name, text);
+                       "the entries in '%s' have a gap, or do not continue from the segments", wal);
+        report_finding(verification, log->name, text);
     }
 }
 
@@ -99,36 +98,37 @@ static enum pyr_err log_verify(struct verification *verification,
                                const struct offline_log *log,
                                struct pyr_error *reterr)
 {
-    struct segment_verdict *verdict = verification->verdict;
-    char folder[PATH_BYTES_MAX];
+    struct segment_verify_result *verdict = verification->verdict;
+    char dir[PATH_BYTES_MAX];
     if (log->is_deleted && !log->has_row) {
         return PYR_OK; /* Already partly removed. */
     }
-    folder_path(&verification->offline->folder, log->name, folder);
-    place_verify(verification, log);
-    enum pyr_err err = segment_verify_folder(verification->offline->io, folder,
-                                             log->has_row ? log->offset_start : -1,
-                                             log->offset_segments, verdict, reterr);
-    if (err == PYR_ERR_NOT_FOUND && !log->has_folder) {
-        finding_tell(verification, log->name, reterr->message);
+    dir_path(&verification->offline->dir, log->name, dir);
+    verify_placement(verification, log);
+    enum pyr_err err =
+        segment_verify_dir(verification->offline->io, dir, log->has_row ? log->offset_start : -1,
+                           log->offset_segments, verdict, reterr);
+    if (err == PYR_ERR_NOT_FOUND && !log->has_dir) {
+        report_finding(verification, log->name, reterr->message);
         return PYR_OK;
     }
     if (err != PYR_OK) {
         return err;
     }
     if (!log_id_equal(&verdict->metadata.log, &log->id) && verdict->finding_count == 0) {
-        finding_tell(verification, log->name, "its directory contains a different log");
+        report_finding(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
-    uint64_t told = verdict->finding_count < SEGMENT_FINDINGS_MAX ? verdict->finding_count
-                                                                  : SEGMENT_FINDINGS_MAX;
-    for (uint64_t index = 0; index < told; index++) {
-        finding_tell(verification, log->name, verdict->findings[index].text);
+    uint64_t reported = verdict->finding_count < SEGMENT_FINDINGS_MAX ? verdict->finding_count
+                                                                      : SEGMENT_FINDINGS_MAX;
+    for (uint64_t index = 0; index < reported; index++) {
+        report_finding(verification, log->name, verdict->findings[index].text);
     }
-    if (verdict->finding_count > told) {
+    if (verdict->finding_count > reported) {
         char text[64];
-        (void)snprintf(text, sizeof text, "and %" PRIu64 " more", verdict->finding_count - told);
-        finding_tell(verification, log->name, text);
+        (void)snprintf(text, sizeof text, "and %" PRIu64 " more",
+                       verdict->finding_count - reported);
+        report_finding(verification, log->name, text);
     }
     verification->logs++;
     verification->segments += verdict->segments;
@@ -150,21 +150,21 @@ static enum pyr_err log_verify(struct verification *verification,
     return PYR_OK;
 }
 
-/* Print the totals. @is_through is true if everything could be read. */
-static void summary_print(const struct verification *verification, bool is_through)
+/* Print the totals. @is_complete is true if everything could be read. */
+static void summary_print(const struct verification *verification, bool is_complete)
 {
-    uint64_t journal_batches = 0;
+    uint64_t wal_batches = 0;
     for (size_t index = 0; index < verification->offline->log_count; index++) {
-        journal_batches += verification->offline->logs[index].journal_batches;
+        wal_batches += verification->offline->logs[index].wal_batches;
     }
     if (verification->options->is_json) {
         (void)printf("],\"logs\":%" PRIu64 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
                      ",\"records\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"wal_batches\":%" PRIu64
                      ",\"unexplained_files\":%" PRIu64 ",\"passed\":%s}\n",
                      verification->logs, verification->segments, verification->batches,
-                     verification->records, verification->bytes, journal_batches,
+                     verification->records, verification->bytes, wal_batches,
                      verification->unexplained,
-                     is_through && verification->findings == 0 ? "true" : "false");
+                     is_complete && verification->findings == 0 ? "true" : "false");
         return;
     }
     if (verification->unexplained > 0) {
@@ -173,9 +173,9 @@ static void summary_print(const struct verification *verification, bool is_throu
     }
     (void)printf("%s log%s, %s in segments, %s in the WAL: %s\n",
                  show_count(verification->logs).text, verification->logs == 1 ? "" : "s",
-                 show_bytes(verification->bytes).text, plural(journal_batches, "batch").text,
+                 show_bytes(verification->bytes).text, plural(wal_batches, "batch").text,
                  verification->findings > 0 ? "DAMAGED"
-                 : is_through               ? "no damage found"
+                 : is_complete              ? "no damage found"
                                             : "check incomplete, no damage so far");
 }
 
@@ -186,7 +186,7 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
     if (verification->options->is_json) {
         (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"findings\":[");
     }
-    journals_verify(verification);
+    wals_verify(verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
         err = log_verify(verification, &offline->logs[index], reterr);
     }
@@ -200,7 +200,7 @@ static int verify_run(const struct args_command *command, int argc, char **argv)
     struct args_found found;
     struct offline offline;
     struct pyr_error error;
-    int status = args_begin(command, argc, argv, &options, &found);
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
     if (status >= 0) {
         return status;
     }

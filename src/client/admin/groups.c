@@ -11,27 +11,27 @@
 #include "client/consumer/protocol.h"
 #include "client/result_arena.h"
 
-/* Return the group status code in @answer, or DONE if it has none. */
-static enum wire_verdict verdict_of(const struct wire_message *answer)
+/* Return the group status code in @response, or DONE if it has none. */
+static enum wire_verdict verdict_of(const struct wire_message *response)
 {
     uint8_t verdict = WIRE_VERDICT_DONE;
-    if (answer->kind == WIRE_GROUP_DESCRIBE_ANSWER) {
-        verdict = answer->as.group_describe_answer.verdict;
-    } else if (answer->kind == WIRE_GROUP_DELETE_ANSWER) {
-        verdict = answer->as.group_answer.verdict;
+    if (response->kind == WIRE_GROUP_DESCRIBE_RESPONSE) {
+        verdict = response->as.group_describe_response.verdict;
+    } else if (response->kind == WIRE_GROUP_DELETE_RESPONSE) {
+        verdict = response->as.group_response.verdict;
     }
     ASSERT(verdict <= WIRE_VERDICT_NO_GROUP);
     return (enum wire_verdict)verdict;
 }
 
-/* Find the coordinator of group @name. The caller must close ret_home->topic. PYR_ERR_NOT_FOUND:
+/* Find the coordinator of group @name. The caller must close ret_coordinator->topic. PYR_ERR_NOT_FOUND:
  * the cluster has no groups yet. */
-static enum pyr_err group_home_find(struct client *client,
-                                    const char *name,
-                                    struct client_group_home *ret_home,
-                                    struct pyr_error *reterr)
+static enum pyr_err coordinator_find(struct client *client,
+                                     const char *name,
+                                     struct client_coordinator *ret_coordinator,
+                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = client_group_find(client, name, false, 0, ret_home, reterr);
+    enum pyr_err err = client_find_coordinator(client, name, false, 0, ret_coordinator, reterr);
     return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no group '%s'", name) : err;
 }
 
@@ -41,20 +41,20 @@ static enum pyr_err group_home_find(struct client *client,
  *
  * PYR_ERR_NOT_FOUND: the group does not exist. PYR_ERR_CONDITION: the group has members.
  */
-static enum pyr_err group_home_ask(struct client *client,
-                                   const struct client_group_home *home,
-                                   const char *name,
-                                   struct wire_message *message,
-                                   struct client_call *ret_call,
-                                   struct pyr_error *reterr)
+static enum pyr_err coordinator_call(struct client *client,
+                                     const struct client_coordinator *coordinator,
+                                     const char *name,
+                                     struct wire_message *message,
+                                     struct client_call *ret_call,
+                                     struct pyr_error *reterr)
 {
     *ret_call = (struct client_call){.target = CLIENT_LEADER,
-                                     .partition = home->partition,
-                                     .is_safe = true};
-    ASSERT(home->partition);
+                                     .partition = coordinator->partition,
+                                     .is_idempotent = true};
+    ASSERT(coordinator->partition);
 
-    enum pyr_err err = client_ask(client, ret_call, message, NULL, reterr);
-    if (err == PYR_ERR_CONDITION && verdict_of(&ret_call->answer) == WIRE_VERDICT_NO_GROUP) {
+    enum pyr_err err = client_call_sync(client, ret_call, message, NULL, reterr);
+    if (err == PYR_ERR_CONDITION && verdict_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no group '%s'", name);
     }
     if (err != PYR_OK) {
@@ -72,11 +72,11 @@ struct page {
 };
 
 /* Fetch the groups of @partition that sort after @after, and prepend the page to *@pages. */
-static enum pyr_err page_ask(struct client *client,
-                             struct client_partition *partition,
-                             struct bytes after,
-                             struct page **pages,
-                             struct pyr_error *reterr)
+static enum pyr_err page_fetch(struct client *client,
+                               struct client_partition *partition,
+                               struct bytes after,
+                               struct page **pages,
+                               struct pyr_error *reterr)
 {
     struct page *page = calloc(1, sizeof *page);
     if (!page) {
@@ -86,29 +86,30 @@ static enum pyr_err page_ask(struct client *client,
     struct wire_message message = {
         .kind = WIRE_GROUP_LIST,
         .as.group_list = {.log = client_partition_log(client, partition), .after = after}};
-    page->call =
-        (struct client_call){.target = CLIENT_LEADER, .partition = partition, .is_safe = true};
+    page->call = (struct client_call){.target = CLIENT_LEADER,
+                                      .partition = partition,
+                                      .is_idempotent = true};
     page->next = *pages;
     *pages = page;
-    return client_ask(client, &page->call, &message, NULL, reterr);
+    return client_call_sync(client, &page->call, &message, NULL, reterr);
 }
 
-static enum pyr_err partition_ask(struct client *client,
-                                  struct client_partition *partition,
-                                  struct page **pages,
-                                  struct pyr_error *reterr)
+static enum pyr_err pages_fetch_all(struct client *client,
+                                    struct client_partition *partition,
+                                    struct page **pages,
+                                    struct pyr_error *reterr)
 {
     struct bytes after = {0};
     bool has_more = true;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && has_more) {
-        err = page_ask(client, partition, after, pages, reterr);
+        err = page_fetch(client, partition, after, pages, reterr);
         if (err == PYR_OK) {
             ASSERT(*pages);
-            const struct wire_group_list_answer *answer =
-                &(*pages)->call.answer.as.group_list_answer;
-            has_more = answer->has_more && answer->group_count > 0;
-            after = has_more ? answer->groups[answer->group_count - 1].group : after;
+            const struct wire_group_list_response *response =
+                &(*pages)->call.response.as.group_list_response;
+            has_more = response->has_more && response->group_count > 0;
+            after = has_more ? response->groups[response->group_count - 1].group : after;
         }
     }
     ASSERT(err != PYR_OK || *pages);
@@ -129,29 +130,31 @@ static struct pyr_groups *groups_of(const struct page *pages)
     size_t bytes = sizeof(struct pyr_groups);
     size_t count = 0;
     for (const struct page *page = pages; page; page = page->next) {
-        const struct wire_group_list_answer *answer = &page->call.answer.as.group_list_answer;
-        for (uint32_t index = 0; index < answer->group_count; index++, count++) {
-            bytes += sizeof(struct pyr_group_entry) + answer->groups[index].group.count + 1;
+        const struct wire_group_list_response *response =
+            &page->call.response.as.group_list_response;
+        for (uint32_t index = 0; index < response->group_count; index++, count++) {
+            bytes += sizeof(struct pyr_group_entry) + response->groups[index].group.count + 1;
         }
     }
     uint8_t *memory = malloc(bytes);
     if (!memory) {
         return NULL;
     }
-    struct shelf shelf = {memory, memory + bytes};
-    struct pyr_groups *groups = shelf_rows(&shelf, 1, sizeof *groups);
-    struct pyr_group_entry *entries = shelf_rows(&shelf, count, sizeof *entries);
+    struct result_arena arena = {memory, memory + bytes};
+    struct pyr_groups *groups = result_arena_alloc(&arena, 1, sizeof *groups);
+    struct pyr_group_entry *entries = result_arena_alloc(&arena, count, sizeof *entries);
     *groups = (struct pyr_groups){.groups = entries, .group_count = count};
     for (const struct page *page = pages; page; page = page->next) {
-        const struct wire_group_list_answer *answer = &page->call.answer.as.group_list_answer;
-        for (uint32_t index = 0; index < answer->group_count; index++) {
-            const struct wire_group_row *row = &answer->groups[index];
-            *entries++ = (struct pyr_group_entry){.name = shelf_text(&shelf, row->group),
+        const struct wire_group_list_response *response =
+            &page->call.response.as.group_list_response;
+        for (uint32_t index = 0; index < response->group_count; index++) {
+            const struct wire_group_row *row = &response->groups[index];
+            *entries++ = (struct pyr_group_entry){.name = result_arena_string(&arena, row->group),
                                                   .state = (enum pyr_group_state)row->state,
                                                   .member_count = row->members};
         }
     }
-    ASSERT(shelf.at == shelf.end);
+    ASSERT(arena.at == arena.end);
     qsort(entries - count, count, sizeof *entries, entries_compare);
     return groups;
 }
@@ -166,10 +169,11 @@ enum pyr_err client_groups_read(struct client *client,
     uint32_t count = err == PYR_OK ? client_topic_partitions(client, topic) : 0;
 
     for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
-        err = partition_ask(client, client_topic_partition(client, topic, number), &pages, reterr);
+        err =
+            pages_fetch_all(client, client_topic_partition(client, topic, number), &pages, reterr);
     }
-    bool is_first = err == PYR_ERR_NOT_FOUND && !topic; /* No group was ever created. */
-    if (err == PYR_OK || is_first) {
+    bool has_no_groups = err == PYR_ERR_NOT_FOUND && !topic; /* No group was ever created. */
+    if (err == PYR_OK || has_no_groups) {
         struct pyr_groups *groups = groups_of(pages);
         err = groups ? PYR_OK
                      : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
@@ -191,7 +195,7 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
                              struct pyr_groups **ret_groups,
                              struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     ASSERT(ret_groups);
 
     return err == PYR_OK ? client_groups_read(client->client, ret_groups, reterr) : err;
@@ -206,71 +210,71 @@ void pyr_groups_free(struct pyr_groups *groups)
 
 enum pyr_err client_group_reset(struct client *client,
                                 const char *name,
-                                const struct client_group_places *places,
+                                const struct client_group_offsets *targets,
                                 struct pyr_error *reterr)
 {
-    struct client_group_home home;
+    struct client_coordinator coordinator;
     struct client_call call;
-    struct wire_group_offset *rows = calloc(places->count, sizeof *rows);
+    struct wire_group_offset *rows = calloc(targets->count, sizeof *rows);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
-    for (uint32_t index = 0; index < places->count; index++) {
-        uint32_t number = places->first + index;
+    for (uint32_t index = 0; index < targets->count; index++) {
+        uint32_t number = targets->first + index;
         struct log_id log =
-            client_partition_log(client, client_topic_partition(client, places->topic, number));
+            client_partition_log(client, client_topic_partition(client, targets->topic, number));
         rows[index].partition = number;
-        rows[index].offset = places->offsets[index];
+        rows[index].offset = targets->offsets[index];
         memcpy(rows[index].topic.value, log.value, LOG_ID_TOPIC_BYTES);
     }
-    enum pyr_err err = client_group_find(client, name, true, 0, &home, reterr);
+    enum pyr_err err = client_find_coordinator(client, name, true, 0, &coordinator, reterr);
     if (err == PYR_OK) {
         struct wire_message message = {.kind = WIRE_OFFSETS_COMMIT,
-                                       .as.offsets = {.log = home.log,
+                                       .as.offsets = {.log = coordinator.log,
                                                       .group = bytes_of_text(name),
                                                       .offsets = rows,
-                                                      .offset_count = places->count}};
-        err = group_home_ask(client, &home, name, &message, &call, reterr);
+                                                      .offset_count = targets->count}};
+        err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
         client_call_release(client, &call);
-        client_topic_close(client, home.topic);
+        client_topic_close(client, coordinator.topic);
     }
     free(rows);
     return err;
 }
 
-/* Reset @group to @place in @partition of @topic, or in all its partitions. */
+/* Reset @group to @position in @partition of @topic, or in all its partitions. */
 static enum pyr_err topic_reset(struct client *client,
                                 const char *group,
                                 struct client_topic *topic,
                                 int32_t partition,
-                                const struct place *place,
+                                const struct position *place,
                                 struct pyr_error *reterr)
 {
     uint32_t count = client_topic_partitions(client, topic);
     bool is_all = partition == PYR_PARTITION_ALL;
-    struct client_group_places places = {.topic = topic,
-                                         .first = is_all ? 0 : (uint32_t)partition,
-                                         .count = is_all ? count : 1};
-    if (places.first >= count) {
+    struct client_group_offsets targets = {.topic = topic,
+                                           .first = is_all ? 0 : (uint32_t)partition,
+                                           .count = is_all ? count : 1};
+    if (targets.first >= count) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' has partitions 0 to %" PRIu32,
                        client_topic_name(topic), count - 1);
     }
-    int64_t *offsets = calloc(places.count, sizeof *offsets);
+    int64_t *offsets = calloc(targets.count, sizeof *offsets);
     if (!offsets) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
     enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < places.count && err == PYR_OK; index++) {
-        uint32_t number = places.first + index;
-        err = place_offset(client, client_topic_partition(client, topic, number), place,
-                           &offsets[index], reterr);
+    for (uint32_t index = 0; index < targets.count && err == PYR_OK; index++) {
+        uint32_t number = targets.first + index;
+        err = position_resolve_offset(client, client_topic_partition(client, topic, number), place,
+                                      &offsets[index], reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, client_topic_name(topic), number);
         }
     }
     ASSERT(err != PYR_OK || offsets[0] >= 0);
-    places.offsets = offsets;
-    err = err == PYR_OK ? client_group_reset(client, group, &places, reterr) : err;
+    targets.offsets = offsets;
+    err = err == PYR_OK ? client_group_reset(client, group, &targets, reterr) : err;
     free(offsets);
     return err;
 }
@@ -279,11 +283,11 @@ static enum pyr_err group_reset(struct pyr_client *client,
                                 const char *group,
                                 const char *name,
                                 int32_t partition,
-                                const struct place *place,
+                                const struct position *place,
                                 struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = program_topic_open(client, name, &topic, reterr);
+    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
 
     if (err == PYR_OK) {
         err = topic_reset(client->client, group, topic, partition, place, reterr);
@@ -299,7 +303,7 @@ enum pyr_err pyr_group_reset(struct pyr_client *client,
                              int64_t offset,
                              struct pyr_error *reterr)
 {
-    const struct place place = {.offset = offset};
+    const struct position place = {.offset = offset};
     ASSERT(client);
 
     return offset >= PYR_READ_FIRST
@@ -314,7 +318,7 @@ enum pyr_err pyr_group_reset_time(struct pyr_client *client,
                                   int64_t timestamp_ms,
                                   struct pyr_error *reterr)
 {
-    const struct place place = {.is_time = true, .timestamp_ms = timestamp_ms};
+    const struct position place = {.is_time = true, .timestamp_ms = timestamp_ms};
     ASSERT(client);
 
     return group_reset(client, group, topic, partition, &place, reterr);
@@ -324,19 +328,19 @@ enum pyr_err pyr_group_reset_time(struct pyr_client *client,
 
 enum pyr_err client_group_delete(struct client *client, const char *name, struct pyr_error *reterr)
 {
-    struct client_group_home home;
+    struct client_coordinator coordinator;
     struct client_call call;
-    enum pyr_err err = group_home_find(client, name, &home, reterr);
+    enum pyr_err err = coordinator_find(client, name, &coordinator, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(home.partition);
+    ASSERT(coordinator.partition);
     struct wire_message message = {
         .kind = WIRE_GROUP_DELETE,
-        .as.group_call = {.log = home.log, .group = bytes_of_text(name)}};
-    err = group_home_ask(client, &home, name, &message, &call, reterr);
+        .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
+    err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
     client_call_release(client, &call);
-    client_topic_close(client, home.topic);
+    client_topic_close(client, coordinator.topic);
     return err;
 }
 
@@ -344,7 +348,7 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
                               const char *group,
                               struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     ASSERT(group);
 
     return err == PYR_OK ? client_group_delete(client->client, group, reterr) : err;
@@ -368,10 +372,10 @@ struct row {
 };
 
 /* The three responses, and the rows built from them. */
-struct findings {
-    const struct wire_group_describe_answer *group;
-    const struct wire_offsets_answer *offsets;
-    const struct wire_metadata_answer *cluster;
+struct description {
+    const struct wire_group_describe_response *group;
+    const struct wire_offsets_response *offsets;
+    const struct wire_metadata_response *cluster;
     struct row *rows;
     uint32_t row_count;
 };
@@ -379,17 +383,17 @@ struct findings {
 /* -- Rows -- */
 
 /* Return whether the group uses the consumer protocol. Other assignments are opaque. */
-static bool are_consumers(const struct wire_group_describe_answer *group)
+static bool are_consumers(const struct wire_group_describe_response *group)
 {
     ASSERT(group->error == PYR_OK);
     return bytes_equal(group->type, bytes_of_text("consumer"));
 }
 
 /* Return an upper bound on the number of rows. */
-static size_t rows_max(const struct findings *findings)
+static size_t rows_max(const struct description *description)
 {
-    const struct wire_group_describe_answer *group = findings->group;
-    size_t count = findings->offsets->offset_count;
+    const struct wire_group_describe_response *group = description->group;
+    size_t count = description->offsets->offset_count;
     for (uint32_t index = 0; index < group->member_count && are_consumers(group); index++) {
         struct subscription_walk walk;
         struct subscription_part part;
@@ -403,17 +407,17 @@ static size_t rows_max(const struct findings *findings)
 }
 
 /* Add a row, if @topic, which may be NULL, has such a partition. */
-static void row_add(struct findings *findings, const struct wire_topic *topic, struct row row)
+static void row_add(struct description *description, const struct wire_topic *topic, struct row row)
 {
-    ASSERT(findings->rows);
+    ASSERT(description->rows);
     if (topic && row.number < topic->partition_count) {
         row.topic = topic;
-        findings->rows[findings->row_count++] = row;
+        description->rows[description->row_count++] = row;
     }
 }
 
 /* Return the topic with @id, or NULL. Try @last first, because rows are grouped by topic. */
-static const struct wire_topic *topic_by_id(const struct wire_metadata_answer *cluster,
+static const struct wire_topic *topic_by_id(const struct wire_metadata_response *cluster,
                                             const struct wire_uuid *id,
                                             const struct wire_topic *last)
 {
@@ -430,7 +434,7 @@ static const struct wire_topic *topic_by_id(const struct wire_metadata_answer *c
 }
 
 /* Return the topic called @name, or NULL. Try @last first. */
-static const struct wire_topic *topic_by_name(const struct wire_metadata_answer *cluster,
+static const struct wire_topic *topic_by_name(const struct wire_metadata_response *cluster,
                                               struct bytes name,
                                               const struct wire_topic *last)
 {
@@ -446,26 +450,27 @@ static const struct wire_topic *topic_by_name(const struct wire_metadata_answer 
     return NULL;
 }
 
-static void committed_add(struct findings *findings)
+static void rows_add_committed(struct description *description)
 {
     const struct wire_topic *topic = NULL;
-    ASSERT(findings->row_count == 0);
-    for (uint32_t index = 0; index < findings->offsets->offset_count; index++) {
-        const struct wire_group_offset *row = &findings->offsets->offsets[index];
-        topic = topic_by_id(findings->cluster, &row->topic, topic);
-        row_add(findings, topic, (struct row){.number = row->partition, .offset = row->offset});
+    ASSERT(description->row_count == 0);
+    for (uint32_t index = 0; index < description->offsets->offset_count; index++) {
+        const struct wire_group_offset *row = &description->offsets->offsets[index];
+        topic = topic_by_id(description->cluster, &row->topic, topic);
+        row_add(description, topic, (struct row){.number = row->partition, .offset = row->offset});
     }
 }
 
-static void given_add(struct findings *findings, const struct wire_group_member *member)
+static void rows_add_assigned(struct description *description,
+                              const struct wire_group_member *member)
 {
     const struct wire_topic *topic = NULL;
     struct subscription_walk walk;
     struct subscription_part part;
     assignment_begin(&walk, member->assignment);
     while (subscription_part(&walk, &part)) {
-        topic = topic_by_name(findings->cluster, part.topic, topic);
-        row_add(findings, topic,
+        topic = topic_by_name(description->cluster, part.topic, topic);
+        row_add(description, topic,
                 (struct row){.number = part.number, .offset = -1, .member = member});
     }
 }
@@ -486,39 +491,39 @@ static int rows_compare(const void *left, const void *right)
 }
 
 /* Sort the rows and merge those of the same partition. */
-static void rows_merge(struct findings *findings)
+static void rows_merge(struct description *description)
 {
     uint32_t count = 0;
-    qsort(findings->rows, findings->row_count, sizeof *findings->rows, rows_compare);
-    for (uint32_t index = 0; index < findings->row_count; index++) {
-        const struct row *row = &findings->rows[index];
-        struct row *last = count > 0 ? &findings->rows[count - 1] : NULL;
+    qsort(description->rows, description->row_count, sizeof *description->rows, rows_compare);
+    for (uint32_t index = 0; index < description->row_count; index++) {
+        const struct row *row = &description->rows[index];
+        struct row *last = count > 0 ? &description->rows[count - 1] : NULL;
         if (last && rows_compare(last, row) == 0) {
             last->offset = row->offset >= 0 ? row->offset : last->offset;
             last->member = row->member ? row->member : last->member;
         } else {
-            findings->rows[count++] = *row;
+            description->rows[count++] = *row;
         }
     }
-    ASSERT(count <= findings->row_count);
-    findings->row_count = count;
+    ASSERT(count <= description->row_count);
+    description->row_count = count;
 }
 
 /* -- The result -- */
 
-static size_t group_bytes(const struct findings *findings)
+static size_t group_bytes(const struct description *description)
 {
-    const struct wire_group_describe_answer *group = findings->group;
+    const struct wire_group_describe_response *group = description->group;
     const struct wire_topic *topic = NULL;
     size_t bytes = sizeof(struct pyr_group) + group->protocol.count + 1;
-    ASSERT(findings->rows);
+    ASSERT(description->rows);
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct wire_group_member *member = &group->members[index];
         bytes += sizeof(struct pyr_group_member) + member->member.count + member->instance.count +
                  member->client.count + 3;
     }
-    for (uint32_t index = 0; index < findings->row_count; index++) {
-        const struct row *row = &findings->rows[index];
+    for (uint32_t index = 0; index < description->row_count; index++) {
+        const struct row *row = &description->rows[index];
         bytes += sizeof(struct pyr_group_partition);
         bytes += row->topic != topic ? row->topic->name.count + 1 : 0;
         topic = row->topic;
@@ -527,45 +532,48 @@ static size_t group_bytes(const struct findings *findings)
 }
 
 /* Build the result in one allocation, without end offsets. Return NULL if out of memory. */
-static struct pyr_group *group_of(const struct findings *findings)
+static struct pyr_group *group_of(const struct description *description)
 {
-    const struct wire_group_describe_answer *answer = findings->group;
-    size_t bytes = group_bytes(findings);
+    const struct wire_group_describe_response *response = description->group;
+    size_t bytes = group_bytes(description);
     uint8_t *memory = malloc(bytes);
     if (!memory) {
         return NULL;
     }
-    ASSERT(findings->row_count == 0 || findings->rows);
-    struct shelf shelf = {memory, memory + bytes};
-    struct pyr_group *group = shelf_rows(&shelf, 1, sizeof *group);
-    struct pyr_group_member *members = shelf_rows(&shelf, answer->member_count, sizeof *members);
+    ASSERT(description->row_count == 0 || description->rows);
+    struct result_arena arena = {memory, memory + bytes};
+    struct pyr_group *group = result_arena_alloc(&arena, 1, sizeof *group);
+    struct pyr_group_member *members =
+        result_arena_alloc(&arena, response->member_count, sizeof *members);
     struct pyr_group_partition *partitions =
-        shelf_rows(&shelf, findings->row_count, sizeof *partitions);
-    for (uint32_t index = 0; index < answer->member_count; index++) {
-        const struct wire_group_member *member = &answer->members[index];
-        members[index] = (struct pyr_group_member){.id = shelf_text(&shelf, member->member),
-                                                   .instance = shelf_text(&shelf, member->instance),
-                                                   .client = shelf_text(&shelf, member->client)};
+        result_arena_alloc(&arena, description->row_count, sizeof *partitions);
+    for (uint32_t index = 0; index < response->member_count; index++) {
+        const struct wire_group_member *member = &response->members[index];
+        members[index] =
+            (struct pyr_group_member){.id = result_arena_string(&arena, member->member),
+                                      .instance = result_arena_string(&arena, member->instance),
+                                      .client = result_arena_string(&arena, member->client)};
     }
-    for (uint32_t index = 0; index < findings->row_count; index++) {
-        const struct row *row = &findings->rows[index];
-        bool is_same = index > 0 && row->topic == findings->rows[index - 1].topic;
+    for (uint32_t index = 0; index < description->row_count; index++) {
+        const struct row *row = &description->rows[index];
+        bool is_same = index > 0 && row->topic == description->rows[index - 1].topic;
         partitions[index] = (struct pyr_group_partition){
-            .topic = is_same ? partitions[index - 1].topic : shelf_text(&shelf, row->topic->name),
+            .topic = is_same ? partitions[index - 1].topic
+                             : result_arena_string(&arena, row->topic->name),
             .partition = row->number,
             .offset = row->offset,
             .offset_end = -1,
             .lag = -1,
-            .member = row->member ? &members[row->member - answer->members] : NULL};
+            .member = row->member ? &members[row->member - response->members] : NULL};
     }
-    *group = (struct pyr_group){.state = (enum pyr_group_state)answer->state,
-                                .generation = answer->generation,
-                                .protocol = shelf_text(&shelf, answer->protocol),
+    *group = (struct pyr_group){.state = (enum pyr_group_state)response->state,
+                                .generation = response->generation,
+                                .protocol = result_arena_string(&arena, response->protocol),
                                 .members = members,
-                                .member_count = answer->member_count,
+                                .member_count = response->member_count,
                                 .partitions = partitions,
-                                .partition_count = findings->row_count};
-    ASSERT(shelf.at == shelf.end);
+                                .partition_count = description->row_count};
+    ASSERT(arena.at == arena.end);
     return group;
 }
 
@@ -593,22 +601,22 @@ static bool ends_open(struct client *client,
             ends->names[topics++] = rows[index].topic;
         }
     }
-    if (client_topics_open(client, ends->names, topics, CLIENT_LOOK_MS_MAX, ends->topics, NULL) !=
-        PYR_OK) {
+    if (client_topics_open(client, ends->names, topics, CLIENT_DESCRIBE_MS_MAX, ends->topics,
+                           NULL) != PYR_OK) {
         return false;
     }
     ends->topic_count = topics;
     topics = 0;
-    bool are_there = true;
-    for (uint32_t index = 0; index < count && are_there; index++) {
+    bool all_exist = true;
+    for (uint32_t index = 0; index < count && all_exist; index++) {
         topics += index > 0 && rows[index].topic != rows[index - 1].topic;
-        are_there = rows[index].partition < client_topic_partitions(client, ends->topics[topics]);
-        if (are_there) {
+        all_exist = rows[index].partition < client_topic_partitions(client, ends->topics[topics]);
+        if (all_exist) {
             ends->partitions[index] =
                 client_topic_partition(client, ends->topics[topics], rows[index].partition);
         }
     }
-    return are_there;
+    return all_exist;
 }
 
 static void ends_close(struct client *client, struct ends *ends)
@@ -624,7 +632,7 @@ static void ends_close(struct client *client, struct ends *ends)
 }
 
 /* Set the end offset and lag of @row. An @end of -1 means unknown. */
-static void end_note(struct pyr_group_partition *row, int64_t end)
+static void row_set_end(struct pyr_group_partition *row, int64_t end)
 {
     ASSERT(row->lag == -1);
     row->offset_end = end;
@@ -648,10 +656,10 @@ static enum pyr_err ends_fill(struct client *client,
     if (!ends.names || !ends.topics || !ends.partitions || !ends.offsets) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the end offset lookup");
     } else if (count > 0 && ends_open(client, rows, count, &ends)) {
-        err = client_find_ends(client, ends.partitions, count, CLIENT_LOOK_MS_MAX, ends.offsets,
+        err = client_find_ends(client, ends.partitions, count, CLIENT_DESCRIBE_MS_MAX, ends.offsets,
                                reterr);
         for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-            end_note(&rows[index], ends.offsets[index]);
+            row_set_end(&rows[index], ends.offsets[index]);
         }
     }
     ends_close(client, &ends);
@@ -661,47 +669,49 @@ static enum pyr_err ends_fill(struct client *client,
 /* -- Requests -- */
 
 /* Fetch the metadata of all topics from the controller, falling back to any node. */
-static enum pyr_err topics_ask(struct client *client,
-                               struct client_call *ret_call,
-                               struct pyr_error *reterr)
+static enum pyr_err topics_fetch(struct client *client,
+                                 struct client_call *ret_call,
+                                 struct pyr_error *reterr)
 {
     struct wire_message message = {.kind = WIRE_METADATA};
-    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER,
-                                     .is_safe = true,
-                                     .deadline_ns = client_deadline_ns(client, CLIENT_LOOK_MS_MAX)};
-    enum pyr_err err = client_ask(client, ret_call, &message, NULL, reterr);
+    *ret_call =
+        (struct client_call){.target = CLIENT_CONTROLLER,
+                             .is_idempotent = true,
+                             .deadline_ns = client_deadline_ns(client, CLIENT_DESCRIBE_MS_MAX)};
+    enum pyr_err err = client_call_sync(client, ret_call, &message, NULL, reterr);
     if (err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT) {
-        ASSERT(ret_call->answer.kind != WIRE_METADATA_ANSWER);
+        ASSERT(ret_call->response.kind != WIRE_METADATA_RESPONSE);
         client_call_release(client, ret_call);
-        *ret_call = (struct client_call){.target = CLIENT_ANY, .is_safe = true};
-        err = client_ask(client, ret_call, &message, NULL, reterr);
+        *ret_call = (struct client_call){.target = CLIENT_ANY, .is_idempotent = true};
+        err = client_call_sync(client, ret_call, &message, NULL, reterr);
     }
     return err;
 }
 
-static enum pyr_err findings_tell(struct client *client,
-                                  struct findings *findings,
-                                  struct pyr_group **ret_group,
-                                  struct pyr_error *reterr)
+static enum pyr_err description_build_result(struct client *client,
+                                             struct description *description,
+                                             struct pyr_group **ret_group,
+                                             struct pyr_error *reterr)
 {
-    const struct wire_group_describe_answer *answer = findings->group;
+    const struct wire_group_describe_response *response = description->group;
     struct pyr_group *group = NULL;
-    findings->rows = calloc(rows_max(findings) + 1, sizeof *findings->rows);
-    if (findings->rows) {
-        committed_add(findings);
-        for (uint32_t index = 0; index < answer->member_count && are_consumers(answer); index++) {
-            given_add(findings, &answer->members[index]);
+    description->rows = calloc(rows_max(description) + 1, sizeof *description->rows);
+    if (description->rows) {
+        rows_add_committed(description);
+        for (uint32_t index = 0; index < response->member_count && are_consumers(response);
+             index++) {
+            rows_add_assigned(description, &response->members[index]);
         }
-        rows_merge(findings);
-        group = group_of(findings);
-        free(findings->rows);
+        rows_merge(description);
+        group = group_of(description);
+        free(description->rows);
     }
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
-    ASSERT(group->partition_count == findings->row_count);
+    ASSERT(group->partition_count == description->row_count);
     enum pyr_err err =
-        ends_fill(client, bytes_unconst(group->partitions), findings->row_count, reterr);
+        ends_fill(client, bytes_unconst(group->partitions), description->row_count, reterr);
     if (err == PYR_OK) {
         *ret_group = group;
     } else {
@@ -715,37 +725,39 @@ enum pyr_err client_group_read(struct client *client,
                                struct pyr_group **ret_group,
                                struct pyr_error *reterr)
 {
-    struct client_group_home home;
+    struct client_coordinator coordinator;
     struct client_call members = {.target = CLIENT_ANY};
     struct client_call offsets = {.target = CLIENT_ANY};
     struct client_call topics = {.target = CLIENT_ANY};
-    enum pyr_err err = group_home_find(client, name, &home, reterr);
+    enum pyr_err err = coordinator_find(client, name, &coordinator, reterr);
     if (err != PYR_OK) {
         return err;
     }
     ASSERT(ret_group);
-    struct wire_message who = {.kind = WIRE_GROUP_DESCRIBE,
-                               .as.group_call = {.log = home.log, .group = bytes_of_text(name)}};
-    struct wire_message where = {.kind = WIRE_OFFSETS_FETCH,
-                                 .as.offsets = {.log = home.log, .group = bytes_of_text(name)}};
-    err = group_home_ask(client, &home, name, &who, &members, reterr);
+    struct wire_message describe_request = {
+        .kind = WIRE_GROUP_DESCRIBE,
+        .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
+    struct wire_message offsets_request = {
+        .kind = WIRE_OFFSETS_FETCH,
+        .as.offsets = {.log = coordinator.log, .group = bytes_of_text(name)}};
+    err = coordinator_call(client, &coordinator, name, &describe_request, &members, reterr);
     if (err == PYR_OK) {
-        err = group_home_ask(client, &home, name, &where, &offsets, reterr);
+        err = coordinator_call(client, &coordinator, name, &offsets_request, &offsets, reterr);
     }
     if (err == PYR_OK) {
-        err = topics_ask(client, &topics, reterr);
+        err = topics_fetch(client, &topics, reterr);
     }
     if (err == PYR_OK) {
-        ASSERT(topics.answer.kind == WIRE_METADATA_ANSWER);
-        struct findings findings = {.group = &members.answer.as.group_describe_answer,
-                                    .offsets = &offsets.answer.as.offsets_answer,
-                                    .cluster = &topics.answer.as.metadata_answer};
-        err = findings_tell(client, &findings, ret_group, reterr);
+        ASSERT(topics.response.kind == WIRE_METADATA_RESPONSE);
+        struct description description = {.group = &members.response.as.group_describe_response,
+                                          .offsets = &offsets.response.as.offsets_response,
+                                          .cluster = &topics.response.as.metadata_response};
+        err = description_build_result(client, &description, ret_group, reterr);
     }
     client_call_release(client, &members);
     client_call_release(client, &offsets);
     client_call_release(client, &topics);
-    client_topic_close(client, home.topic);
+    client_topic_close(client, coordinator.topic);
     return err;
 }
 
@@ -754,7 +766,7 @@ enum pyr_err pyr_group_read(struct pyr_client *client,
                             struct pyr_group **ret_group,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     ASSERT(group);
 
     return err == PYR_OK ? client_group_read(client->client, group, ret_group, reterr) : err;

@@ -25,18 +25,18 @@ MUST_CHECK enum pyr_err client_group_read(struct client *client,
                                           struct pyr_error *reterr);
 
 /* New offsets for @count consecutive partitions of a topic, starting at partition @first. */
-struct client_group_places {
+struct client_group_offsets {
     struct client_topic *topic;
     uint32_t first;
     uint32_t count;
     const int64_t *offsets;
 };
 
-/** Atomically reset the committed offsets of group @name to @places. Errors are those of
+/** Atomically reset the committed offsets of group @name to @targets. Errors are those of
  * pyr_group_reset. */
 MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const char *name,
-                                           const struct client_group_places *places,
+                                           const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
 
 /** Delete a group, like pyr_group_delete. */

@@ -11,17 +11,17 @@
 #include "client/internal.h"
 
 /* Maximum concurrent lookups; below the client's limit on calls. */
-enum { ASKED_MAX = 256 };
+enum { CONCURRENT_LOOKUPS_MAX = 256 };
 
-struct wire_message place_question(struct client *client,
-                                   const struct client_partition *partition,
-                                   enum client_place place,
-                                   int64_t timestamp_ms)
+struct wire_message list_offsets_request(struct client *client,
+                                         const struct client_partition *partition,
+                                         enum client_position place,
+                                         int64_t timestamp_ms)
 {
     const struct log_id log = client_partition_log(client, partition);
-    uint8_t at = (uint8_t)(place == CLIENT_PLACE_END_LOCAL ? CLIENT_PLACE_END : place);
+    uint8_t at = (uint8_t)(place == CLIENT_POSITION_END_LOCAL ? CLIENT_POSITION_END : place);
 
-    if (place == CLIENT_PLACE_END) {
+    if (place == CLIENT_POSITION_END) {
         return (struct wire_message){.kind = WIRE_FETCH,
                                      .as.fetch = {.log = log,
                                                   .offset = INT64_MAX,
@@ -33,17 +33,17 @@ struct wire_message place_question(struct client *client,
         .as.find_offset = {.log = log, .at = at, .timestamp_ms = timestamp_ms}};
 }
 
-enum pyr_err place_take(const struct client_call *call,
-                        int64_t *ret_offset,
-                        struct pyr_error *reterr)
+enum pyr_err list_offsets_result(const struct client_call *call,
+                                 int64_t *ret_offset,
+                                 struct pyr_error *reterr)
 {
     enum pyr_err err = call->error.code;
     int64_t offset = -1;
 
-    if (err == PYR_ERR_OUT_OF_RANGE && call->answer.kind == WIRE_FETCH_ANSWER) {
-        offset = call->answer.as.fetch_answer.offset_committed;
-    } else if (err == PYR_OK && call->answer.kind == WIRE_FIND_OFFSET_ANSWER) {
-        offset = call->answer.as.find_offset_answer.offset;
+    if (err == PYR_ERR_OUT_OF_RANGE && call->response.kind == WIRE_FETCH_RESPONSE) {
+        offset = call->response.as.fetch_response.offset_committed;
+    } else if (err == PYR_OK && call->response.kind == WIRE_FIND_OFFSET_RESPONSE) {
+        offset = call->response.as.find_offset_response.offset;
     } else if (err != PYR_OK) {
         if (reterr) {
             *reterr = call->error;
@@ -58,42 +58,44 @@ enum pyr_err place_take(const struct client_call *call,
     return PYR_OK;
 }
 
-enum pyr_err client_find(struct client *client,
-                         struct client_partition *partition,
-                         enum client_place place,
-                         int64_t timestamp_ms,
-                         int64_t *ret_offset,
-                         struct pyr_error *reterr)
+enum pyr_err client_find_offset(struct client *client,
+                                struct client_partition *partition,
+                                enum client_position position,
+                                int64_t timestamp_ms,
+                                int64_t *ret_offset,
+                                struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_LEADER, .partition = partition, .is_safe = true};
-    struct wire_message message = place_question(client, partition, place, timestamp_ms);
+    struct client_call call = {.target = CLIENT_LEADER,
+                               .partition = partition,
+                               .is_idempotent = true};
+    struct wire_message message = list_offsets_request(client, partition, position, timestamp_ms);
 
-    call.error.code = client_ask(client, &call, &message, NULL, &call.error);
-    enum pyr_err err = place_take(&call, ret_offset, reterr);
+    call.error.code = client_call_sync(client, &call, &message, NULL, &call.error);
+    enum pyr_err err = list_offsets_result(&call, ret_offset, reterr);
     client_call_release(client, &call);
     return err;
 }
 
-/* Look up the end offsets of @partitions concurrently, using @questions as scratch space. */
-static void ends_ask(struct client *client,
-                     struct client_partition *const *partitions,
-                     uint32_t count,
-                     uint64_t deadline_ns,
-                     struct client_question *questions,
-                     int64_t *ret_ends)
+/* Look up the end offsets of @partitions concurrently, using @requests as scratch space. */
+static void ends_fetch(struct client *client,
+                       struct client_partition *const *partitions,
+                       uint32_t count,
+                       uint64_t deadline_ns,
+                       struct client_request *requests,
+                       int64_t *ret_ends)
 {
     for (uint32_t index = 0; index < count; index++) {
-        questions[index] = (struct client_question){
+        requests[index] = (struct client_request){
             .call = {.target = CLIENT_LEADER,
                      .partition = partitions[index],
-                     .is_safe = true,
+                     .is_idempotent = true,
                      .deadline_ns = deadline_ns},
-            .message = place_question(client, partitions[index], CLIENT_PLACE_END, 0)};
+            .message = list_offsets_request(client, partitions[index], CLIENT_POSITION_END, 0)};
     }
-    client_ask_all(client, questions, count);
+    client_call_sync_all(client, requests, count);
     for (uint32_t index = 0; index < count; index++) {
-        struct client_call *call = &questions[index].call;
-        if (place_take(call, &ret_ends[index], NULL) != PYR_OK) {
+        struct client_call *call = &requests[index].call;
+        if (list_offsets_result(call, &ret_ends[index], NULL) != PYR_OK) {
             ret_ends[index] = -1;
         }
         client_call_release(client, call);
@@ -109,19 +111,19 @@ enum pyr_err client_find_ends(struct client *client,
                               struct pyr_error *reterr)
 {
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
-    uint32_t room = count < ASKED_MAX ? count : ASKED_MAX;
+    uint32_t capacity = count < CONCURRENT_LOOKUPS_MAX ? count : CONCURRENT_LOOKUPS_MAX;
     ASSERT(ret_ends || count == 0);
 
-    struct client_question *questions =
-        io_alloc(client->io, (room + 1) * sizeof *questions, _Alignof(struct client_question));
-    if (!questions) {
+    struct client_request *requests =
+        io_alloc(client->io, (capacity + 1) * sizeof *requests, _Alignof(struct client_request));
+    if (!requests) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
     }
-    for (uint32_t first = 0; first < count; first += room) {
-        uint32_t asked = count - first < room ? count - first : room;
-        ends_ask(client, &partitions[first], asked, deadline_ns, questions, &ret_ends[first]);
+    for (uint32_t first = 0; first < count; first += capacity) {
+        uint32_t chunk = count - first < capacity ? count - first : capacity;
+        ends_fetch(client, &partitions[first], chunk, deadline_ns, requests, &ret_ends[first]);
     }
-    io_free(client->io, questions);
+    io_free(client->io, requests);
     return PYR_OK;
 }
 
@@ -130,13 +132,16 @@ enum pyr_err client_trim(struct client *client,
                          int64_t offset,
                          struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_LEADER, .partition = partition, .is_safe = true};
-    struct wire_message message = {.kind = WIRE_LOG_TRIM,
-                                   .as.log_trim = {.log = client_partition_log(client, partition),
-                                                   .offset = offset,
-                                                   .timeout_ms = client_answer_ms(client)}};
+    struct client_call call = {.target = CLIENT_LEADER,
+                               .partition = partition,
+                               .is_idempotent = true};
+    struct wire_message message = {
+        .kind = WIRE_LOG_TRIM,
+        .as.log_trim = {.log = client_partition_log(client, partition),
+                        .offset = offset,
+                        .timeout_ms = client_request_timeout_ms(client)}};
 
-    enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
     return err;
 }

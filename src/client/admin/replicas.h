@@ -9,21 +9,21 @@
 #include "client/client.h"
 
 /** Ask the controller to reassign the partition whose metadata is @row to the @count @nodes. Errors
- * are those of pyr_copies_move. */
-MUST_CHECK enum pyr_err client_copies_move(struct client *client,
-                                           const struct wire_partition *row,
-                                           const struct wire_replica_node *nodes,
-                                           uint32_t count,
-                                           struct pyr_error *reterr);
+ * are those of pyr_replicas_move. */
+MUST_CHECK enum pyr_err client_replicas_move(struct client *client,
+                                             const struct wire_partition *row,
+                                             const struct wire_replica_node *nodes,
+                                             uint32_t count,
+                                             struct pyr_error *reterr);
 
 /** Ask @leader to transfer leadership of @log, with shard key @shard, to @node. The transfer
  * happens once @node has caught up; if that takes too long, the leader abandons it and the request
  * can be repeated. PYR_ERR_INVALID: @node is not a voter. */
-MUST_CHECK enum pyr_err client_leader_ask(struct client *client,
-                                          struct log_id log,
-                                          uint32_t shard,
-                                          struct node_id leader,
-                                          struct node_id node,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_transfer_leadership(struct client *client,
+                                                   struct log_id log,
+                                                   uint32_t shard,
+                                                   struct node_id leader,
+                                                   struct node_id node,
+                                                   struct pyr_error *reterr);
 
 #endif /* ADMIN_REPLICAS_H */

@@ -17,18 +17,18 @@
 
 /* -- Reading -- */
 
-/* Return the size of the pyr_cluster for @answer, including its arrays and strings. */
-static size_t cluster_bytes(const struct wire_metadata_answer *answer)
+/* Return the size of the pyr_cluster for @response, including its arrays and strings. */
+static size_t cluster_bytes(const struct wire_metadata_response *response)
 {
     size_t bytes = sizeof(struct pyr_cluster);
-    ASSERT(answer->error == PYR_OK);
+    ASSERT(response->error == PYR_OK);
 
-    for (uint32_t index = 0; index < answer->node_count; index++) {
-        const struct wire_node *node = &answer->nodes[index];
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        const struct wire_node *node = &response->nodes[index];
         bytes += sizeof(struct pyr_node) + node->address.count + node->rack.count + 2;
     }
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *topic = &answer->topics[index];
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *topic = &response->topics[index];
         bytes += sizeof(struct pyr_topic) + topic->name.count + 1;
         for (uint32_t number = 0; number < topic->partition_count; number++) {
             bytes += sizeof(struct pyr_partition) +
@@ -57,13 +57,13 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
                                       .version = topic->version};
 }
 
-/* Copy the partitions of @topic into @shelf. Their node IDs go to *@replicas, which is advanced. */
-static const struct pyr_partition *partitions_take(struct shelf *shelf,
+/* Copy the partitions of @topic into @result_arena. Their node IDs go to *@replicas, which is advanced. */
+static const struct pyr_partition *partitions_copy(struct result_arena *arena,
                                                    const struct wire_topic *topic,
                                                    int32_t **replicas)
 {
     struct pyr_partition *partitions =
-        shelf_rows(shelf, topic->partition_count, sizeof *partitions);
+        result_arena_alloc(arena, topic->partition_count, sizeof *partitions);
 
     for (uint32_t index = 0; index < topic->partition_count; index++) {
         const struct wire_partition *row = &topic->partitions[index];
@@ -79,68 +79,68 @@ static const struct pyr_partition *partitions_take(struct shelf *shelf,
     return partitions;
 }
 
-/* Convert @answer to a pyr_cluster. Return NULL if out of memory. */
-static struct pyr_cluster *cluster_of(const struct wire_metadata_answer *answer)
+/* Convert @response to a pyr_cluster. Return NULL if out of memory. */
+static struct pyr_cluster *cluster_of(const struct wire_metadata_response *response)
 {
-    size_t bytes = cluster_bytes(answer);
+    size_t bytes = cluster_bytes(response);
     uint8_t *memory = malloc(bytes);
     if (!memory) {
         return NULL;
     }
-    struct shelf shelf = {memory, memory + bytes};
-    struct pyr_cluster *cluster = shelf_rows(&shelf, 1, sizeof *cluster);
-    struct pyr_node *nodes = shelf_rows(&shelf, answer->node_count, sizeof *nodes);
-    struct pyr_topic *topics = shelf_rows(&shelf, answer->topic_count, sizeof *topics);
+    struct result_arena arena = {memory, memory + bytes};
+    struct pyr_cluster *cluster = result_arena_alloc(&arena, 1, sizeof *cluster);
+    struct pyr_node *nodes = result_arena_alloc(&arena, response->node_count, sizeof *nodes);
+    struct pyr_topic *topics = result_arena_alloc(&arena, response->topic_count, sizeof *topics);
     size_t replica_count = 0;
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        for (uint32_t number = 0; number < answer->topics[index].partition_count; number++) {
-            replica_count += answer->topics[index].partitions[number].replica_count;
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        for (uint32_t number = 0; number < response->topics[index].partition_count; number++) {
+            replica_count += response->topics[index].partitions[number].replica_count;
         }
     }
-    struct shelf rows = shelf;
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        (void)shelf_rows(&shelf, answer->topics[index].partition_count,
-                         sizeof(struct pyr_partition));
+    struct result_arena rows = arena;
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        (void)result_arena_alloc(&arena, response->topics[index].partition_count,
+                                 sizeof(struct pyr_partition));
     }
-    int32_t *replicas = shelf_rows(&shelf, replica_count, sizeof *replicas);
-    for (uint32_t index = 0; index < answer->topic_count; index++) {
-        const struct wire_topic *row = &answer->topics[index];
-        topics[index] = (struct pyr_topic){.name = shelf_text(&shelf, row->name),
+    int32_t *replicas = result_arena_alloc(&arena, replica_count, sizeof *replicas);
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        const struct wire_topic *row = &response->topics[index];
+        topics[index] = (struct pyr_topic){.name = result_arena_string(&arena, row->name),
                                            .options = options_of(row),
-                                           .partitions = partitions_take(&rows, row, &replicas)};
+                                           .partitions = partitions_copy(&rows, row, &replicas)};
     }
-    for (uint32_t index = 0; index < answer->node_count; index++) {
-        const struct wire_node *row = &answer->nodes[index];
+    for (uint32_t index = 0; index < response->node_count; index++) {
+        const struct wire_node *row = &response->nodes[index];
         nodes[index] = (struct pyr_node){.id = row->node.value,
-                                         .address = shelf_text(&shelf, row->address),
-                                         .rack = shelf_text(&shelf, row->rack)};
+                                         .address = result_arena_string(&arena, row->address),
+                                         .rack = result_arena_string(&arena, row->rack)};
     }
-    ASSERT(shelf.at == shelf.end);
+    ASSERT(arena.at == arena.end);
     *cluster = (struct pyr_cluster){.nodes = nodes,
-                                    .node_count = answer->node_count,
+                                    .node_count = response->node_count,
                                     .topics = topics,
-                                    .topic_count = answer->topic_count,
-                                    .controller = answer->controller.value};
+                                    .topic_count = response->topic_count,
+                                    .controller = response->controller.value};
     return cluster;
 }
 
-enum pyr_err program_metadata(struct pyr_client *client,
-                              const char *topic,
-                              struct client_call *ret_call,
-                              struct pyr_error *reterr)
+enum pyr_err api_fetch_metadata(struct pyr_client *client,
+                                const char *topic,
+                                struct client_call *ret_call,
+                                struct pyr_error *reterr)
 {
     struct wire_topic_name name = {.name = bytes_of_text(topic ? topic : "")};
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
     /* The controller has the newest metadata. */
-    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_safe = true};
-    enum pyr_err err = client_metadata_ask(client->client, ret_call, &message, reterr);
+    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_idempotent = true};
+    enum pyr_err err = client_fetch_metadata(client->client, ret_call, &message, reterr);
     if (err != PYR_OK || !topic) {
         return err;
     }
-    const struct wire_metadata_answer *answer = &ret_call->answer.as.metadata_answer;
-    bool is_missing = answer->topic_count == 0 || answer->topics[0].error != PYR_OK;
-    ASSERT(answer->topic_count <= 1);
+    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
+    bool is_missing = response->topic_count == 0 || response->topics[0].error != PYR_OK;
+    ASSERT(response->topic_count <= 1);
     return is_missing ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic)
                       : PYR_OK;
 }
@@ -151,18 +151,18 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
                               struct pyr_error *reterr)
 {
     struct client_call call;
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     ASSERT(ret_cluster);
 
     if (err == PYR_OK && topic) {
-        err = program_check_topic(topic, reterr);
+        err = api_check_topic(topic, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    err = program_metadata(client, topic, &call, reterr);
+    err = api_fetch_metadata(client, topic, &call, reterr);
     if (err == PYR_OK) {
-        struct pyr_cluster *cluster = cluster_of(&call.answer.as.metadata_answer);
+        struct pyr_cluster *cluster = cluster_of(&call.response.as.metadata_response);
         if (cluster) {
             *ret_cluster = cluster;
         } else {
@@ -201,7 +201,7 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                                   .is_compacted = options->is_compacted};
 }
 
-static struct wire_uuid request_draw(const struct pyr_client *client)
+static struct wire_uuid random_request_id(const struct pyr_client *client)
 {
     struct wire_uuid request;
     const uint64_t drawn[] = {io_random_seed(client->io), io_random_seed(client->io)};
@@ -212,15 +212,15 @@ static struct wire_uuid request_draw(const struct pyr_client *client)
 }
 
 /* Send the change @message for topic @name to the controller and wait. */
-static enum pyr_err change_ask(struct pyr_client *client,
-                               const char *name,
-                               struct wire_message *message,
-                               struct pyr_error *reterr)
+static enum pyr_err change_submit(struct pyr_client *client,
+                                  const char *name,
+                                  struct wire_message *message,
+                                  struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_safe = true};
+    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     ASSERT(message->kind >= WIRE_TOPIC_CREATE);
 
-    enum pyr_err err = client_ask(client->client, &call, message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client->client, &call, message, NULL, reterr);
     client_call_release(client->client, &call);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", name);
@@ -232,9 +232,9 @@ static enum pyr_err change_check(const struct pyr_client *client,
                                  const char *name,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
 
-    return err == PYR_OK ? program_check_topic(name, reterr) : err;
+    return err == PYR_OK ? api_check_topic(name, reterr) : err;
 }
 
 enum pyr_err pyr_topic_create(struct pyr_client *client,
@@ -252,12 +252,12 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     ASSERT(client->client);
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = request_draw(client),
+        .as.topic_create = {.request = random_request_id(client),
                             .name = bytes_of_text(name),
                             .partition_count = given->partitions,
                             .settings = settings_of(given),
-                            .timeout_ms = client_answer_ms(client->client)}};
-    return change_ask(client, name, &message, reterr);
+                            .timeout_ms = client_request_timeout_ms(client->client)}};
+    return change_submit(client, name, &message, reterr);
 }
 
 enum pyr_err pyr_topic_alter(struct pyr_client *client,
@@ -273,30 +273,30 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    err = program_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
+    err = api_fetch_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
     if (err == PYR_OK) {
         message.as.topic_alter =
-            (struct wire_topic_alter){.request = request_draw(client),
-                                      .topic = call.answer.as.metadata_answer.topics[0].topic,
+            (struct wire_topic_alter){.request = random_request_id(client),
+                                      .topic = call.response.as.metadata_response.topics[0].topic,
                                       .version = options->version,
                                       .partition_count = options->partitions,
                                       .settings = settings_of(options),
-                                      .timeout_ms = client_answer_ms(client->client)};
+                                      .timeout_ms = client_request_timeout_ms(client->client)};
     }
     client_call_release(client->client, &call);
     if (err == PYR_OK) {
-        err = change_ask(client, name, &message, reterr);
+        err = change_submit(client, name, &message, reterr);
     }
     if (err == PYR_OK) {
-        client_topics_look(client->client); /* The partition count may have grown. */
+        client_topics_refresh(client->client); /* The partition count may have grown. */
     }
     return err;
 }
 
-static enum pyr_err topic_choose(struct pyr_client *client,
-                                 const char *name,
-                                 enum wire_kind kind,
-                                 struct pyr_error *reterr)
+static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
+                                            const char *name,
+                                            enum wire_kind kind,
+                                            struct pyr_error *reterr)
 {
     enum pyr_err err = change_check(client, name, reterr);
     ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
@@ -306,22 +306,22 @@ static enum pyr_err topic_choose(struct pyr_client *client,
     }
     struct wire_message message = {
         .kind = kind,
-        .as.topic_choice = {.request = request_draw(client),
-                            .name = bytes_of_text(name),
-                            .timeout_ms = client_answer_ms(client->client)}};
-    return change_ask(client, name, &message, reterr);
+        .as.topic_selector = {.request = random_request_id(client),
+                              .name = bytes_of_text(name),
+                              .timeout_ms = client_request_timeout_ms(client->client)}};
+    return change_submit(client, name, &message, reterr);
 }
 
 enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)
 {
-    return topic_choose(client, name, WIRE_TOPIC_DELETE, reterr);
+    return topic_delete_or_restore(client, name, WIRE_TOPIC_DELETE, reterr);
 }
 
 enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                const char *name,
                                struct pyr_error *reterr)
 {
-    return topic_choose(client, name, WIRE_TOPIC_RESTORE, reterr);
+    return topic_delete_or_restore(client, name, WIRE_TOPIC_RESTORE, reterr);
 }
 
 enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
@@ -331,7 +331,7 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                      struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = program_topic_open(client, name, &topic, reterr);
+    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
     if (err != PYR_OK) {
         return err;
     }

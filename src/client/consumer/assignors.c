@@ -3,51 +3,51 @@
 
 #include "base/assert.h"
 
-static void give(struct assign *assign, uint32_t partition, uint32_t member)
+static void set_owner(struct assign *assign, uint32_t partition, uint32_t member)
 {
     ASSERT(member < assign->member_count);
     uint32_t before = assign->owners[partition];
-    if (before != ASSIGN_NOBODY) {
+    if (before != ASSIGN_UNOWNED) {
         assign->members[before].load--;
     }
     assign->owners[partition] = member;
     assign->members[member].load++;
 }
 
-static void clear(struct assign *assign)
+static void clear_owners(struct assign *assign)
 {
     ASSERT(assign->owners || assign->partition_count == 0);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         assign->members[member].load = 0;
     }
     for (uint32_t partition = 0; partition < assign->partition_count; partition++) {
-        assign->owners[partition] = ASSIGN_NOBODY;
+        assign->owners[partition] = ASSIGN_UNOWNED;
     }
 }
 
-static uint32_t readers_of(const struct assign *assign, uint32_t topic)
+static uint32_t subscriber_count(const struct assign *assign, uint32_t topic)
 {
-    uint32_t readers = 0;
+    uint32_t subscribers = 0;
     ASSERT(topic < assign->topic_count);
     for (uint32_t member = 0; member < assign->member_count; member++) {
-        readers += assign->members[member].reads[topic];
+        subscribers += assign->members[member].subscribes[topic];
     }
-    return readers;
+    return subscribers;
 }
 
-/* Split @topic into ranges for its @readers. The first subscribers get the remainder. */
-static void topic_range(struct assign *assign, uint32_t topic, uint32_t readers)
+/* Split @topic into ranges for its @subscribers. The first subscribers get the remainder. */
+static void topic_range(struct assign *assign, uint32_t topic, uint32_t subscribers)
 {
     uint32_t next = assign->topics[topic].first;
     uint32_t end = next + assign->topics[topic].count;
-    uint32_t each = assign->topics[topic].count / readers;
-    uint32_t over = assign->topics[topic].count % readers;
+    uint32_t each = assign->topics[topic].count / subscribers;
+    uint32_t over = assign->topics[topic].count % subscribers;
     for (uint32_t member = 0; member < assign->member_count; member++) {
-        bool is_reading = assign->members[member].reads[topic];
+        bool is_reading = assign->members[member].subscribes[topic];
         uint32_t count = is_reading ? each + (over > 0) : 0;
         over -= is_reading && over > 0;
         for (uint32_t given = 0; given < count; given++) {
-            give(assign, next++, member);
+            set_owner(assign, next++, member);
         }
     }
     ASSERT(next == end); /* ASG-1 */
@@ -55,22 +55,22 @@ static void topic_range(struct assign *assign, uint32_t topic, uint32_t readers)
 
 void assign_range(struct assign *assign)
 {
-    clear(assign);
+    clear_owners(assign);
     ASSERT(assign->topics || assign->topic_count == 0);
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        uint32_t readers = readers_of(assign, topic);
-        if (readers > 0) {
-            topic_range(assign, topic, readers);
+        uint32_t subscribers = subscriber_count(assign, topic);
+        if (subscribers > 0) {
+            topic_range(assign, topic, subscribers);
         }
     }
 }
 
 /* Return the first subscriber of @topic at or after member @turn, wrapping around. One must
  * exist. */
-static uint32_t reader_from(const struct assign *assign, uint32_t topic, uint32_t turn)
+static uint32_t next_subscriber(const struct assign *assign, uint32_t topic, uint32_t turn)
 {
     ASSERT(assign->member_count > 0);
-    while (!assign->members[turn % assign->member_count].reads[topic]) {
+    while (!assign->members[turn % assign->member_count].subscribes[topic]) {
         turn++;
     }
     return turn % assign->member_count;
@@ -79,28 +79,28 @@ static uint32_t reader_from(const struct assign *assign, uint32_t topic, uint32_
 void assign_round_robin(struct assign *assign)
 {
     uint32_t turn = 0;
-    clear(assign);
+    clear_owners(assign);
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
         const struct assign_topic *one = &assign->topics[topic];
-        uint32_t count = readers_of(assign, topic) > 0 ? one->count : 0;
+        uint32_t count = subscriber_count(assign, topic) > 0 ? one->count : 0;
         for (uint32_t index = 0; index < count; index++) {
-            uint32_t member = reader_from(assign, topic, turn);
-            give(assign, one->first + index, member);
+            uint32_t member = next_subscriber(assign, topic, turn);
+            set_owner(assign, one->first + index, member);
             turn = member + 1;
         }
     }
     ASSERT(assign->member_count > 0 || turn == 0);
 }
 
-/* Return the subscriber of @topic with the fewest partitions, or ASSIGN_NOBODY. */
-static uint32_t least_of(const struct assign *assign, uint32_t topic)
+/* Return the subscriber of @topic with the fewest partitions, or ASSIGN_UNOWNED. */
+static uint32_t least_loaded(const struct assign *assign, uint32_t topic)
 {
-    uint32_t least = ASSIGN_NOBODY;
+    uint32_t least = ASSIGN_UNOWNED;
     ASSERT(topic < assign->topic_count);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         const struct assign_member *one = &assign->members[member];
-        if (one->reads[topic] &&
-            (least == ASSIGN_NOBODY || one->load < assign->members[least].load)) {
+        if (one->subscribes[topic] &&
+            (least == ASSIGN_UNOWNED || one->load < assign->members[least].load)) {
             least = member;
         }
     }
@@ -109,36 +109,37 @@ static uint32_t least_of(const struct assign *assign, uint32_t topic)
 
 /* Drop owners that no longer subscribe to @topic, and add its partitions to the load of the
  * others. */
-static void topic_keep(struct assign *assign, uint32_t topic)
+static void topic_keep_owners(struct assign *assign, uint32_t topic)
 {
     const struct assign_topic *one = &assign->topics[topic];
     ASSERT(one->first + one->count <= assign->partition_count);
     for (uint32_t index = one->first; index < one->first + one->count; index++) {
         uint32_t owner = assign->owners[index];
-        if (owner != ASSIGN_NOBODY && assign->members[owner].reads[topic]) {
+        if (owner != ASSIGN_UNOWNED && assign->members[owner].subscribes[topic]) {
             assign->members[owner].load++;
         } else {
-            assign->owners[index] = ASSIGN_NOBODY;
+            assign->owners[index] = ASSIGN_UNOWNED;
         }
     }
 }
 
-/* Give unowned partitions of @topic to its least loaded subscriber. If @is_even, also move
+/* Give unowned partitions of @topic to its least loaded subscriber. If @should_move, also move
  * partitions from owners that have at least two more. Return whether any moved. */
-static bool topic_level(struct assign *assign, uint32_t topic, bool is_even)
+static bool topic_balance(struct assign *assign, uint32_t topic, bool should_move)
 {
     const struct assign_topic *one = &assign->topics[topic];
     bool has_moved = false;
     ASSERT(one->first + one->count <= assign->partition_count);
     for (uint32_t index = one->first; index < one->first + one->count; index++) {
         uint32_t owner = assign->owners[index];
-        uint32_t least = least_of(assign, topic);
-        if (least == ASSIGN_NOBODY) {
+        uint32_t least = least_loaded(assign, topic);
+        if (least == ASSIGN_UNOWNED) {
             return false;
         }
-        bool is_free = owner == ASSIGN_NOBODY;
-        if (is_free || (is_even && assign->members[owner].load > assign->members[least].load + 1)) {
-            give(assign, index, least);
+        bool is_free = owner == ASSIGN_UNOWNED;
+        if (is_free ||
+            (should_move && assign->members[owner].load > assign->members[least].load + 1)) {
+            set_owner(assign, index, least);
             has_moved = true;
         }
     }
@@ -153,16 +154,16 @@ void assign_sticky(struct assign *assign)
         assign->members[member].load = 0;
     }
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        topic_keep(assign, topic);
+        topic_keep_owners(assign, topic);
     }
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        (void)topic_level(assign, topic, false);
+        (void)topic_balance(assign, topic, false);
     }
     /* Every move reduces the imbalance, so this converges; a few rounds are enough. */
     for (uint32_t round = 0; has_moved && round < assign->member_count; round++) {
         has_moved = false;
         for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-            has_moved = topic_level(assign, topic, true) || has_moved;
+            has_moved = topic_balance(assign, topic, true) || has_moved;
         }
     }
 }

@@ -23,7 +23,7 @@
 
 #include "base/bytes.h"
 
-#define ASSIGN_NOBODY UINT32_MAX
+#define ASSIGN_UNOWNED UINT32_MAX
 
 struct assign_topic {
     struct bytes name;
@@ -33,8 +33,8 @@ struct assign_topic {
 
 struct assign_member {
     struct bytes id;
-    const bool *reads; /* Per topic: whether the member subscribes. */
-    uint32_t load;     /* Assigned partition count; set by the assignors. */
+    const bool *subscribes; /* Per topic: whether the member subscribes. */
+    uint32_t load;          /* Assigned partition count; set by the assignors. */
 };
 
 /* Input and output of an assignor. Topics are sorted by name, members by ID. */
@@ -44,7 +44,7 @@ struct assign {
     struct assign_member *members;
     uint32_t member_count;
     uint32_t
-        /* Member index or ASSIGN_NOBODY, per partition. The sticky assignor also reads it as the
+        /* Member index or ASSIGN_UNOWNED, per partition. The sticky assignor also reads it as the
          * previous assignment. */
         *owners;
     uint32_t partition_count;

@@ -29,7 +29,7 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     struct pyr_consumer_options defaults;
     pyr_consumer_options_init(&defaults);
     const struct pyr_consumer_options *given = options ? options : &defaults;
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -50,7 +50,7 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     (void)pthread_mutex_init(&consumer->lock, NULL);
     (void)pthread_condattr_init(&attributes);
     (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    (void)pthread_cond_init(&consumer->has_news, &attributes);
+    (void)pthread_cond_init(&consumer->wakeup, &attributes);
     (void)pthread_condattr_destroy(&attributes);
     *ret_consumer = consumer;
     return PYR_OK;
@@ -66,15 +66,15 @@ static void source_close(struct pyr_consumer *consumer, struct source *source)
 
 void pyr_consumer_close(struct pyr_consumer *consumer)
 {
-    if (!consumer || program_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (!consumer || api_check_fork(consumer->client, NULL) != PYR_OK) {
         return;
     }
     consumer_group_close(consumer);
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         source_close(consumer, &consumer->sources[index]);
     }
-    ASSERT(consumer->source_count <= consumer->source_room);
-    (void)pthread_cond_destroy(&consumer->has_news);
+    ASSERT(consumer->source_count <= consumer->source_capacity);
+    (void)pthread_cond_destroy(&consumer->wakeup);
     (void)pthread_mutex_destroy(&consumer->lock);
     free(consumer->headers);
     free(consumer->records);
@@ -85,49 +85,49 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
 /* -- Assignment -- */
 
 /* Return whether @source matches topic @name and @partition, which may be PYR_PARTITION_ALL. */
-static bool source_is(const struct source *source, const char *name, int32_t partition)
+static bool source_matches(const struct source *source, const char *name, int32_t partition)
 {
     return (partition == PYR_PARTITION_ALL || source->number == (uint32_t)partition) &&
            strcmp(client_topic_name(source->topic), name) == 0;
 }
 
-/* Return the kind of lookup needed for @place, which is not an explicit offset. */
-static enum client_place place_kind(const struct place *place)
+/* Return the kind of lookup needed for @position, which is not an explicit offset. */
+static enum client_position place_kind(const struct position *place)
 {
     ASSERT(place->is_time || place->offset < 0);
 
     if (place->is_time) {
-        return CLIENT_PLACE_TIME;
+        return CLIENT_POSITION_TIME;
     }
-    return place->offset == PYR_READ_FIRST ? CLIENT_PLACE_START : CLIENT_PLACE_END;
+    return place->offset == PYR_READ_FIRST ? CLIENT_POSITION_START : CLIENT_POSITION_END;
 }
 
-enum pyr_err place_offset(struct client *client,
-                          struct client_partition *partition,
-                          const struct place *place,
-                          int64_t *ret_offset,
-                          struct pyr_error *reterr)
+enum pyr_err position_resolve_offset(struct client *client,
+                                     struct client_partition *partition,
+                                     const struct position *position,
+                                     int64_t *ret_offset,
+                                     struct pyr_error *reterr)
 {
-    if (!place->is_time && place->offset >= 0) {
-        *ret_offset = place->offset;
+    if (!position->is_time && position->offset >= 0) {
+        *ret_offset = position->offset;
         return PYR_OK;
     }
-    enum pyr_err err =
-        client_find(client, partition, place_kind(place), place->timestamp_ms, ret_offset, reterr);
-    return err != PYR_ERR_NOT_FOUND || !place->is_time
+    enum pyr_err err = client_find_offset(client, partition, place_kind(position),
+                                          position->timestamp_ms, ret_offset, reterr);
+    return err != PYR_ERR_NOT_FOUND || !position->is_time
                ? err /* If all records are older, use the log end. */
-               : client_find(client, partition, CLIENT_PLACE_END, 0, ret_offset, reterr);
+               : client_find_offset(client, partition, CLIENT_POSITION_END, 0, ret_offset, reterr);
 }
 
-enum pyr_err source_begin(struct pyr_consumer *consumer,
-                          struct source *source,
-                          struct pyr_error *reterr)
+enum pyr_err source_open_reader(struct pyr_consumer *consumer,
+                                struct source *source,
+                                struct pyr_error *reterr)
 {
     static const enum client_level levels[] = {[PYR_LEVEL_LEADER] = CLIENT_LEVEL_LEADER,
                                                [PYR_LEVEL_LOCAL] = CLIENT_LEVEL_LOCAL,
                                                [PYR_LEVEL_QUORUM] = CLIENT_LEVEL_QUORUM};
     struct client *client = consumer->client->client;
-    const struct place *place = &source->place;
+    const struct position *place = &source->position;
     bool is_known = !place->is_time && place->offset >= 0;
     const struct client_reader_options options = {
         .partition = client_topic_partition(client, source->topic, source->number),
@@ -135,13 +135,13 @@ enum pyr_err source_begin(struct pyr_consumer *consumer,
         .level = levels[consumer->options.level],
         .lane = source->number,
         .bytes_max = consumer->options.fetch_bytes,
-        .news = news_come,
-        .news_ctx = consumer};
+        .on_response = consumer_notify,
+        .on_response_ctx = consumer};
     ASSERT(!source->reader);
 
     enum pyr_err err = client_reader_open(client, &options, &source->reader, reterr);
     if (err == PYR_OK && !is_known) {
-        client_reader_seek_place(source->reader, place_kind(place), place->timestamp_ms);
+        client_reader_seek_position(source->reader, place_kind(place), place->timestamp_ms);
     }
     return err;
 }
@@ -149,36 +149,36 @@ enum pyr_err source_begin(struct pyr_consumer *consumer,
 enum pyr_err source_add(struct pyr_consumer *consumer,
                         const char *name,
                         uint32_t number,
-                        const struct place *place,
+                        const struct position *position,
                         struct pyr_error *reterr)
 {
     struct source source = {.number = number,
-                            .place = *place,
-                            .offset_shown = -1,
-                            .offset_done = -1,
-                            .offset_asked = -1,
-                            .offset_kept = -1};
-    if (consumer->source_count == consumer->source_room) {
-        uint32_t room = consumer->source_room > 0 ? 2 * consumer->source_room : 4;
-        struct source *sources = realloc(consumer->sources, room * sizeof *sources);
+                            .position = *position,
+                            .offset_returned = -1,
+                            .offset_processed = -1,
+                            .offset_to_commit = -1,
+                            .offset_last_commit = -1};
+    if (consumer->source_count == consumer->source_capacity) {
+        uint32_t space = consumer->source_capacity > 0 ? 2 * consumer->source_capacity : 4;
+        struct source *sources = realloc(consumer->sources, space * sizeof *sources);
         if (!sources) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
         }
         consumer->sources = sources;
-        consumer->source_room = room;
+        consumer->source_capacity = space;
     }
-    ASSERT(consumer->source_count < consumer->source_room);
-    enum pyr_err err = program_topic_open(consumer->client, name, &source.topic, reterr);
+    ASSERT(consumer->source_count < consumer->source_capacity);
+    enum pyr_err err = api_topic_open(consumer->client, name, &source.topic, reterr);
     if (err == PYR_OK) {
         consumer->sources[consumer->source_count++] = source;
     }
     return err;
 }
 
-/* Move the already assigned @source to @place. */
-static enum pyr_err source_move(struct pyr_consumer *consumer,
+/* Move the already assigned @source to @position. */
+static enum pyr_err source_seek(struct pyr_consumer *consumer,
                                 struct source *source,
-                                const struct place *place,
+                                const struct position *place,
                                 struct pyr_error *reterr)
 {
     struct client_partition *partition =
@@ -186,32 +186,33 @@ static enum pyr_err source_move(struct pyr_consumer *consumer,
     int64_t offset = 0;
     ASSERT(source->topic);
 
-    source->place = *place;
-    source->offset_shown = -1;
-    source->offset_done = -1;
-    source->offset_asked = -1;
-    source->is_begun = false;
+    source->position = *place;
+    source->offset_returned = -1;
+    source->offset_processed = -1;
+    source->offset_to_commit = -1;
+    source->is_started = false;
     if (!source->reader) {
         return PYR_OK; /* The next poll starts there. */
     }
-    enum pyr_err err = place_offset(consumer->client->client, partition, place, &offset, reterr);
+    enum pyr_err err =
+        position_resolve_offset(consumer->client->client, partition, place, &offset, reterr);
     if (err == PYR_OK) {
         client_reader_seek(source->reader, offset);
-        source->is_end_told = false;
+        source->is_end_reported = false;
     }
     return err;
 }
 
-/* Assign partition @number of topic @name at @place, or seek if it is already assigned. */
-static enum pyr_err source_set(struct pyr_consumer *consumer,
-                               const char *name,
-                               uint32_t number,
-                               const struct place *place,
-                               struct pyr_error *reterr)
+/* Assign partition @number of topic @name at @position, or seek if it is already assigned. */
+static enum pyr_err source_assign(struct pyr_consumer *consumer,
+                                  const char *name,
+                                  uint32_t number,
+                                  const struct position *place,
+                                  struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < consumer->source_count; index++) {
-        if (source_is(&consumer->sources[index], name, (int32_t)number)) {
-            return source_move(consumer, &consumer->sources[index], place, reterr);
+        if (source_matches(&consumer->sources[index], name, (int32_t)number)) {
+            return source_seek(consumer, &consumer->sources[index], place, reterr);
         }
     }
     enum pyr_err err = source_add(consumer, name, number, place, reterr);
@@ -222,10 +223,11 @@ static enum pyr_err source_set(struct pyr_consumer *consumer,
     struct source *source = &consumer->sources[consumer->source_count - 1];
     struct client_partition *partition =
         client_topic_partition(consumer->client->client, source->topic, number);
-    source->place.is_time = false;
-    err = place_offset(consumer->client->client, partition, place, &source->place.offset, reterr);
+    source->position.is_time = false;
+    err = position_resolve_offset(consumer->client->client, partition, place,
+                                  &source->position.offset, reterr);
     if (err == PYR_OK) {
-        err = source_begin(consumer, source, reterr);
+        err = source_open_reader(consumer, source, reterr);
     }
     if (err != PYR_OK) {
         source_close(consumer, source);
@@ -237,11 +239,11 @@ static enum pyr_err source_set(struct pyr_consumer *consumer,
 static enum pyr_err sources_assign(struct pyr_consumer *consumer,
                                    const char *topic,
                                    int32_t partition,
-                                   const struct place *place,
+                                   const struct position *place,
                                    struct pyr_error *reterr)
 {
     struct client_topic *open = NULL;
-    enum pyr_err err = program_topic_open(consumer->client, topic, &open, reterr);
+    enum pyr_err err = api_topic_open(consumer->client, topic, &open, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -255,7 +257,7 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
                       partition);
     }
     for (uint32_t number = first; number < end && err == PYR_OK; number++) {
-        err = source_set(consumer, topic, number, place, reterr);
+        err = source_assign(consumer, topic, number, place, reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, topic, number);
         }
@@ -270,7 +272,7 @@ enum pyr_err pyr_consumer_assign(struct pyr_consumer *consumer,
                                  int64_t offset,
                                  struct pyr_error *reterr)
 {
-    const struct place place = {.offset = offset};
+    const struct position place = {.offset = offset};
 
     if (offset < PYR_READ_FIRST) {
         return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
@@ -284,7 +286,7 @@ enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
                                       int64_t timestamp_ms,
                                       struct pyr_error *reterr)
 {
-    const struct place place = {.is_time = true, .timestamp_ms = timestamp_ms};
+    const struct position place = {.is_time = true, .timestamp_ms = timestamp_ms};
 
     return sources_assign(consumer, topic, partition, &place, reterr);
 }
@@ -292,12 +294,13 @@ enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
 void sources_remove(struct pyr_consumer *consumer,
                     const char *name,
                     int32_t partition,
-                    bool is_shared)
+                    bool is_group_assigned)
 {
     uint32_t kept = 0;
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        if (is_shared ? source->share != NULL : source_is(source, name, partition)) {
+        if (is_group_assigned ? source->assignment != NULL
+                              : source_matches(source, name, partition)) {
             source_close(consumer, source);
         } else {
             consumer->sources[kept++] = *source;
@@ -305,14 +308,14 @@ void sources_remove(struct pyr_consumer *consumer,
     }
     ASSERT(kept <= consumer->source_count);
     consumer->source_count = kept;
-    consumer->turn = 0;
+    consumer->next_source = 0;
 }
 
 void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
     ASSERT(topic);
 
-    if (program_check_fork(consumer->client, NULL) == PYR_OK) {
+    if (api_check_fork(consumer->client, NULL) == PYR_OK) {
         sources_remove(consumer, topic, partition, false);
     }
 }
@@ -322,15 +325,15 @@ static void sources_pause(struct pyr_consumer *consumer,
                           int32_t partition,
                           bool is_paused)
 {
-    if (program_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
         return;
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        if (!source_is(source, topic, partition)) {
+        if (!source_matches(source, topic, partition)) {
             continue;
         }
-        if (is_paused && !source->is_paused && source->is_begun) {
+        if (is_paused && !source->is_paused && source->is_started) {
             /* Drop prefetched data to free memory for active partitions. */
             client_reader_seek(source->reader, client_reader_offset(source->reader));
         }

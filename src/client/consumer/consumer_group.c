@@ -23,7 +23,7 @@ struct membership {
     struct client_group *group;
     struct pyr_group_options options; /* Its string pointers must not be used. */
     uint32_t added;                   /* Assigned partitions added as sources so far. */
-    bool is_given;               /* The application has not been notified of the new assignment. */
+    bool is_assignment_pending;  /* The application has not been notified of the new assignment. */
     uint64_t commit_ns;          /* Time of the next auto-commit. */
     struct client_commit commit; /* The background commit, while `is_committing`. */
     atomic_bool is_committing;
@@ -34,34 +34,35 @@ void pyr_group_options_init(struct pyr_group_options *options)
 {
     ASSERT(options);
 
-    *options = (struct pyr_group_options){.begin = PYR_READ_FIRST,
+    *options = (struct pyr_group_options){.start_offset = PYR_READ_FIRST,
                                           .commit_ms = CONSUMER_COMMIT_MS_DEFAULT};
 }
 
 /* -- Commits -- */
 
 /* Mark all processed offsets for the next commit. */
-static void progress_ask(struct pyr_consumer *consumer)
+static void offsets_mark_for_commit(struct pyr_consumer *consumer)
 {
     for (uint32_t index = 0; index < consumer->source_count; index++) {
-        consumer->sources[index].offset_asked = consumer->sources[index].offset_done;
+        consumer->sources[index].offset_to_commit = consumer->sources[index].offset_processed;
     }
 }
 
 /* Return the *@ret_count offsets that changed since the last commit, or NULL if out of memory. */
-static struct client_progress *rows_make(struct pyr_consumer *consumer, uint32_t *ret_count)
+static struct client_commit_offset *rows_make(struct pyr_consumer *consumer, uint32_t *ret_count)
 {
     struct membership *membership = consumer->membership;
-    struct client_progress *rows = calloc(consumer->source_count + 1, sizeof *rows);
+    struct client_commit_offset *rows = calloc(consumer->source_count + 1, sizeof *rows);
     bool has_failed = atomic_exchange(&membership->has_failed, false);
     uint32_t count = 0;
     for (uint32_t index = 0; index < consumer->source_count && rows; index++) {
         struct source *source = &consumer->sources[index];
-        source->offset_kept = has_failed ? -1 : source->offset_kept;
-        if (source->share && source->offset_asked >= 0 &&
-            source->offset_asked != source->offset_kept) {
-            rows[count++] = (struct client_progress){source->share, source->offset_asked, {0}};
-            source->offset_kept = source->offset_asked;
+        source->offset_last_commit = has_failed ? -1 : source->offset_last_commit;
+        if (source->assignment && source->offset_to_commit >= 0 &&
+            source->offset_to_commit != source->offset_last_commit) {
+            rows[count++] =
+                (struct client_commit_offset){source->assignment, source->offset_to_commit, {0}};
+            source->offset_last_commit = source->offset_to_commit;
         }
     }
     ASSERT(count <= consumer->source_count);
@@ -78,7 +79,7 @@ static void commit_done(struct client_commit *commit)
         atomic_store(&membership->has_failed, true);
     }
     atomic_store(&membership->is_committing, false);
-    news_come(membership->consumer); /* The consumer stays valid until this returns. */
+    consumer_notify(membership->consumer); /* The consumer stays valid until this returns. */
 }
 
 /* Wait for the background commit, which ends by its deadline at the latest. */
@@ -91,30 +92,30 @@ static void commit_wait(struct membership *membership)
     }
 }
 
-/* Commit the marked offsets. If @is_waited, block for up to @timeout_ms (0: the client's
+/* Commit the marked offsets. If @is_blocking, block for up to @timeout_ms (0: the client's
  * timeout). */
-static enum pyr_err progress_keep(struct pyr_consumer *consumer,
-                                  bool is_waited,
-                                  uint32_t timeout_ms,
-                                  struct pyr_error *reterr)
+static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
+                                   bool is_blocking,
+                                   uint32_t timeout_ms,
+                                   struct pyr_error *reterr)
 {
     struct membership *membership = consumer->membership;
     uint32_t count = 0;
-    if (!is_waited && atomic_load(&membership->is_committing)) {
+    if (!is_blocking && atomic_load(&membership->is_committing)) {
         return PYR_OK; /* The next commit covers it. */
     }
     commit_wait(membership);
-    struct client_progress *rows = rows_make(consumer, &count);
+    struct client_commit_offset *rows = rows_make(consumer, &count);
     enum pyr_err err =
         rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     ASSERT(!atomic_load(&membership->is_committing));
-    if (count > 0 && is_waited) {
+    if (count > 0 && is_blocking) {
         membership->commit.error.code = PYR_OK; /* This commit supersedes it. */
         err = client_group_commit(membership->group, rows, count, timeout_ms, reterr);
     } else if (count > 0) {
         membership->commit = (struct client_commit){.done = commit_done,
                                                     .ctx = membership,
-                                                    .timeout_ms = CONSUMER_KEEP_MS_MAX};
+                                                    .timeout_ms = CONSUMER_REVOKE_COMMIT_MS_MAX};
         atomic_store(&membership->is_committing, true);
         err =
             client_group_commit_start(membership->group, rows, count, &membership->commit, reterr);
@@ -131,7 +132,7 @@ static enum pyr_err progress_keep(struct pyr_consumer *consumer,
 
 /* Return and clear a permanent error of the last background commit. Transient errors are ignored
  * because the next commit covers them, and a lost assignment is handled by the next group step. */
-static enum pyr_err refusal_take(struct membership *membership, struct pyr_error *reterr)
+static enum pyr_err commit_error_take(struct membership *membership, struct pyr_error *reterr)
 {
     if (atomic_load(&membership->is_committing)) {
         return PYR_OK; /* No result yet. */
@@ -150,56 +151,57 @@ static enum pyr_err refusal_take(struct membership *membership, struct pyr_error
     return err;
 }
 
-enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *source)
+enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
+                                                struct source *source)
 {
     struct membership *membership = consumer->membership;
     int64_t offset = client_reader_offset(source->reader);
 
-    source->offset_shown = offset;
-    source->offset_done = offset;
-    source->offset_asked = offset;
+    source->offset_returned = offset;
+    source->offset_processed = offset;
+    source->offset_to_commit = offset;
     if (atomic_load(&membership->is_committing)) {
         return PYR_ERR_TIMEOUT; /* The next commit includes it. */
     }
-    if (source->offset_kept == offset && !atomic_load(&membership->has_failed)) {
+    if (source->offset_last_commit == offset && !atomic_load(&membership->has_failed)) {
         return PYR_OK;
     }
     /* Retried on the next poll if it cannot start. */
-    (void)progress_keep(consumer, false, 0, NULL);
+    (void)offsets_commit(consumer, false, 0, NULL);
     return PYR_ERR_TIMEOUT;
 }
 
 /* Check that @consumer can commit, and mark all returned records as processed. */
-static enum pyr_err commit_check(struct pyr_consumer *consumer, struct pyr_error *reterr)
+static enum pyr_err commit_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    enum pyr_err err = api_check_fork(consumer->client, reterr);
 
     if (err == PYR_OK && !consumer->membership) {
         err = err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
     }
     for (uint32_t index = 0; index < consumer->source_count && err == PYR_OK; index++) {
-        consumer->sources[index].offset_done = consumer->sources[index].offset_shown;
+        consumer->sources[index].offset_processed = consumer->sources[index].offset_returned;
     }
     if (err == PYR_OK) {
-        progress_ask(consumer);
+        offsets_mark_for_commit(consumer);
     }
     return err;
 }
 
 enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = commit_check(consumer, reterr);
+    enum pyr_err err = commit_prepare(consumer, reterr);
     ASSERT(err != PYR_OK || consumer->membership);
 
-    return err == PYR_OK ? progress_keep(consumer, true, 0, reterr) : err;
+    return err == PYR_OK ? offsets_commit(consumer, true, 0, reterr) : err;
 }
 
 enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = commit_check(consumer, reterr);
+    enum pyr_err err = commit_prepare(consumer, reterr);
     ASSERT(err != PYR_OK || consumer->membership);
 
-    return err == PYR_OK ? progress_keep(consumer, false, 0, reterr) : err;
+    return err == PYR_OK ? offsets_commit(consumer, false, 0, reterr) : err;
 }
 
 enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
@@ -208,9 +210,9 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                                         int64_t offset,
                                         struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    enum pyr_err err = api_check_fork(consumer->client, reterr);
     if (err == PYR_OK) {
-        err = program_check_topic(topic, reterr);
+        err = api_check_topic(topic, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -225,10 +227,10 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        if (source->share && source->number == partition &&
+        if (source->assignment && source->number == partition &&
             strcmp(client_topic_name(source->topic), topic) == 0) {
-            source->offset_asked = offset;
-            return progress_keep(consumer, true, 0, reterr);
+            source->offset_to_commit = offset;
+            return offsets_commit(consumer, true, 0, reterr);
         }
     }
     return err_set(reterr, PYR_ERR_CONDITION,
@@ -238,52 +240,57 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
 
 /* -- Assignment and revocation -- */
 
-static void shares_given(void *ctx, const struct client_share *shares, uint32_t count)
+static void on_assigned(void *ctx, const struct client_assignment *assignments, uint32_t count)
 {
     struct pyr_consumer *consumer = ctx;
-    ASSERT(shares || count == 0);
+    ASSERT(assignments || count == 0);
 
     consumer->membership->added = 0;
-    consumer->membership->is_given = true;
+    consumer->membership->is_assignment_pending = true;
 }
 
-static void shares_taken(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost)
+static void on_revoked(void *ctx,
+                       const struct client_assignment *assignments,
+                       uint32_t count,
+                       bool is_lost)
 {
     struct pyr_consumer *consumer = ctx;
     struct membership *membership = consumer->membership;
-    ASSERT(shares || count == 0);
+    ASSERT(assignments || count == 0);
 
-    if (membership->options.taken && !membership->is_given) {
-        membership->options.taken(membership->options.ctx, is_lost);
+    if (membership->options.on_revoked && !membership->is_assignment_pending) {
+        membership->options.on_revoked(membership->options.ctx, is_lost);
     }
     if (membership->options.commit_ms > 0) {
-        progress_ask(consumer);
+        offsets_mark_for_commit(consumer);
     }
     if (!is_lost) {
         /* This includes commits requested while another was in flight. If it fails, the next owner
          * rereads some records. */
-        (void)progress_keep(consumer, true, CONSUMER_KEEP_MS_MAX, NULL);
+        (void)offsets_commit(consumer, true, CONSUMER_REVOKE_COMMIT_MS_MAX, NULL);
     }
     commit_wait(membership);
     sources_remove(consumer, NULL, PYR_PARTITION_ALL, true);
     membership->added = 0;
-    membership->is_given = false;
+    membership->is_assignment_pending = false;
 }
 
 /* Add the assigned partitions as sources, and notify the application. */
-static enum pyr_err shares_read(struct pyr_consumer *consumer, struct pyr_error *reterr)
+static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     struct membership *membership = consumer->membership;
     uint32_t count = 0;
-    const struct client_share *shares = client_group_shares(membership->group, &count);
+    const struct client_assignment *assignments =
+        client_group_assignments(membership->group, &count);
     enum pyr_err err = PYR_OK;
     while (membership->added < count && err == PYR_OK) {
-        const struct client_share *share = &shares[membership->added];
-        const struct place place = {.offset = share->offset >= 0 ? share->offset
-                                                                 : membership->options.begin};
-        err = source_add(consumer, share->topic, share->number, &place, reterr);
+        const struct client_assignment *assignment = &assignments[membership->added];
+        const struct position place = {.offset = assignment->offset >= 0
+                                                     ? assignment->offset
+                                                     : membership->options.start_offset};
+        err = source_add(consumer, assignment->topic, assignment->number, &place, reterr);
         if (err == PYR_OK) {
-            consumer->sources[consumer->source_count - 1].share = share;
+            consumer->sources[consumer->source_count - 1].assignment = assignment;
             membership->added++;
         }
     }
@@ -291,10 +298,10 @@ static enum pyr_err shares_read(struct pyr_consumer *consumer, struct pyr_error 
         return err;
     }
     ASSERT(membership->added == count);
-    membership->is_given = false;
-    for (uint32_t index = 0; index < count && membership->options.given; index++) {
-        membership->options.given(membership->options.ctx, shares[index].topic,
-                                  shares[index].number, shares[index].offset);
+    membership->is_assignment_pending = false;
+    for (uint32_t index = 0; index < count && membership->options.on_assigned; index++) {
+        membership->options.on_assigned(membership->options.ctx, assignments[index].topic,
+                                        assignments[index].number, assignments[index].offset);
     }
     return PYR_OK;
 }
@@ -310,15 +317,15 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     enum pyr_err err = client_group_step(membership->group, wait_ms, reterr);
 
     if (err == PYR_OK) {
-        err = refusal_take(membership, reterr);
+        err = commit_error_take(membership, reterr);
     }
-    if (err == PYR_OK && membership->is_given) {
-        err = shares_read(consumer, reterr);
+    if (err == PYR_OK && membership->is_assignment_pending) {
+        err = assignment_apply(consumer, reterr);
     }
     if (err == PYR_OK && membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
-        progress_ask(consumer);
-        (void)progress_keep(consumer, false, 0, NULL); /* The next commit covers it. */
+        offsets_mark_for_commit(consumer);
+        (void)offsets_commit(consumer, false, 0, NULL); /* The next commit covers it. */
     }
     return err;
 }
@@ -332,16 +339,17 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
 {
     static const enum client_assignor assignors[] = {[PYR_ASSIGNOR_STICKY] = CLIENT_ASSIGNOR_STICKY,
                                                      [PYR_ASSIGNOR_RANGE] = CLIENT_ASSIGNOR_RANGE,
-                                                     [PYR_ASSIGNOR_TURN] =
+                                                     [PYR_ASSIGNOR_ROUND_ROBIN] =
                                                          CLIENT_ASSIGNOR_ROUND_ROBIN};
-    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    enum pyr_err err = api_check_fork(consumer->client, reterr);
     ASSERT(options);
 
     if (err != PYR_OK) {
         return err;
     }
     if (consumer->membership || !group || options->topic_count == 0 ||
-        (uint32_t)options->assignor > PYR_ASSIGNOR_TURN || options->begin < PYR_READ_FIRST) {
+        (uint32_t)options->assignor > PYR_ASSIGNOR_ROUND_ROBIN ||
+        options->start_offset < PYR_READ_FIRST) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
                        consumer->membership ? "this consumer is already in a group"
                                             : "joining a group needs a name, a topic, a valid "
@@ -360,8 +368,8 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                .assignor = assignors[options->assignor],
                                                .session_ms = options->session_ms,
                                                .rebalance_ms = options->poll_ms_max,
-                                               .given = shares_given,
-                                               .taken = shares_taken,
+                                               .on_assigned = on_assigned,
+                                               .on_revoked = on_revoked,
                                                .ctx = consumer};
     err = client_group_open(consumer->client->client, &inner, &membership->group, reterr);
     if (err != PYR_OK) {
@@ -389,7 +397,7 @@ void pyr_consumer_leave(struct pyr_consumer *consumer)
 {
     ASSERT(consumer);
 
-    if (program_check_fork(consumer->client, NULL) == PYR_OK) {
+    if (api_check_fork(consumer->client, NULL) == PYR_OK) {
         consumer_group_close(consumer);
     }
 }

@@ -6,10 +6,10 @@
 #include "base/assert.h"
 
 /* Return the number of entries that start below @offset. */
-static uint32_t rows_below(const struct trail *trail, int64_t offset)
+static uint32_t rows_below(const struct epoch_history *trail, int64_t offset)
 {
     uint32_t count = trail->count;
-    ASSERT(count <= TRAIL_ROWS);
+    ASSERT(count <= EPOCH_HISTORY_ROWS);
 
     while (count > 0 && trail->rows[count - 1].offset >= offset) {
         count--;
@@ -17,31 +17,36 @@ static uint32_t rows_below(const struct trail *trail, int64_t offset)
     return count;
 }
 
-void trail_note(struct trail *trail, int32_t epoch, int64_t offset)
+void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, int64_t offset)
 {
-    trail->count = rows_below(trail, offset);
-    if (trail->count > 0 && trail->rows[trail->count - 1].epoch == epoch) {
+    epoch_history->count = rows_below(epoch_history, offset);
+    if (epoch_history->count > 0 && epoch_history->rows[epoch_history->count - 1].epoch == epoch) {
         return;
     }
-    if (trail->count == TRAIL_ROWS) {
-        trail->count--;
-        memmove(&trail->rows[0], &trail->rows[1], trail->count * sizeof trail->rows[0]);
+    if (epoch_history->count == EPOCH_HISTORY_ROWS) {
+        epoch_history->count--;
+        memmove(&epoch_history->rows[0], &epoch_history->rows[1],
+                epoch_history->count * sizeof epoch_history->rows[0]);
     }
-    trail->rows[trail->count].epoch = epoch;
-    trail->rows[trail->count++].offset = offset;
+    epoch_history->rows[epoch_history->count].epoch = epoch;
+    epoch_history->rows[epoch_history->count++].offset = offset;
 }
 
-int32_t trail_epoch(const struct trail *trail, int64_t offset)
+int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset)
 {
-    uint32_t count = rows_below(trail, offset);
-    return count > 0 ? trail->rows[count - 1].epoch : 0;
+    uint32_t count = rows_below(epoch_history, offset);
+    return count > 0 ? epoch_history->rows[count - 1].epoch : 0;
 }
 
-int64_t trail_part(struct trail *trail, int64_t offset, int32_t epoch, int64_t end)
+int64_t epoch_history_truncate(struct epoch_history *epoch_history,
+                               int64_t offset,
+                               int32_t epoch,
+                               int64_t end)
 {
-    trail->count = rows_below(trail, offset);
-    while (trail->count > 0 && trail->rows[trail->count - 1].epoch > epoch) {
-        offset = trail->rows[--trail->count].offset;
+    epoch_history->count = rows_below(epoch_history, offset);
+    while (epoch_history->count > 0 &&
+           epoch_history->rows[epoch_history->count - 1].epoch > epoch) {
+        offset = epoch_history->rows[--epoch_history->count].offset;
     }
     return end >= 0 && end < offset ? end : offset;
 }

@@ -17,26 +17,29 @@
 
 #include <stdint.h>
 
-enum { TRAIL_ROWS = 8 };
+enum { EPOCH_HISTORY_ROWS = 8 };
 
 /* Zeroed memory is an empty history. */
-struct trail {
+struct epoch_history {
     struct {
         int32_t epoch;
         int64_t offset; /* First batch read in this epoch. */
-    } rows[TRAIL_ROWS];
+    } rows[EPOCH_HISTORY_ROWS];
 
     uint32_t count;
 };
 
 /** Record that a batch of @epoch was read at @offset, and drop any later entries. */
-void trail_note(struct trail *trail, int32_t epoch, int64_t offset);
+void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, int64_t offset);
 
 /** Return the epoch of the record before @offset, or 0 if unknown. */
-int32_t trail_epoch(const struct trail *trail, int64_t offset);
+int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset);
 
-/** Drop the diverged entries, given that the log's newest epoch not above trail_epoch(@offset) is
+/** Drop the diverged entries, given that the log's newest epoch not above epoch_history_epoch_before(@offset) is
  * @epoch and ends at @end. Return the offset to resume from, at most @offset. */
-int64_t trail_part(struct trail *trail, int64_t offset, int32_t epoch, int64_t end);
+int64_t epoch_history_truncate(struct epoch_history *epoch_history,
+                               int64_t offset,
+                               int32_t epoch,
+                               int64_t end);
 
 #endif /* CONSUMER_EPOCH_HISTORY_H */

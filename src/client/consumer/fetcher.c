@@ -17,14 +17,15 @@ struct client_reader {
     int64_t offset_next; /* End of the current response, where the next fetch starts. */
     int64_t committed;
     int64_t start;
-    struct trail trail;
-    struct log_id log; /* The log that `trail` describes; changes if the topic is recreated. */
-    int64_t parted;    /* Divergence offset from the last response; -1: none. */
+    struct epoch_history history;
+    struct log_id log;   /* The log that `trail` describes; changes if the topic is recreated. */
+    int64_t diverged_at; /* Divergence offset from the last response; -1: none. */
     /* First fetch at this position: no long poll, to learn the log's bounds at once. */
     bool is_fresh;
-    bool is_doubted; /* A local read found the offset past the log end; confirm with the leader. */
-    bool is_finding; /* The offset of `place` is not resolved yet. */
-    enum client_place place;
+    bool
+        needs_leader_check; /* A local read found the offset past the log end; confirm with the leader. */
+    bool is_resolving; /* The offset of `position` is not resolved yet. */
+    enum client_position position;
     int64_t timestamp_ms;
 
     struct client_call fetch;
@@ -35,9 +36,9 @@ struct client_reader {
 
     struct transport_buffer *frame; /* The current response. */
     struct bytes rest;              /* Its unread batches. */
-    struct walk walk;
+    struct record_iter walk;
     bool is_walking;
-    void *unpacked; /* Decompressed records of the current batch. */
+    void *decompressed; /* Decompressed records of the current batch. */
 };
 
 /* -- Fetching -- */
@@ -50,16 +51,16 @@ static void fetch_done(struct client_call *call)
     ASSERT(!reader->has_ended);
     reader->has_ended = true;
     (void)pthread_cond_signal(&reader->ended);
-    if (reader->options.news) { /* Under the lock, so that a close cannot overtake it. */
-        reader->options.news(reader->options.news_ctx);
+    if (reader->options.on_response) { /* Under the lock, so that a close cannot overtake it. */
+        reader->options.on_response(reader->options.on_response_ctx);
     }
     (void)pthread_mutex_unlock(&reader->lock);
 }
 
 /* Start sending @message to the partition's leader. */
-static enum pyr_err reader_ask(struct client_reader *reader,
-                               struct wire_message *message,
-                               struct pyr_error *reterr)
+static enum pyr_err reader_send(struct client_reader *reader,
+                                struct wire_message *message,
+                                struct pyr_error *reterr)
 {
     ASSERT(!reader->is_fetching);
 
@@ -67,7 +68,7 @@ static enum pyr_err reader_ask(struct client_reader *reader,
         .target = CLIENT_LEADER,
         .partition = reader->options.partition,
         .lane = lane_of(reader->options.lane, true),
-        .is_safe = true,
+        .is_idempotent = true,
         .deadline_ns = client_deadline_ns(reader->client, 0),
         .done = fetch_done,
         .ctx = reader,
@@ -91,21 +92,22 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
     struct log_id log = client_partition_log(reader->client, options->partition);
     if (!log_id_equal(&log, &reader->log)) {
         reader->log = log;
-        reader->trail.count = 0;
+        reader->history.count = 0;
     }
     struct wire_message message = {
         .kind = WIRE_FETCH,
         .as.fetch = {.log = log,
                      .offset = reader->offset_next,
-                     .epoch = trail_epoch(&reader->trail, reader->offset_next),
+                     .epoch = epoch_history_epoch_before(&reader->history, reader->offset_next),
                      .bytes_max = options->bytes_max,
                      .bytes_min = 1,
                      .wait_ms = reader->is_fresh ? 0 : wait_ms,
-                     .level = reader->is_doubted ? WIRE_LEVEL_LEADER : levels[options->level]}};
-    ASSERT(!reader->is_finding);
+                     .level =
+                         reader->needs_leader_check ? WIRE_LEVEL_LEADER : levels[options->level]}};
+    ASSERT(!reader->is_resolving);
 
     reader->is_fresh = false;
-    return reader_ask(reader, &message, reterr);
+    return reader_send(reader, &message, reterr);
 }
 
 /* Wait for the in-flight fetch. Return false if @deadline_ns passes first. */
@@ -129,16 +131,16 @@ static bool fetch_wait(struct client_reader *reader, uint64_t deadline_ns)
 }
 
 /* Resolve the pending seek position to an offset. */
-static enum pyr_err place_wait(struct client_reader *reader,
-                               uint64_t deadline_ns,
-                               struct pyr_error *reterr)
+static enum pyr_err position_resolve(struct client_reader *reader,
+                                     uint64_t deadline_ns,
+                                     struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    while (reader->is_finding && err == PYR_OK) {
+    while (reader->is_resolving && err == PYR_OK) {
         if (!reader->is_fetching) {
-            struct wire_message message = place_question(reader->client, reader->options.partition,
-                                                         reader->place, reader->timestamp_ms);
-            err = reader_ask(reader, &message, reterr);
+            struct wire_message message = list_offsets_request(
+                reader->client, reader->options.partition, reader->position, reader->timestamp_ms);
+            err = reader_send(reader, &message, reterr);
         }
         if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out looking up the start offset");
@@ -146,43 +148,43 @@ static enum pyr_err place_wait(struct client_reader *reader,
         if (err != PYR_OK) {
             return err;
         }
-        err = place_take(&reader->fetch, &reader->offset, reterr);
+        err = list_offsets_result(&reader->fetch, &reader->offset, reterr);
         client_call_release(reader->client, &reader->fetch);
-        if (err == PYR_ERR_NOT_FOUND && reader->place == CLIENT_PLACE_TIME) {
-            reader->place = CLIENT_PLACE_END; /* All records are older than the timestamp. */
+        if (err == PYR_ERR_NOT_FOUND && reader->position == CLIENT_POSITION_TIME) {
+            reader->position = CLIENT_POSITION_END; /* All records are older than the timestamp. */
             err = PYR_OK;
             continue;
         }
-        reader->is_finding = err != PYR_OK;
+        reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
     }
     return err;
 }
 
-static void run_drop(struct client_reader *reader)
+static void response_release(struct client_reader *reader)
 {
     transport_buffer_release(reader->frame);
-    io_free(reader->client->io, reader->unpacked);
+    io_free(reader->client->io, reader->decompressed);
     reader->frame = NULL;
-    reader->unpacked = NULL;
+    reader->decompressed = NULL;
     reader->rest = (struct bytes){0};
     reader->is_walking = false;
 }
 
-/* Validate the batches in @run, fetched from *@offset, and advance *@offset past them. Base offsets
+/* Validate the batches in @batches, fetched from *@offset, and advance *@offset past them. Base offsets
  * are not checksummed, so check that the first batch contains the requested offset and the rest are
  * contiguous (RDR-1). */
-static enum pyr_err run_end(struct bytes run,
-                            struct trail *trail,
-                            int64_t *offset,
-                            struct pyr_error *reterr)
+static enum pyr_err batches_validate(struct bytes batches,
+                                     struct epoch_history *history,
+                                     int64_t *offset,
+                                     struct pyr_error *reterr)
 {
     int64_t next = *offset;
-    ASSERT(run.count > 0);
+    ASSERT(batches.count > 0);
 
-    while (run.count > 0) {
+    while (batches.count > 0) {
         struct batch_header header = {0};
-        enum pyr_err err = batch_header_read(run, &header, reterr);
+        enum pyr_err err = batch_header_read(batches, &header, reterr);
         if (err != PYR_OK) {
             return err == PYR_ERR_OUT_OF_RANGE ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
         }
@@ -197,71 +199,73 @@ static enum pyr_err run_end(struct bytes run,
                            " arrived",
                            next, header.base_offset);
         }
-        trail_note(trail, header.epoch, header.base_offset);
+        epoch_history_record(history, header.epoch, header.base_offset);
         next = batch_offset_end(&header);
-        run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
+        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     *offset = next;
     return PYR_OK;
 }
 
-static bool is_beyond(const struct client_reader *reader, int64_t offset)
+static bool is_past_end(const struct client_reader *reader, int64_t offset)
 {
     return reader->options.offset_end > 0 && offset >= reader->options.offset_end;
 }
 
 /* Record the divergence offset if the response reports one, and return whether it does. */
-static bool parted_take(struct client_reader *reader)
+static bool divergence_check(struct client_reader *reader)
 {
-    const struct wire_fetch_answer *answer = &reader->fetch.answer.as.fetch_answer;
+    const struct wire_fetch_response *response = &reader->fetch.response.as.fetch_response;
     ASSERT(!reader->is_fetching);
 
-    reader->parted = -1;
-    if (reader->fetch.answer.kind == WIRE_FETCH_ANSWER && answer->is_parted) {
-        struct trail trail = reader->trail; /* A copy: report it again until the caller rewinds. */
-        reader->parted =
-            trail_part(&trail, reader->offset_next, answer->fork.epoch, answer->fork.end);
+    reader->diverged_at = -1;
+    if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
+        struct epoch_history history =
+            reader->history; /* A copy: report it again until the caller rewinds. */
+        reader->diverged_at = epoch_history_truncate(
+            &history, reader->offset_next, response->divergence.epoch, response->divergence.end);
     }
-    return reader->parted >= 0;
+    return reader->diverged_at >= 0;
 }
 
 /* Make the completed fetch the current response, and prefetch the next. */
-static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *reterr)
+static enum pyr_err response_accept(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct client_call *fetch = &reader->fetch;
     enum pyr_err err = fetch->error.code;
     ASSERT(!reader->is_fetching);
 
-    if (fetch->answer.kind == WIRE_FETCH_ANSWER) {
-        reader->committed = fetch->answer.as.fetch_answer.offset_committed;
-        reader->start = fetch->answer.as.fetch_answer.offset_start;
+    if (fetch->response.kind == WIRE_FETCH_RESPONSE) {
+        reader->committed = fetch->response.as.fetch_response.offset_committed;
+        reader->start = fetch->response.as.fetch_response.offset_start;
     }
-    bool is_outside = !parted_take(reader) && err == PYR_ERR_OUT_OF_RANGE;
+    bool is_outside = !divergence_check(reader) && err == PYR_ERR_OUT_OF_RANGE;
     bool is_behind = is_outside && reader->offset_next > reader->committed;
-    reader->is_doubted =
-        is_behind && !reader->is_doubted && reader->options.level == CLIENT_LEVEL_LOCAL;
-    if (reader->is_doubted) {
+    reader->needs_leader_check =
+        is_behind && !reader->needs_leader_check && reader->options.level == CLIENT_LEVEL_LOCAL;
+    if (reader->needs_leader_check) {
         err = PYR_OK; /* Retry at leader consistency. */
     } else if (is_outside) {
-        (void)err_set(
-            reterr, err, "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
-            reader->offset_next, fetch->answer.as.fetch_answer.offset_start, reader->committed - 1);
+        (void)err_set(reterr, err,
+                      "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
+                      reader->offset_next, fetch->response.as.fetch_response.offset_start,
+                      reader->committed - 1);
     } else if (err != PYR_OK && reterr) {
         *reterr = fetch->error;
     }
-    struct bytes run = err == PYR_OK ? fetch->answer.payload : (struct bytes){0};
+    struct bytes batches = err == PYR_OK ? fetch->response.payload : (struct bytes){0};
     int64_t offset_next = reader->offset_next;
-    if (run.count > 0) {
-        err = run_end(run, &reader->trail, &offset_next, reterr);
+    if (batches.count > 0) {
+        err = batches_validate(batches, &reader->history, &offset_next, reterr);
     }
-    if (err == PYR_OK && run.count > 0) {
-        reader->frame = fetch->answer_frame;
-        reader->rest = run;
+    if (err == PYR_OK && batches.count > 0) {
+        reader->frame = fetch->response_frame;
+        reader->rest = batches;
         reader->offset_next = offset_next;
-        fetch->answer_frame = NULL;
+        fetch->response_frame = NULL;
     }
     client_call_release(reader->client, fetch);
-    bool has_more = !is_beyond(reader, reader->offset_next);
+    bool has_more = !is_past_end(reader, reader->offset_next);
     if (err == PYR_OK && reader->frame && has_more) {
         /* If the prefetch cannot start, the next read starts it. */
         (void)fetch_start(reader, NULL);
@@ -270,13 +274,13 @@ static enum pyr_err run_take(struct client_reader *reader, struct pyr_error *ret
 }
 
 /* Fetch until `rest` holds at least one batch. */
-static enum pyr_err run_next(struct client_reader *reader,
-                             uint64_t deadline_ns,
-                             struct pyr_error *reterr)
+static enum pyr_err batches_fill(struct client_reader *reader,
+                                 uint64_t deadline_ns,
+                                 struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     while (reader->rest.count == 0 && err == PYR_OK) {
-        run_drop(reader);
+        response_release(reader);
         if (!reader->is_fetching) {
             err = fetch_start(reader, reterr);
         }
@@ -285,7 +289,7 @@ static enum pyr_err run_next(struct client_reader *reader,
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
         }
         if (err == PYR_OK) {
-            err = run_take(reader, reterr);
+            err = response_accept(reader, reterr);
         }
     }
     return err;
@@ -293,38 +297,38 @@ static enum pyr_err run_next(struct client_reader *reader,
 
 /* -- Records -- */
 
-static enum pyr_err records_unpack(struct client_reader *reader,
-                                   const struct batch_header *header,
-                                   struct bytes packed,
-                                   struct bytes *ret_records,
-                                   struct pyr_error *reterr)
+static enum pyr_err records_decompress(struct client_reader *reader,
+                                       const struct batch_header *header,
+                                       struct bytes compressed,
+                                       struct bytes *ret_records,
+                                       struct pyr_error *reterr)
 {
     struct io *io = reader->client->io;
     enum batch_codec codec = batch_codec(header);
-    size_t workspace_bytes = compress_unpack_workspace_bytes(codec);
+    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
     size_t bytes = 0;
     ASSERT(codec != BATCH_CODEC_NONE);
 
-    enum pyr_err err = compress_unpacked_bytes_max(codec, packed, &bytes, reterr);
+    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &bytes, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    io_free(io, reader->unpacked);
-    reader->unpacked = io_alloc_raw(io, bytes, COMPRESS_WORKSPACE_ALIGNMENT);
+    io_free(io, reader->decompressed);
+    reader->decompressed = io_alloc_raw(io, bytes, COMPRESS_WORKSPACE_ALIGNMENT);
     void *workspace = io_alloc_raw(io, workspace_bytes + 1, COMPRESS_WORKSPACE_ALIGNMENT);
-    if (!reader->unpacked || !workspace) {
+    if (!reader->decompressed || !workspace) {
         io_free(io, workspace);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress a batch");
     }
-    err = compress_unpack(codec, packed, (struct bytes_mut){workspace, workspace_bytes},
-                          (struct bytes_mut){reader->unpacked, bytes}, &bytes, reterr);
+    err = compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
+                          (struct bytes_mut){reader->decompressed, bytes}, &bytes, reterr);
     io_free(io, workspace);
-    *ret_records = (struct bytes){reader->unpacked, bytes};
+    *ret_records = (struct bytes){reader->decompressed, bytes};
     return err;
 }
 
 /* Verify and open the first batch of `rest`. A corrupt batch is not consumed. */
-static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *reterr)
+static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct batch_header header;
     struct bytes batch = reader->rest;
@@ -341,14 +345,14 @@ static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *
     bool is_read = !batch_is_control(&header) && batch_offset_end(&header) > reader->offset;
     struct bytes records = is_read ? batch_records(batch, &header) : (struct bytes){0};
     if (is_read && batch_codec(&header) != BATCH_CODEC_NONE) {
-        err = records_unpack(reader, &header, records, &records, reterr);
+        err = records_decompress(reader, &header, records, &records, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     reader->rest = (struct bytes){batch.data + header.bytes, batch.count - header.bytes};
     if (is_read) {
-        walk_init(&reader->walk, &header, records);
+        record_iter_init(&reader->walk, &header, records);
         reader->is_walking = true;
     } else if (batch_offset_end(&header) > reader->offset) {
         reader->offset = batch_offset_end(&header);
@@ -360,19 +364,19 @@ static enum pyr_err batch_begin(struct client_reader *reader, struct pyr_error *
 static void reader_reset(struct client_reader *reader)
 {
     if (reader->is_fetching) {
-        client_call_hurry(reader->client, &reader->fetch);
+        client_call_cancel(reader->client, &reader->fetch);
         bool has_ended = fetch_wait(reader, IO_TIME_NEVER);
         ASSERT(has_ended); /* CLI-1 */
         client_call_release(reader->client, &reader->fetch);
     }
-    run_drop(reader);
+    response_release(reader);
     reader->offset_next = reader->offset;
 }
 
 /* Return the next record of the current batch, if any. */
 static bool record_next(struct client_reader *reader, struct record_view *ret_record)
 {
-    while (reader->is_walking && walk_next(&reader->walk, ret_record)) {
+    while (reader->is_walking && record_iter_next(&reader->walk, ret_record)) {
         if (ret_record->offset >= reader->offset) {
             reader->offset = ret_record->offset + 1; /* RDR-1 */
             return true;
@@ -390,16 +394,16 @@ static enum pyr_err batch_next(struct client_reader *reader,
 
     if (reader->is_walking) {
         reader->is_walking = false;
-        err = walk_end(&reader->walk, reterr);
+        err = record_iter_end(&reader->walk, reterr);
     }
     if (err == PYR_OK && reader->rest.count == 0) {
         reader->offset = reader->frame ? reader->offset_next : reader->offset;
-        if (is_beyond(reader, reader->offset)) {
+        if (is_past_end(reader, reader->offset)) {
             return PYR_OK;
         }
-        err = run_next(reader, deadline_ns, reterr);
+        err = batches_fill(reader, deadline_ns, reterr);
     }
-    return err == PYR_OK ? batch_begin(reader, reterr) : err;
+    return err == PYR_OK ? batch_open(reader, reterr) : err;
 }
 
 enum pyr_err client_reader_next(struct client_reader *reader,
@@ -408,12 +412,12 @@ enum pyr_err client_reader_next(struct client_reader *reader,
                                 struct pyr_error *reterr)
 {
     uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
-    enum pyr_err err = place_wait(reader, deadline_ns, reterr);
+    enum pyr_err err = position_resolve(reader, deadline_ns, reterr);
 
-    while (err == PYR_OK && !is_beyond(reader, reader->offset)) {
+    while (err == PYR_OK && !is_past_end(reader, reader->offset)) {
         if (!record_next(reader, ret_record)) {
             err = batch_next(reader, deadline_ns, reterr);
-        } else if (!is_beyond(reader, ret_record->offset)) { /* Offsets can have gaps. */
+        } else if (!is_past_end(reader, ret_record->offset)) { /* Offsets can have gaps. */
             return PYR_OK;
         }
     }
@@ -435,9 +439,9 @@ enum pyr_err client_reader_batches(struct client_reader *reader,
     uint64_t deadline_ns = io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS);
 
     reader->is_walking = false;
-    enum pyr_err err = place_wait(reader, deadline_ns, reterr);
+    enum pyr_err err = position_resolve(reader, deadline_ns, reterr);
     if (err == PYR_OK) {
-        err = run_next(reader, deadline_ns, reterr);
+        err = batches_fill(reader, deadline_ns, reterr);
     }
     if (err != PYR_OK) {
         if (err != PYR_ERR_TIMEOUT) {
@@ -456,7 +460,7 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
     struct record_view record;
 
     /* A record past offset_end can be dropped, because no later record is returned either. */
-    if (!record_next(reader, &record) || is_beyond(reader, record.offset)) {
+    if (!record_next(reader, &record) || is_past_end(reader, record.offset)) {
         return false;
     }
     *ret_record = record;
@@ -469,47 +473,47 @@ void client_reader_seek(struct client_reader *reader, int64_t offset)
     reader_reset(reader);
     reader->committed = -1;
     reader->start = -1;
-    reader->trail.count = 0;
-    reader->parted = -1;
+    reader->history.count = 0;
+    reader->diverged_at = -1;
     reader->is_fresh = true;
-    reader->is_finding = false;
+    reader->is_resolving = false;
 }
 
-bool client_reader_go_back(struct client_reader *reader)
+bool client_reader_rewind(struct client_reader *reader)
 {
-    const struct trail trail = reader->trail;
-    ASSERT(reader->parted >= -1);
+    const struct epoch_history history = reader->history;
+    ASSERT(reader->diverged_at >= -1);
 
-    if (reader->parted < 0) {
+    if (reader->diverged_at < 0) {
         return false;
     }
     int64_t committed = reader->committed;
-    bool goes_back = reader->parted < reader->offset;
-    client_reader_seek(reader, reader->parted);
+    bool goes_back = reader->diverged_at < reader->offset;
+    client_reader_seek(reader, reader->diverged_at);
     if (goes_back) { /* The real divergence point may be earlier still. */
-        reader->trail = trail;
+        reader->history = history;
     }
     reader->committed = committed;
     return true;
 }
 
-void client_reader_seek_place(struct client_reader *reader,
-                              enum client_place place,
-                              int64_t timestamp_ms)
+void client_reader_seek_position(struct client_reader *reader,
+                                 enum client_position position,
+                                 int64_t timestamp_ms)
 {
-    ASSERT(place <= CLIENT_PLACE_TIME);
+    ASSERT(position <= CLIENT_POSITION_TIME);
     client_reader_seek(reader, reader->offset);
-    reader->is_finding = true;
-    reader->place = place;
+    reader->is_resolving = true;
+    reader->position = position;
     reader->timestamp_ms = timestamp_ms;
 }
 
-enum pyr_err client_reader_find(struct client_reader *reader,
-                                uint32_t timeout_ms,
-                                struct pyr_error *reterr)
+enum pyr_err client_reader_resolve(struct client_reader *reader,
+                                   uint32_t timeout_ms,
+                                   struct pyr_error *reterr)
 {
-    return place_wait(reader, io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS),
-                      reterr);
+    return position_resolve(reader, io_now_mono_ns(reader->client->io) + (timeout_ms * NS_PER_MS),
+                            reterr);
 }
 
 int64_t client_reader_offset(const struct client_reader *reader)
@@ -555,7 +559,7 @@ enum pyr_err client_reader_open(struct client *client,
     reader->offset_next = options->offset;
     reader->committed = -1;
     reader->start = -1;
-    reader->parted = -1;
+    reader->diverged_at = -1;
     reader->is_fresh = true;
     pthread_condattr_t attributes;
     (void)pthread_condattr_init(&attributes);

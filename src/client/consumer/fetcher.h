@@ -36,26 +36,26 @@ struct client_reader_options {
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
     /* Called on an I/O thread when a response arrives. Must not block or call the reader. May be
      * NULL. */
-    void (*news)(void *ctx);
-    void *news_ctx;
+    void (*on_response)(void *ctx);
+    void *on_response_ctx;
 };
 
 /* A log position to look up. */
-enum client_place {
-    CLIENT_PLACE_START,     /* The log start offset. */
-    CLIENT_PLACE_END,       /* The leader's high watermark. */
-    CLIENT_PLACE_TIME,      /* The first batch with a record at or after a timestamp. */
-    CLIENT_PLACE_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
+enum client_position {
+    CLIENT_POSITION_START,     /* The log start offset. */
+    CLIENT_POSITION_END,       /* The leader's high watermark. */
+    CLIENT_POSITION_TIME,      /* The first batch with a record at or after a timestamp. */
+    CLIENT_POSITION_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
 };
 
-/** Look up the offset of @place in @partition. @timestamp_ms is for CLIENT_PLACE_TIME. Blocks;
+/** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME. Blocks;
  * errors are those of a call. */
-MUST_CHECK enum pyr_err client_find(struct client *client,
-                                    struct client_partition *partition,
-                                    enum client_place place,
-                                    int64_t timestamp_ms,
-                                    int64_t *ret_offset,
-                                    struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_find_offset(struct client *client,
+                                           struct client_partition *partition,
+                                           enum client_position position,
+                                           int64_t timestamp_ms,
+                                           int64_t *ret_offset,
+                                           struct pyr_error *reterr);
 
 /** Look up the high watermarks of the @count @partitions. An entry is -1 if its leader did not
  * respond within @timeout_ms. Fails only with PYR_ERR_NO_MEMORY. */
@@ -110,19 +110,19 @@ void client_reader_seek(struct client_reader *reader, int64_t offset);
 
 /** Rewind to the divergence point and return true if the last PYR_ERR_OUT_OF_RANGE was caused by
  * log truncation. */
-bool client_reader_go_back(struct client_reader *reader);
+bool client_reader_rewind(struct client_reader *reader);
 
-/** Seek to @place (see client_find), or to the log end if all records are older than @timestamp_ms.
+/** Seek to @position (see client_find_offset), or to the log end if all records are older than @timestamp_ms.
  * The next read performs the lookup. */
-void client_reader_seek_place(struct client_reader *reader,
-                              enum client_place place,
-                              int64_t timestamp_ms);
+void client_reader_seek_position(struct client_reader *reader,
+                                 enum client_position position,
+                                 int64_t timestamp_ms);
 
-/** Resolve a pending client_reader_seek_place, waiting up to @timeout_ms. PYR_ERR_TIMEOUT: not
+/** Resolve a pending client_reader_seek_position, waiting up to @timeout_ms. PYR_ERR_TIMEOUT: not
  * resolved yet. After any error the next call continues the lookup. */
-MUST_CHECK enum pyr_err client_reader_find(struct client_reader *reader,
-                                           uint32_t timeout_ms,
-                                           struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_reader_resolve(struct client_reader *reader,
+                                              uint32_t timeout_ms,
+                                              struct pyr_error *reterr);
 
 /** Return the offset of the next record. While a lookup is pending, this is the previous
  * position. */

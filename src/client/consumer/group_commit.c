@@ -11,14 +11,14 @@
 #include "client/consumer/group_internal.h"
 #include "io/io.h"
 
-/* Initialize @row with the topic ID and partition number of @share. */
-static void row_name(struct client_group *group,
-                     const struct client_share *share,
+/* Initialize @row with the topic ID and partition number of @assignment. */
+static void row_init(struct client_group *group,
+                     const struct client_assignment *assignment,
                      struct wire_group_offset *row)
 {
-    struct log_id log = client_partition_log(group->client, share->partition);
-    ASSERT(share->topic);
-    *row = (struct wire_group_offset){.partition = share->number, .offset = -1};
+    struct log_id log = client_partition_log(group->client, assignment->partition);
+    ASSERT(assignment->topic);
+    *row = (struct wire_group_offset){.partition = assignment->number, .offset = -1};
     memcpy(row->topic.value, log.value, LOG_ID_TOPIC_BYTES);
 }
 
@@ -27,7 +27,7 @@ static struct wire_message message_of(const struct client_group *group,
                                       const struct wire_group_offset *rows,
                                       uint32_t count)
 {
-    const struct wire_group_call who = group_who(group);
+    const struct wire_group_request who = group_identity(group);
     return (struct wire_message){.kind = kind,
                                  .as.offsets = {.group = who.group,
                                                 .offsets = rows,
@@ -38,10 +38,10 @@ static struct wire_message message_of(const struct client_group *group,
                                                 .generation = who.generation}};
 }
 
-enum pyr_err group_offsets(struct client_group *group,
-                           struct client_share *shares,
-                           uint32_t count,
-                           struct pyr_error *reterr)
+enum pyr_err group_fetch_offsets(struct client_group *group,
+                                 struct client_assignment *assignments,
+                                 uint32_t count,
+                                 struct pyr_error *reterr)
 {
     if (count == 0) {
         return PYR_OK;
@@ -49,22 +49,22 @@ enum pyr_err group_offsets(struct client_group *group,
     struct client_call call;
     struct wire_group_offset *rows =
         io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
-    ASSERT(shares);
+    ASSERT(assignments);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group's offsets");
     }
     for (uint32_t index = 0; index < count; index++) {
-        row_name(group, &shares[index], &rows[index]);
+        row_init(group, &assignments[index], &rows[index]);
     }
     struct wire_message message = message_of(group, WIRE_OFFSETS_FETCH, rows, count);
-    enum pyr_err err = group_ask(group, &call, &message, CLIENT_STEP_MS_MORE, reterr);
-    const struct wire_offsets_answer *answer = &call.answer.as.offsets_answer;
-    if (err == PYR_OK && answer->offset_count != count) {
+    enum pyr_err err = group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, reterr);
+    const struct wire_offsets_response *response = &call.response.as.offsets_response;
+    if (err == PYR_OK && response->offset_count != count) {
         err = err_set(reterr, PYR_ERR_CORRUPT,
                       "the offset response does not match the requested partitions");
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        shares[index].offset = answer->offsets[index].offset;
+        assignments[index].offset = response->offsets[index].offset;
     }
     client_call_release(group->client, &call);
     io_free(group->io, rows);
@@ -77,17 +77,17 @@ enum pyr_err group_offsets(struct client_group *group,
 static void commit_end(struct client_commit *commit)
 {
     struct client_group *group = commit->group;
-    const struct wire_message *answer = &commit->call.answer;
+    const struct wire_message *response = &commit->call.response;
     commit->error = commit->call.error;
-    if (answer->kind == WIRE_OFFSETS_COMMIT_ANSWER && commit->error.code == PYR_ERR_CONDITION) {
-        group_judge(group, (enum wire_verdict)answer->as.offsets_answer.verdict, commit->generation,
-                    commit->asked_ns);
+    if (response->kind == WIRE_OFFSETS_COMMIT_RESPONSE && commit->error.code == PYR_ERR_CONDITION) {
+        group_apply_verdict(group, (enum wire_verdict)response->as.offsets_response.verdict,
+                            commit->generation, commit->sent_ns);
     }
     client_call_release(group->client, &commit->call);
     (void)pthread_mutex_lock(&group->lock);
     ASSERT(group->is_committing);
     group->is_committing = false;
-    (void)pthread_cond_broadcast(&group->quiet);
+    (void)pthread_cond_broadcast(&group->idle);
     (void)pthread_mutex_unlock(&group->lock);
 }
 
@@ -96,28 +96,30 @@ static void commit_done(struct client_call *call)
     struct client_commit *commit = call->ctx;
     struct client_group *group = commit->group;
     (void)pthread_mutex_lock(&group->lock);
-    group->telling_count++; /* Keeps the group open until `done` returns. */
+    group->callbacks_running++; /* Keeps the group open until `done` returns. */
     (void)pthread_mutex_unlock(&group->lock);
     commit_end(commit);
     commit->done(commit);
     (void)pthread_mutex_lock(&group->lock);
-    group->telling_count--;
-    (void)pthread_cond_broadcast(&group->quiet);
+    group->callbacks_running--;
+    (void)pthread_cond_broadcast(&group->idle);
     (void)pthread_mutex_unlock(&group->lock);
 }
 
 /* Claim the group's single commit slot. Return false if it is taken and @is_waiting is false. */
-static bool commit_begin(struct client_group *group, struct client_commit *commit, bool is_waiting)
+static bool commit_acquire(struct client_group *group,
+                           struct client_commit *commit,
+                           bool is_waiting)
 {
     (void)pthread_mutex_lock(&group->lock);
     while (is_waiting && group->is_committing) {
-        (void)pthread_cond_wait(&group->quiet, &group->lock);
+        (void)pthread_cond_wait(&group->idle, &group->lock);
     }
     bool is_free = !group->is_committing;
     group->is_committing = true;
     commit->group = group;
     commit->generation = group->generation;
-    commit->asked_ns = io_now_mono_ns(group->io);
+    commit->sent_ns = io_now_mono_ns(group->io);
     ASSERT(is_free || !is_waiting); /* CLG-2 */
     (void)pthread_mutex_unlock(&group->lock);
     return is_free;
@@ -125,45 +127,45 @@ static bool commit_begin(struct client_group *group, struct client_commit *commi
 
 /* Convert @rows to a newly allocated wire array. Return NULL if out of memory. */
 static struct wire_group_offset *rows_make(struct client_group *group,
-                                           const struct client_progress *rows,
+                                           const struct client_commit_offset *rows,
                                            uint32_t count)
 {
-    struct wire_group_offset *made =
-        io_alloc(group->io, (count + 1) * sizeof *made, _Alignof(struct wire_group_offset));
+    struct wire_group_offset *wire_rows =
+        io_alloc(group->io, (count + 1) * sizeof *wire_rows, _Alignof(struct wire_group_offset));
     ASSERT(rows || count == 0);
-    for (uint32_t index = 0; index < count && made; index++) {
-        row_name(group, rows[index].share, &made[index]);
-        made[index].offset = rows[index].offset;
-        made[index].metadata = rows[index].metadata;
+    for (uint32_t index = 0; index < count && wire_rows; index++) {
+        row_init(group, rows[index].assignment, &wire_rows[index]);
+        wire_rows[index].offset = rows[index].offset;
+        wire_rows[index].metadata = rows[index].metadata;
     }
-    return made;
+    return wire_rows;
 }
 
 enum pyr_err client_group_commit_start(struct client_group *group,
-                                       const struct client_progress *rows,
+                                       const struct client_commit_offset *rows,
                                        uint32_t count,
                                        struct client_commit *commit,
                                        struct pyr_error *reterr)
 {
-    struct wire_group_offset *made = rows_make(group, rows, count);
+    struct wire_group_offset *wire_rows = rows_make(group, rows, count);
     ASSERT(commit->done);
-    if (!made) {
+    if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
     commit->call =
         (struct client_call){.target = CLIENT_LEADER,
-                             .partition = group->home.partition,
-                             .is_safe = true,
+                             .partition = group->coordinator.partition,
+                             .is_idempotent = true,
                              .deadline_ns = client_deadline_ns(group->client, commit->timeout_ms),
                              .done = commit_done,
                              .ctx = commit};
-    if (!commit_begin(group, commit, false)) {
-        io_free(group->io, made);
+    if (!commit_acquire(group, commit, false)) {
+        io_free(group->io, wire_rows);
         return err_set(reterr, PYR_ERR_BUSY, "the previous commit is still in flight");
     }
-    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
+    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, wire_rows, count);
     enum pyr_err err = client_call_start(group->client, &commit->call, &message, NULL, reterr);
-    io_free(group->io, made);
+    io_free(group->io, wire_rows);
     if (err != PYR_OK) {
         (void)pthread_mutex_lock(&group->lock);
         group->is_committing = false;
@@ -173,22 +175,22 @@ enum pyr_err client_group_commit_start(struct client_group *group,
 }
 
 enum pyr_err client_group_commit(struct client_group *group,
-                                 const struct client_progress *rows,
+                                 const struct client_commit_offset *rows,
                                  uint32_t count,
                                  uint32_t timeout_ms,
                                  struct pyr_error *reterr)
 {
     struct client_commit commit = {0};
-    struct wire_group_offset *made = rows_make(group, rows, count);
-    ASSERT(group->home.partition);
-    if (!made) {
+    struct wire_group_offset *wire_rows = rows_make(group, rows, count);
+    ASSERT(group->coordinator.partition);
+    if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }
-    (void)commit_begin(group, &commit, true); /* Cannot fail when waiting. */
-    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, made, count);
-    enum pyr_err err = group_ask(group, &commit.call, &message, timeout_ms, reterr);
+    (void)commit_acquire(group, &commit, true); /* Cannot fail when waiting. */
+    struct wire_message message = message_of(group, WIRE_OFFSETS_COMMIT, wire_rows, count);
+    enum pyr_err err = group_call_coordinator(group, &commit.call, &message, timeout_ms, reterr);
     commit.call.error.code = err;
     commit_end(&commit);
-    io_free(group->io, made);
+    io_free(group->io, wire_rows);
     return err;
 }

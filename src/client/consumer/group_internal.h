@@ -15,10 +15,10 @@
 enum { MEMBER_ID_BYTES = 64 };
 
 enum group_phase {
-    GROUP_PHASE_OUT,     /* No member ID that the coordinator knows. */
-    GROUP_PHASE_JOINING, /* Waiting for the next generation. */
-    GROUP_PHASE_SYNCING, /* Waiting for the assignment. */
-    GROUP_PHASE_IN,      /* Has its assignment. */
+    GROUP_PHASE_UNJOINED, /* No member ID that the coordinator knows. */
+    GROUP_PHASE_JOINING,  /* Waiting for the next generation. */
+    GROUP_PHASE_SYNCING,  /* Waiting for the assignment. */
+    GROUP_PHASE_STABLE,   /* Has its assignment. */
 };
 
 struct group_topic {
@@ -28,7 +28,7 @@ struct group_topic {
 };
 
 /* A partition from the member's last assignment. */
-struct group_had {
+struct group_owned {
     uint32_t topic; /* Index into client_group.topics. */
     uint32_t number;
 };
@@ -37,7 +37,7 @@ struct client_group {
     struct client *client;
     struct io *io;
     struct client_group_options options; /* Strings point into `texts`. */
-    struct client_group_home home;
+    struct client_coordinator coordinator;
     struct group_topic *topics;
     char *texts;
     struct prng prng;
@@ -46,57 +46,58 @@ struct client_group {
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
     bool is_new;             /* The coordinator has not yet responded to this ID. */
-    bool is_chief;           /* This member computes the assignment. */
-    struct client_call join; /* Its response holds the member IDs that `made` points to. */
-    struct shares made;
-    struct client_share *shares; /* Sorted by topic and partition. */
-    uint32_t share_count;
-    struct group_had *had; /* The last assignment, kept after revocation for the sticky assignor. */
-    uint32_t had_count;
-    int32_t had_generation;
+    bool is_leader;          /* This member computes the assignment. */
+    struct client_call join; /* Its response holds the member IDs that `computed` points to. */
+    struct group_assignments computed;
+    struct client_assignment *assignments; /* Sorted by topic and partition. */
+    uint32_t assignment_count;
+    struct group_owned
+        *owned; /* The last assignment, kept after revocation for the sticky assignor. */
+    uint32_t owned_count;
+    int32_t owned_generation;
 
     pthread_mutex_t lock; /* Guards the fields below. */
-    pthread_cond_t quiet; /* Broadcast when a heartbeat or commit completes. */
+    pthread_cond_t idle;  /* Broadcast when a heartbeat or commit completes. */
     int32_t generation;   /* 0: not joined. */
     bool must_join;       /* The coordinator has started a rebalance. */
     bool is_lost;         /* Its partitions may have been reassigned. */
     bool is_fenced;       /* Another member has taken its instance ID. */
     bool is_closing;
-    bool is_beating; /* A heartbeat is in flight. */
+    bool is_heartbeat_in_flight; /* A heartbeat is in flight. */
     bool is_committing;
-    uint32_t telling_count; /* Commit callbacks that are running. */
-    uint64_t stepped_ns;    /* Last call of client_group_step. */
-    uint64_t heard_ns;      /* When the coordinator last confirmed the session. */
-    struct client_call beat;
-    uint64_t beat_ns; /* Send time of the heartbeat. */
-    int32_t beat_generation;
-    struct client_chore chore;
+    uint32_t callbacks_running; /* Commit callbacks that are running. */
+    uint64_t stepped_ns;        /* Last call of client_group_step. */
+    uint64_t confirmed_ns;      /* When the coordinator last confirmed the session. */
+    struct client_call heartbeat;
+    uint64_t heartbeat_ns; /* Send time of the heartbeat. */
+    int32_t heartbeat_generation;
+    struct client_timer timer;
 };
 
 /** Return the fields that identify this member in a request. Call under the lock. */
-struct wire_group_call group_who(const struct client_group *group);
+struct wire_group_request group_identity(const struct client_group *group);
 
-/** Apply the coordinator's @verdict on a request of @generation that was sent at @asked_ns. */
-void group_judge(struct client_group *group,
-                 enum wire_verdict verdict,
-                 int32_t generation,
-                 uint64_t asked_ns);
+/** Apply the coordinator's @verdict on a request of @generation that was sent at @sent_ns. */
+void group_apply_verdict(struct client_group *group,
+                         enum wire_verdict verdict,
+                         int32_t generation,
+                         uint64_t sent_ns);
 
 /** Send @message to the coordinator and wait up to @timeout_ms (0: the client's timeout). The
  * caller must release @call. */
-MUST_CHECK enum pyr_err group_ask(struct client_group *group,
-                                  struct client_call *call,
-                                  struct wire_message *message,
-                                  uint32_t timeout_ms,
-                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err group_call_coordinator(struct client_group *group,
+                                               struct client_call *call,
+                                               struct wire_message *message,
+                                               uint32_t timeout_ms,
+                                               struct pyr_error *reterr);
 
 /** Revoke the member's assignment, if it has one. */
-void group_give_back(struct client_group *group, bool is_lost);
+void group_revoke(struct client_group *group, bool is_lost);
 
-/** Fetch the committed offsets of the @count @shares. */
-MUST_CHECK enum pyr_err group_offsets(struct client_group *group,
-                                      struct client_share *shares,
-                                      uint32_t count,
-                                      struct pyr_error *reterr);
+/** Fetch the committed offsets of the @count @assignments. */
+MUST_CHECK enum pyr_err group_fetch_offsets(struct client_group *group,
+                                            struct client_assignment *assignments,
+                                            uint32_t count,
+                                            struct pyr_error *reterr);
 
 #endif /* CONSUMER_GROUP_INTERNAL_H */

@@ -22,8 +22,8 @@ struct table {
     struct row *rows; /* Members, sorted by ID. */
     struct assign assign;
     struct assign_topic *topics; /* Sorted by name. */
-    bool *reads;                 /* Subscription matrix: member by topic. */
-    int32_t *since;              /* Per partition: generation of the previous owner's claim. */
+    bool *subscribes;            /* Subscription matrix: member by topic. */
+    int32_t *claim_generations;  /* Per partition: generation of the previous owner's claim. */
 };
 
 static int bytes_order(struct bytes left, struct bytes right)
@@ -44,7 +44,7 @@ static int rows_order(const void *left, const void *right)
 }
 
 /* Return the index of topic @name, or its insertion point. */
-static uint32_t topic_place(const struct table *table, struct bytes name)
+static uint32_t topic_lower_bound(const struct table *table, struct bytes name)
 {
     uint32_t first = 0;
     uint32_t end = table->assign.topic_count;
@@ -63,7 +63,7 @@ static uint32_t topic_place(const struct table *table, struct bytes name)
 /* Return the index of topic @name, or CLIENT_GROUP_TOPICS_MAX if it has no subscriber. */
 static uint32_t topic_find(const struct table *table, struct bytes name)
 {
-    uint32_t place = topic_place(table, name);
+    uint32_t place = topic_lower_bound(table, name);
     bool is_there =
         place < table->assign.topic_count && bytes_equal(table->topics[place].name, name);
     ASSERT(table->assign.topic_count <= CLIENT_GROUP_TOPICS_MAX);
@@ -77,7 +77,7 @@ static void topics_add(struct table *table, const struct wire_group_member *row)
     struct bytes name;
     subscription_begin(&walk, row->metadata);
     while (subscription_topic(&walk, &name)) {
-        uint32_t place = topic_place(table, name);
+        uint32_t place = topic_lower_bound(table, name);
         uint32_t count = table->assign.topic_count;
         bool is_known = place < count && bytes_equal(table->topics[place].name, name);
         if (is_known || count == CLIENT_GROUP_TOPICS_MAX) {
@@ -124,13 +124,14 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
     struct subscription_walk walk;
     struct bytes name;
     struct subscription_part part;
-    bool *reads = table->reads + ((size_t)member * table->assign.topic_count);
-    table->assign.members[member] = (struct assign_member){.id = row->member, .reads = reads};
+    bool *subscribes = table->subscribes + ((size_t)member * table->assign.topic_count);
+    table->assign.members[member] =
+        (struct assign_member){.id = row->member, .subscribes = subscribes};
     subscription_begin(&walk, row->metadata);
     while (subscription_topic(&walk, &name)) {
         uint32_t topic = topic_find(table, name);
         if (topic < table->assign.topic_count) {
-            reads[topic] = true;
+            subscribes[topic] = true;
         }
     }
     /* The generation is encoded after the partitions. */
@@ -147,31 +148,32 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
         }
         uint32_t place = table->topics[topic].first + part.number;
         ASSERT(place < table->assign.partition_count);
-        if (table->assign.owners[place] == ASSIGN_NOBODY || table->since[place] < generation) {
+        if (table->assign.owners[place] == ASSIGN_UNOWNED ||
+            table->claim_generations[place] < generation) {
             table->assign.owners[place] = member;
-            table->since[place] = generation;
+            table->claim_generations[place] = generation;
         }
     }
 }
 
 static enum pyr_err table_fill(struct table *table,
-                               const struct wire_group_join_answer *answer,
+                               const struct wire_group_join_response *response,
                                struct pyr_error *reterr)
 {
     struct assign *assign = &table->assign;
-    assign->member_count = answer->member_count;
+    assign->member_count = response->member_count;
     table->rows =
-        io_alloc(table->io, answer->member_count * sizeof *table->rows, _Alignof(max_align_t));
+        io_alloc(table->io, response->member_count * sizeof *table->rows, _Alignof(max_align_t));
     table->topics = io_alloc(table->io, (CLIENT_GROUP_TOPICS_MAX + 1) * sizeof *table->topics,
                              _Alignof(max_align_t));
     if (!table->rows || !table->topics) {
         return no_memory(reterr);
     }
-    for (uint32_t member = 0; member < answer->member_count; member++) {
-        table->rows[member].member = &answer->members[member];
-        topics_add(table, &answer->members[member]);
+    for (uint32_t member = 0; member < response->member_count; member++) {
+        table->rows[member].member = &response->members[member];
+        topics_add(table, &response->members[member]);
     }
-    qsort(table->rows, answer->member_count, sizeof *table->rows, rows_order);
+    qsort(table->rows, response->member_count, sizeof *table->rows, rows_order);
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
         enum pyr_err err = topic_count(table->client, &table->topics[topic], reterr);
         if (err != PYR_OK) {
@@ -181,15 +183,16 @@ static enum pyr_err table_fill(struct table *table,
         assign->partition_count += table->topics[topic].count;
     }
     size_t cells = (size_t)assign->member_count * assign->topic_count;
-    table->reads = io_alloc(table->io, cells + 1, 1);
-    table->since = io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->since,
-                            _Alignof(max_align_t));
+    table->subscribes = io_alloc(table->io, cells + 1, 1);
+    table->claim_generations =
+        io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->claim_generations,
+                 _Alignof(max_align_t));
     assign->owners = io_alloc(table->io, (assign->partition_count + 1) * sizeof *assign->owners,
                               _Alignof(max_align_t));
     assign->members =
         io_alloc(table->io, assign->member_count * sizeof *assign->members, _Alignof(max_align_t));
     assign->topics = table->topics;
-    if (!table->reads || !table->since || !assign->owners || !assign->members) {
+    if (!table->subscribes || !table->claim_generations || !assign->owners || !assign->members) {
         return no_memory(reterr);
     }
     ASSERT(assign->topic_count <= CLIENT_GROUP_TOPICS_MAX);
@@ -204,8 +207,8 @@ static void table_free(struct table *table)
 {
     io_free(table->io, table->rows);
     io_free(table->io, table->topics);
-    io_free(table->io, table->reads);
-    io_free(table->io, table->since);
+    io_free(table->io, table->subscribes);
+    io_free(table->io, table->claim_generations);
     io_free(table->io, table->assign.owners);
     io_free(table->io, table->assign.members);
 }
@@ -231,13 +234,14 @@ static uint32_t parts_of(const struct table *table,
 }
 
 /* Encode each member's assignment. Return false if out of memory. */
-static bool shares_fill(const struct table *table, struct shares *shares)
+static bool assignments_encode(const struct table *table, struct group_assignments *assignments)
 {
     uint32_t members = table->assign.member_count;
     struct subscription_part *parts = io_alloc(
         table->io, (table->assign.partition_count + 1) * sizeof *parts, _Alignof(max_align_t));
-    shares->rows = io_alloc(table->io, members * sizeof *shares->rows, _Alignof(max_align_t));
-    if (!parts || !shares->rows) {
+    assignments->rows =
+        io_alloc(table->io, members * sizeof *assignments->rows, _Alignof(max_align_t));
+    if (!parts || !assignments->rows) {
         io_free(table->io, parts);
         return false;
     }
@@ -245,61 +249,62 @@ static bool shares_fill(const struct table *table, struct shares *shares)
     for (uint32_t member = 0; member < members; member++) {
         bytes += assignment_put(parts, parts_of(table, member, parts), NULL);
     }
-    shares->texts = io_alloc(table->io, bytes, 1);
-    uint8_t *place = shares->texts;
+    assignments->texts = io_alloc(table->io, bytes, 1);
+    uint8_t *place = assignments->texts;
     for (uint32_t member = 0; member < members && place; member++) {
         size_t count = assignment_put(parts, parts_of(table, member, parts), place);
-        shares->rows[member] = (struct wire_group_share){.member = table->assign.members[member].id,
-                                                         .assignment = {place, count}};
+        assignments->rows[member] =
+            (struct wire_group_assignment){.member = table->assign.members[member].id,
+                                           .assignment = {place, count}};
         place += count;
     }
-    ASSERT(!place || place == shares->texts + bytes);
-    shares->count = members;
+    ASSERT(!place || place == assignments->texts + bytes);
+    assignments->count = members;
     io_free(table->io, parts);
     return place != NULL;
 }
 
-enum pyr_err share_out(struct client *client,
-                       const struct wire_group_join_answer *answer,
-                       struct shares *ret_shares,
-                       struct pyr_error *reterr)
+enum pyr_err group_assignments_compute(struct client *client,
+                                       const struct wire_group_join_response *response,
+                                       struct group_assignments *ret_assignments,
+                                       struct pyr_error *reterr)
 {
     static const struct {
         const char *name;
-        void (*share)(struct assign *assign);
-    } ways[] = {{"sticky", assign_sticky},
-                {"range", assign_range},
-                {"roundrobin", assign_round_robin}};
+        void (*run)(struct assign *assign);
+    } assignors[] = {{"sticky", assign_sticky},
+                     {"range", assign_range},
+                     {"roundrobin", assign_round_robin}};
 
-    size_t way = 0;
-    while (way < sizeof ways / sizeof *ways &&
-           !bytes_equal(answer->protocol, bytes_of_text(ways[way].name))) {
-        way++;
+    size_t chosen = 0;
+    while (chosen < sizeof assignors / sizeof *assignors &&
+           !bytes_equal(response->protocol, bytes_of_text(assignors[chosen].name))) {
+        chosen++;
     }
-    if (way == sizeof ways / sizeof *ways) {
+    if (chosen == sizeof assignors / sizeof *assignors) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "unsupported partition assignor '%.*s'",
-                       (int)answer->protocol.count, (const char *)answer->protocol.data);
+                       (int)response->protocol.count, (const char *)response->protocol.data);
     }
     struct table table = {.client = client, .io = client_io(client)};
-    struct shares shares = {0};
-    enum pyr_err err = table_fill(&table, answer, reterr);
+    struct group_assignments assignments = {0};
+    enum pyr_err err = table_fill(&table, response, reterr);
     if (err == PYR_OK) {
-        ways[way].share(&table.assign);
-        err = shares_fill(&table, &shares) ? PYR_OK : no_memory(reterr);
+        assignors[chosen].run(&table.assign);
+        err = assignments_encode(&table, &assignments) ? PYR_OK : no_memory(reterr);
     }
     table_free(&table);
     if (err != PYR_OK) {
-        shares_free(client, &shares);
+        group_assignments_free(client, &assignments);
         return err;
     }
-    *ret_shares = shares;
+    *ret_assignments = assignments;
     return PYR_OK;
 }
 
-void shares_free(struct client *client, struct shares *shares)
+void group_assignments_free(struct client *client, struct group_assignments *group_assignments)
 {
     struct io *io = client_io(client);
-    io_free(io, shares->rows);
-    io_free(io, shares->texts);
-    *shares = (struct shares){0};
+    io_free(io, group_assignments->rows);
+    io_free(io, group_assignments->texts);
+    *group_assignments = (struct group_assignments){0};
 }

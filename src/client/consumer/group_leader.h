@@ -12,21 +12,21 @@
 #include "client/client.h"
 
 /* The assignments for a GROUP_SYNC request. */
-struct shares {
-    struct wire_group_share *rows; /* One per member. The IDs point into the join response. */
+struct group_assignments {
+    struct wire_group_assignment *rows; /* One per member. The IDs point into the join response. */
     uint32_t count;
     uint8_t *texts;
 };
 
-/** Assign partitions to the members of @answer, with the assignor that it names. The caller must
- * free the result with shares_free. PYR_ERR_UNSUPPORTED: unknown assignor. Other errors are those
+/** Assign partitions to the members of @response, with the assignor that it names. The caller must
+ * free the result with group_assignments_free. PYR_ERR_UNSUPPORTED: unknown assignor. Other errors are those
  * of client_topic_open. */
-MUST_CHECK enum pyr_err share_out(struct client *client,
-                                  const struct wire_group_join_answer *answer,
-                                  struct shares *ret_shares,
-                                  struct pyr_error *reterr);
+MUST_CHECK enum pyr_err group_assignments_compute(struct client *client,
+                                                  const struct wire_group_join_response *response,
+                                                  struct group_assignments *ret_assignments,
+                                                  struct pyr_error *reterr);
 
-/** Free the contents of @shares, which may be zeroed. */
-void shares_free(struct client *client, struct shares *shares);
+/** Free the contents of @group_assignments, which may be zeroed. */
+void group_assignments_free(struct client *client, struct group_assignments *group_assignments);
 
 #endif /* CONSUMER_GROUP_LEADER_H */

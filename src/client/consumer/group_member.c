@@ -31,33 +31,35 @@ static void group_unlock(struct client_group *group)
 /* -- The coordinator -- */
 
 /* Create GROUPS_TOPIC. It is not an error if it already exists. */
-static enum pyr_err home_make(struct client *client, uint32_t timeout_ms, struct pyr_error *reterr)
+static enum pyr_err groups_topic_create(struct client *client,
+                                        uint32_t timeout_ms,
+                                        struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .is_safe = true,
+                               .is_idempotent = true,
                                .deadline_ns = client_deadline_ns(client, timeout_ms)};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
                                    .as.topic_create = {.name = bytes_of_text(GROUPS_TOPIC),
-                                                       .timeout_ms = CLIENT_ANSWER_MS_MAX}};
+                                                       .timeout_ms = CLIENT_RESPONSE_MS_MAX}};
     uint64_t request[2] = {io_random_seed(client_io(client)), io_random_seed(client_io(client))};
     ASSERT(sizeof request == sizeof message.as.topic_create.request);
     memcpy(message.as.topic_create.request.value, request, sizeof request);
-    enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 
-enum pyr_err client_group_find(struct client *client,
-                               const char *name,
-                               bool is_made,
-                               uint32_t timeout_ms,
-                               struct client_group_home *ret_home,
-                               struct pyr_error *reterr)
+enum pyr_err client_find_coordinator(struct client *client,
+                                     const char *name,
+                                     bool should_create,
+                                     uint32_t timeout_ms,
+                                     struct client_coordinator *ret_coordinator,
+                                     struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
     enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
-    if (err == PYR_ERR_NOT_FOUND && is_made) {
-        err = home_make(client, timeout_ms, reterr);
+    if (err == PYR_ERR_NOT_FOUND && should_create) {
+        err = groups_topic_create(client, timeout_ms, reterr);
         if (err == PYR_OK) {
             err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
         }
@@ -67,43 +69,43 @@ enum pyr_err client_group_find(struct client *client,
     }
     int32_t number =
         partitioner_partition(bytes_of_text(name), (int32_t)client_topic_partitions(client, topic));
-    ret_home->topic = topic;
-    ret_home->partition = client_topic_partition(client, topic, (uint32_t)number);
-    ret_home->log = client_partition_log(client, ret_home->partition);
+    ret_coordinator->topic = topic;
+    ret_coordinator->partition = client_topic_partition(client, topic, (uint32_t)number);
+    ret_coordinator->log = client_partition_log(client, ret_coordinator->partition);
     return PYR_OK;
 }
 
-enum pyr_err group_ask(struct client_group *group,
-                       struct client_call *call,
-                       struct wire_message *message,
-                       uint32_t timeout_ms,
-                       struct pyr_error *reterr)
+enum pyr_err group_call_coordinator(struct client_group *group,
+                                    struct client_call *call,
+                                    struct wire_message *message,
+                                    uint32_t timeout_ms,
+                                    struct pyr_error *reterr)
 {
-    ASSERT(group->home.partition);
+    ASSERT(group->coordinator.partition);
     *call = (struct client_call){.target = CLIENT_LEADER,
-                                 .partition = group->home.partition,
-                                 .is_safe = true,
+                                 .partition = group->coordinator.partition,
+                                 .is_idempotent = true,
                                  .deadline_ns = client_deadline_ns(group->client, timeout_ms)};
-    return client_ask(group->client, call, message, NULL, reterr);
+    return client_call_sync(group->client, call, message, NULL, reterr);
 }
 
 /* -- Coordinator responses -- */
 
-struct wire_group_call group_who(const struct client_group *group)
+struct wire_group_request group_identity(const struct client_group *group)
 {
     ASSERT(group->options.name);
     const char *instance = group->options.instance ? group->options.instance : "";
-    return (struct wire_group_call){.log = group->home.log,
-                                    .group = bytes_of_text(group->options.name),
-                                    .member = bytes_of_text(group->id),
-                                    .instance = bytes_of_text(instance),
-                                    .generation = group->generation};
+    return (struct wire_group_request){.log = group->coordinator.log,
+                                       .group = bytes_of_text(group->options.name),
+                                       .member = bytes_of_text(group->id),
+                                       .instance = bytes_of_text(instance),
+                                       .generation = group->generation};
 }
 
-void group_judge(struct client_group *group,
-                 enum wire_verdict verdict,
-                 int32_t generation,
-                 uint64_t asked_ns)
+void group_apply_verdict(struct client_group *group,
+                         enum wire_verdict verdict,
+                         int32_t generation,
+                         uint64_t sent_ns)
 {
     group_lock(group);
     if (generation != group->generation) { /* Stale: the member has rejoined since. */
@@ -113,10 +115,10 @@ void group_judge(struct client_group *group,
     switch (verdict) {
     case WIRE_VERDICT_DONE:
     case WIRE_VERDICT_WAIT:
-        group->heard_ns = asked_ns > group->heard_ns ? asked_ns : group->heard_ns;
+        group->confirmed_ns = sent_ns > group->confirmed_ns ? sent_ns : group->confirmed_ns;
         break;
     case WIRE_VERDICT_REJOIN:
-        group->heard_ns = asked_ns > group->heard_ns ? asked_ns : group->heard_ns;
+        group->confirmed_ns = sent_ns > group->confirmed_ns ? sent_ns : group->confirmed_ns;
         group->must_join = true;
         break;
     case WIRE_VERDICT_FENCED:
@@ -138,60 +140,62 @@ void group_judge(struct client_group *group,
 
 /* -- Heartbeats -- */
 
-static void beat_done(struct client_call *call)
+static void heartbeat_done(struct client_call *call)
 {
     struct client_group *group = call->ctx;
-    if (call->answer.kind == WIRE_GROUP_HEARTBEAT_ANSWER &&
+    if (call->response.kind == WIRE_GROUP_HEARTBEAT_RESPONSE &&
         (call->error.code == PYR_OK || call->error.code == PYR_ERR_CONDITION)) {
-        group_judge(group, (enum wire_verdict)call->answer.as.group_answer.verdict,
-                    group->beat_generation, group->beat_ns);
+        group_apply_verdict(group, (enum wire_verdict)call->response.as.group_response.verdict,
+                            group->heartbeat_generation, group->heartbeat_ns);
     }
     client_call_release(group->client, call);
     group_lock(group);
-    ASSERT(group->is_beating);
-    group->is_beating = false;
-    (void)pthread_cond_broadcast(&group->quiet);
+    ASSERT(group->is_heartbeat_in_flight);
+    group->is_heartbeat_in_flight = false;
+    (void)pthread_cond_broadcast(&group->idle);
     group_unlock(group);
 }
 
-static uint64_t beat_every_ns(const struct client_group *group)
+static uint64_t heartbeat_interval_ns(const struct client_group *group)
 {
     uint32_t third_ms = group->options.session_ms / 3;
     return (third_ms < CLIENT_HEARTBEAT_MS_MAX ? third_ms : CLIENT_HEARTBEAT_MS_MAX) * NS_PER_MS;
 }
 
-static void beat_run(struct client_chore *chore)
+static void heartbeat_run(struct client_timer *timer)
 {
-    struct client_group *group = chore->ctx;
+    struct client_group *group = timer->ctx;
     uint64_t now_ns = io_now_mono_ns(group->io);
     group_lock(group);
     bool is_stuck = now_ns > group->stepped_ns + group->options.rebalance_ms * NS_PER_MS;
-    bool is_due = !group->is_closing && !group->is_beating && group->generation > 0 &&
+    bool is_due = !group->is_closing && !group->is_heartbeat_in_flight && group->generation > 0 &&
                   !group->is_lost && !is_stuck;
-    struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT, .as.group_call = group_who(group)};
+    struct wire_message message = {.kind = WIRE_GROUP_HEARTBEAT,
+                                   .as.group_request = group_identity(group)};
     if (is_due) {
-        ASSERT(!group->beat.answer_frame);
-        group->is_beating = true;
-        group->beat_ns = now_ns;
-        group->beat_generation = group->generation;
-        group->beat =
+        ASSERT(!group->heartbeat.response_frame);
+        group->is_heartbeat_in_flight = true;
+        group->heartbeat_ns = now_ns;
+        group->heartbeat_generation = group->generation;
+        group->heartbeat =
             (struct client_call){.target = CLIENT_LEADER,
-                                 .partition = group->home.partition,
-                                 .is_safe = true,
+                                 .partition = group->coordinator.partition,
+                                 .is_idempotent = true,
                                  .deadline_ns = now_ns + group->options.session_ms * NS_PER_MS,
-                                 .done = beat_done,
+                                 .done = heartbeat_done,
                                  .ctx = group};
     }
     bool is_closing = group->is_closing;
     group_unlock(group);
-    if (is_due && client_call_start(group->client, &group->beat, &message, NULL, NULL) != PYR_OK) {
+    if (is_due &&
+        client_call_start(group->client, &group->heartbeat, &message, NULL, NULL) != PYR_OK) {
         group_lock(group);
-        group->is_beating = false; /* Allow the next heartbeat. */
-        (void)pthread_cond_broadcast(&group->quiet);
+        group->is_heartbeat_in_flight = false; /* Allow the next heartbeat. */
+        (void)pthread_cond_broadcast(&group->idle);
         group_unlock(group);
     }
     if (!is_closing) {
-        client_chore_start(group->client, chore, now_ns + beat_every_ns(group));
+        client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
     }
 }
 
@@ -212,7 +216,7 @@ static const char *text_copy(char **place, const char *text)
 }
 
 /* Copy @options and their strings into @group, and apply defaults. */
-static enum pyr_err options_keep(struct client_group *group,
+static enum pyr_err options_copy(struct client_group *group,
                                  const struct client_group_options *options,
                                  struct pyr_error *reterr)
 {
@@ -277,18 +281,18 @@ static enum pyr_err options_check(const struct client_group_options *options,
 static void group_free(struct client_group *group)
 {
     struct client *client = group->client;
-    ASSERT(!group->is_beating);
+    ASSERT(!group->is_heartbeat_in_flight);
     for (uint32_t index = 0; group->topics && index < group->options.topic_count; index++) {
         client_topic_close(client, group->topics[index].topic);
     }
-    client_topic_close(client, group->home.topic);
-    shares_free(client, &group->made);
+    client_topic_close(client, group->coordinator.topic);
+    group_assignments_free(client, &group->computed);
     client_call_release(client, &group->join);
-    io_free(group->io, group->had);
-    io_free(group->io, group->shares);
+    io_free(group->io, group->owned);
+    io_free(group->io, group->assignments);
     io_free(group->io, group->topics);
     io_free(group->io, group->texts);
-    (void)pthread_cond_destroy(&group->quiet);
+    (void)pthread_cond_destroy(&group->idle);
     (void)pthread_mutex_destroy(&group->lock);
     io_free(group->io, group);
 }
@@ -300,7 +304,7 @@ enum pyr_err client_group_open(struct client *client,
 {
     struct io *io = client_io(client);
     enum pyr_err err = options_check(options, reterr);
-    ASSERT(options->given && options->taken);
+    ASSERT(options->on_assigned && options->on_revoked);
     if (err != PYR_OK) {
         return err;
     }
@@ -312,14 +316,15 @@ enum pyr_err client_group_open(struct client *client,
     group->io = io;
     group->prng = prng_of(io_random_seed(io), 0);
     group->stepped_ns = io_now_mono_ns(io);
-    group->chore = (struct client_chore){.run = beat_run, .ctx = group};
+    group->timer = (struct client_timer){.run = heartbeat_run, .ctx = group};
     int error = pthread_mutex_init(&group->lock, NULL);
     ASSERT(error == 0);
-    error = pthread_cond_init(&group->quiet, NULL);
+    error = pthread_cond_init(&group->idle, NULL);
     ASSERT(error == 0);
-    err = options_keep(group, options, reterr);
+    err = options_copy(group, options, reterr);
     if (err == PYR_OK) {
-        err = client_group_find(client, group->options.name, true, 0, &group->home, reterr);
+        err = client_find_coordinator(client, group->options.name, true, 0, &group->coordinator,
+                                      reterr);
     }
     for (uint32_t index = 0; index < options->topic_count && err == PYR_OK; index++) {
         err = client_topic_open(client, group->topics[index].name, 0, &group->topics[index].topic,
@@ -329,7 +334,7 @@ enum pyr_err client_group_open(struct client *client,
         group_free(group);
         return err;
     }
-    client_chore_start(client, &group->chore, group->stepped_ns + beat_every_ns(group));
+    client_timer_start(client, &group->timer, group->stepped_ns + heartbeat_interval_ns(group));
     *ret_group = group;
     return PYR_OK;
 }
@@ -338,10 +343,11 @@ enum pyr_err client_group_open(struct client *client,
 static void group_leave(struct client_group *group)
 {
     struct client_call call;
-    struct wire_message message = {.kind = WIRE_GROUP_LEAVE, .as.group_call = group_who(group)};
+    struct wire_message message = {.kind = WIRE_GROUP_LEAVE,
+                                   .as.group_request = group_identity(group)};
     ASSERT(!group->options.instance);
-    if (group_ask(group, &call, &message, CLIENT_STEP_MS_MORE, NULL) == PYR_OK) {
-        group->phase = GROUP_PHASE_OUT;
+    if (group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, NULL) == PYR_OK) {
+        group->phase = GROUP_PHASE_UNJOINED;
     }
     client_call_release(group->client, &call);
 }
@@ -355,20 +361,20 @@ void client_group_close(struct client_group *group)
     group->is_closing = true;
     bool is_lost = group->is_lost || group->is_fenced;
     group_unlock(group);
-    client_chore_stop(group->client, &group->chore);
+    client_timer_stop(group->client, &group->timer);
     group_lock(group);
-    while (group->is_beating) {
-        client_call_hurry(group->client, &group->beat);
-        (void)pthread_cond_wait(&group->quiet, &group->lock);
+    while (group->is_heartbeat_in_flight) {
+        client_call_cancel(group->client, &group->heartbeat);
+        (void)pthread_cond_wait(&group->idle, &group->lock);
     }
     group_unlock(group);
-    group_give_back(group, is_lost);
+    group_revoke(group, is_lost);
     group_lock(group);
-    while (group->is_committing || group->telling_count > 0) {
-        (void)pthread_cond_wait(&group->quiet, &group->lock);
+    while (group->is_committing || group->callbacks_running > 0) {
+        (void)pthread_cond_wait(&group->idle, &group->lock);
     }
     group_unlock(group);
-    if (group->phase != GROUP_PHASE_OUT && !is_lost && !group->options.instance) {
+    if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !group->options.instance) {
         group_leave(group);
     }
     group_free(group);

@@ -40,7 +40,7 @@ enum client_assignor {
 };
 
 /* A partition assigned to this member. */
-struct client_share {
+struct client_assignment {
     const char *topic;
     uint32_t number;
     struct client_partition *partition; /* Valid until the revoke callback returns. */
@@ -60,10 +60,13 @@ struct client_group_options {
     uint32_t rebalance_ms;         /* Maximum time between steps. */
 
     /** Called with a new assignment, which stays valid until it is revoked. */
-    void (*given)(void *ctx, const struct client_share *shares, uint32_t count);
+    void (*on_assigned)(void *ctx, const struct client_assignment *assignments, uint32_t count);
     /** Called on revocation: stop reading and commit. If @is_lost, other members may already own
      * the partitions and a commit would fail. */
-    void (*taken)(void *ctx, const struct client_share *shares, uint32_t count, bool is_lost);
+    void (*on_revoked)(void *ctx,
+                       const struct client_assignment *assignments,
+                       uint32_t count,
+                       bool is_lost);
     void *ctx;
 };
 
@@ -92,14 +95,14 @@ MUST_CHECK enum pyr_err client_group_step(struct client_group *group,
                                           struct pyr_error *reterr);
 
 /** Return the *@ret_count assigned partitions, valid until the next step. */
-const struct client_share *client_group_shares(const struct client_group *group,
-                                               uint32_t *ret_count);
+const struct client_assignment *client_group_assignments(const struct client_group *group,
+                                                         uint32_t *ret_count);
 
 /* -- Commits -- */
 
 /* An offset to commit. */
-struct client_progress {
-    const struct client_share *share;
+struct client_commit_offset {
+    const struct client_assignment *assignment;
     int64_t offset;        /* Offset of the last processed record plus one. */
     struct bytes metadata; /* Stored with the offset. */
 };
@@ -111,7 +114,7 @@ struct client_commit {
     uint32_t timeout_ms;        /* 0: the client's timeout. */
     struct pyr_error error;     /* The result; see client_group_commit. */
     struct client_group *group; /* This and the following fields are private. */
-    uint64_t asked_ns;
+    uint64_t sent_ns;
     int32_t generation;
     struct client_call call;
 };
@@ -124,7 +127,7 @@ struct client_commit {
  * step handles it. PYR_ERR_TIMEOUT: the outcome is unknown.
  */
 MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
-                                            const struct client_progress *rows,
+                                            const struct client_commit_offset *rows,
                                             uint32_t count,
                                             uint32_t timeout_ms,
                                             struct pyr_error *reterr);
@@ -132,7 +135,7 @@ MUST_CHECK enum pyr_err client_group_commit(struct client_group *group,
 /** Start an asynchronous commit of the @count @rows. PYR_ERR_BUSY: another commit is in flight; the
  * next one can cover these offsets. */
 MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
-                                                  const struct client_progress *rows,
+                                                  const struct client_commit_offset *rows,
                                                   uint32_t count,
                                                   struct client_commit *commit,
                                                   struct pyr_error *reterr);
@@ -143,20 +146,20 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 #define GROUPS_TOPIC "__offsets"
 
 /* A group's coordinator: the leader of `partition`. Reach it with CLIENT_LEADER. */
-struct client_group_home {
+struct client_coordinator {
     struct client_topic *topic; /* The caller must close it. */
     struct client_partition *partition;
     struct log_id log; /* Log ID to put in group requests. */
 };
 
 /** Find the coordinator of group @name, waiting up to @timeout_ms. The caller must close
- * ret_home->topic. If GROUPS_TOPIC does not exist, create it if @is_made, or else return
+ * ret_coordinator->topic. If GROUPS_TOPIC does not exist, create it if @should_create, or else return
  * PYR_ERR_NOT_FOUND. */
-MUST_CHECK enum pyr_err client_group_find(struct client *client,
-                                          const char *name,
-                                          bool is_made,
-                                          uint32_t timeout_ms,
-                                          struct client_group_home *ret_home,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_find_coordinator(struct client *client,
+                                                const char *name,
+                                                bool should_create,
+                                                uint32_t timeout_ms,
+                                                struct client_coordinator *ret_coordinator,
+                                                struct pyr_error *reterr);
 
 #endif /* CONSUMER_GROUP_MEMBER_H */

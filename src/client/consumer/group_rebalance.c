@@ -26,24 +26,25 @@ enum { PROTOCOLS = sizeof protocol_names / sizeof *protocol_names };
 
 /* -- The current assignment -- */
 
-void group_give_back(struct client_group *group, bool is_lost)
+void group_revoke(struct client_group *group, bool is_lost)
 {
-    struct client_share *shares = group->shares;
-    if (!shares) {
+    struct client_assignment *assignments = group->assignments;
+    if (!assignments) {
         return;
     }
-    ASSERT(group->options.taken);
-    group->options.taken(group->options.ctx, shares, group->share_count, is_lost); /* CLG-1 */
-    io_free(group->io, shares);
-    group->shares = NULL;
-    group->share_count = 0;
+    ASSERT(group->options.on_revoked);
+    group->options.on_revoked(group->options.ctx, assignments, group->assignment_count,
+                              is_lost); /* CLG-1 */
+    io_free(group->io, assignments);
+    group->assignments = NULL;
+    group->assignment_count = 0;
 }
 
-const struct client_share *client_group_shares(const struct client_group *group,
-                                               uint32_t *ret_count)
+const struct client_assignment *client_group_assignments(const struct client_group *group,
+                                                         uint32_t *ret_count)
 {
-    *ret_count = group->share_count;
-    return group->shares;
+    *ret_count = group->assignment_count;
+    return group->assignments;
 }
 
 /* Return whether a topic's partition count has changed since the last rebalance. */
@@ -67,26 +68,26 @@ static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
     uint32_t topics = group->options.topic_count;
     struct bytes *names = io_alloc(group->io, topics * sizeof *names, _Alignof(struct bytes));
     struct subscription_part *parts =
-        io_alloc(group->io, (group->had_count + 1) * sizeof *parts, _Alignof(max_align_t));
+        io_alloc(group->io, (group->owned_count + 1) * sizeof *parts, _Alignof(max_align_t));
     uint8_t *data = NULL;
     if (names && parts) {
         for (uint32_t index = 0; index < topics; index++) {
             names[index] = bytes_of_text(group->topics[index].name);
         }
-        for (uint32_t index = 0; index < group->had_count; index++) {
+        for (uint32_t index = 0; index < group->owned_count; index++) {
             parts[index] = (struct subscription_part){
-                .topic = bytes_of_text(group->topics[group->had[index].topic].name),
-                .number = group->had[index].number};
+                .topic = bytes_of_text(group->topics[group->owned[index].topic].name),
+                .number = group->owned[index].number};
         }
-        const struct subscription said = {.topics = names,
-                                          .topic_count = topics,
-                                          .parts = parts,
-                                          .part_count = group->had_count,
-                                          .generation = group->had_generation};
-        *ret_bytes = subscription_put(&said, NULL);
+        const struct subscription subscription = {.topics = names,
+                                                  .topic_count = topics,
+                                                  .parts = parts,
+                                                  .part_count = group->owned_count,
+                                                  .generation = group->owned_generation};
+        *ret_bytes = subscription_put(&subscription, NULL);
         data = io_alloc(group->io, *ret_bytes, 1);
         if (data) {
-            size_t bytes = subscription_put(&said, data);
+            size_t bytes = subscription_put(&subscription, data);
             ASSERT(bytes == *ret_bytes);
         }
     }
@@ -95,9 +96,9 @@ static uint8_t *subscription_make(struct client_group *group, size_t *ret_bytes)
     return data;
 }
 
-static void id_draw(struct client_group *group)
+static void member_id_generate(struct client_group *group)
 {
-    ASSERT(group->phase == GROUP_PHASE_OUT);
+    ASSERT(group->phase == GROUP_PHASE_UNJOINED);
     (void)snprintf(group->id, sizeof group->id, "pyralog-%016" PRIx64 "%016" PRIx64,
                    prng_next(&group->prng), prng_next(&group->prng));
     group->is_new = true;
@@ -106,26 +107,27 @@ static void id_draw(struct client_group *group)
 
 /* Enter the generation in the join response, and compute the assignment if this member is the
  * leader. */
-static enum pyr_err joined_take(struct client_group *group, struct pyr_error *reterr)
+static enum pyr_err on_joined(struct client_group *group, struct pyr_error *reterr)
 {
-    const struct wire_group_join_answer *answer = &group->join.answer.as.group_join_answer;
+    const struct wire_group_join_response *response = &group->join.response.as.group_join_response;
     (void)pthread_mutex_lock(&group->lock);
-    group->generation = answer->generation;
+    group->generation = response->generation;
     group->must_join = false;
     group->is_lost = false;
-    group->heard_ns = io_now_mono_ns(group->io);
+    group->confirmed_ns = io_now_mono_ns(group->io);
     (void)pthread_mutex_unlock(&group->lock);
     group->phase = GROUP_PHASE_SYNCING;
-    shares_free(group->client, &group->made);
+    group_assignments_free(group->client, &group->computed);
     for (uint32_t index = 0; index < group->options.topic_count; index++) {
         struct group_topic *topic = &group->topics[index];
         topic->partitions = client_topic_partitions(group->client, topic->topic);
     }
-    bool is_chief = bytes_equal(answer->chief, bytes_of_text(group->id));
-    group->is_chief = is_chief;
-    enum pyr_err err = is_chief && !answer->is_shared && answer->member_count > 0
-                           ? share_out(group->client, answer, &group->made, reterr)
-                           : PYR_OK;
+    bool is_leader = bytes_equal(response->group_leader, bytes_of_text(group->id));
+    group->is_leader = is_leader;
+    enum pyr_err err =
+        is_leader && !response->has_assignment && response->member_count > 0
+            ? group_assignments_compute(group->client, response, &group->computed, reterr)
+            : PYR_OK;
     if (err != PYR_OK) {
         /* Syncing now would give every member an empty assignment. */
         group->phase = GROUP_PHASE_JOINING;
@@ -134,7 +136,9 @@ static enum pyr_err joined_take(struct client_group *group, struct pyr_error *re
 }
 
 /* Send a join request, which the coordinator may hold for @wait_ms. */
-static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struct pyr_error *reterr)
+static enum pyr_err join_send(struct client_group *group,
+                              uint32_t wait_ms,
+                              struct pyr_error *reterr)
 {
     size_t bytes = 0;
     uint8_t *data = subscription_make(group, &bytes);
@@ -148,14 +152,14 @@ static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struc
             (struct wire_group_protocol){.name = bytes_of_text(protocol_names[which]),
                                          .metadata = {data, bytes}};
     }
-    const struct wire_group_call who = group_who(group);
+    const struct wire_group_request identity = group_identity(group);
     struct wire_message message = {
         .kind = WIRE_GROUP_JOIN,
-        .as.group_join = {.log = who.log,
-                          .group = who.group,
-                          .member = who.member,
+        .as.group_join = {.log = identity.log,
+                          .group = identity.group,
+                          .member = identity.member,
                           .is_new = group->is_new,
-                          .instance = who.instance,
+                          .instance = identity.instance,
                           .client = bytes_of_text(client_name(group->client)),
                           .session_ms = group->options.session_ms,
                           .rebalance_ms = group->options.rebalance_ms,
@@ -165,16 +169,16 @@ static enum pyr_err join_ask(struct client_group *group, uint32_t wait_ms, struc
                           .protocol_count = PROTOCOLS}};
     ASSERT(group->phase == GROUP_PHASE_JOINING);
     client_call_release(group->client, &group->join);
-    enum pyr_err err =
-        group_ask(group, &group->join, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
+    enum pyr_err err = group_call_coordinator(group, &group->join, &message,
+                                              wait_ms + CLIENT_STEP_MS_MORE, reterr);
     io_free(group->io, data);
     return err;
 }
 
 /* Fall back to an earlier phase, or fail, as @verdict requires. */
-static enum pyr_err step_back(struct client_group *group,
-                              enum wire_verdict verdict,
-                              struct pyr_error *reterr)
+static enum pyr_err on_rejected(struct client_group *group,
+                                enum wire_verdict verdict,
+                                struct pyr_error *reterr)
 {
     switch (verdict) {
     case WIRE_VERDICT_DONE:
@@ -185,7 +189,7 @@ static enum pyr_err step_back(struct client_group *group,
         group->phase = GROUP_PHASE_JOINING;
         return PYR_OK;
     case WIRE_VERDICT_NO_MEMBER:
-        group->phase = GROUP_PHASE_OUT;
+        group->phase = GROUP_PHASE_UNJOINED;
         return PYR_OK;
     case WIRE_VERDICT_FENCED:
         (void)pthread_mutex_lock(&group->lock);
@@ -209,18 +213,19 @@ static enum pyr_err join_step(struct client_group *group,
                               uint32_t wait_ms,
                               struct pyr_error *reterr)
 {
-    if (group->phase == GROUP_PHASE_OUT) {
-        id_draw(group);
+    if (group->phase == GROUP_PHASE_UNJOINED) {
+        member_id_generate(group);
     }
-    enum pyr_err err = join_ask(group, wait_ms, reterr);
+    enum pyr_err err = join_send(group, wait_ms, reterr);
     if (err != PYR_OK && err != PYR_ERR_CONDITION) {
         return err;
     }
-    ASSERT(group->join.answer.kind == WIRE_GROUP_JOIN_ANSWER);
+    ASSERT(group->join.response.kind == WIRE_GROUP_JOIN_RESPONSE);
     group->is_new = false;
-    enum wire_verdict verdict = (enum wire_verdict)group->join.answer.as.group_join_answer.verdict;
-    return verdict == WIRE_VERDICT_DONE ? joined_take(group, reterr)
-                                        : step_back(group, verdict, reterr);
+    enum wire_verdict verdict =
+        (enum wire_verdict)group->join.response.as.group_join_response.verdict;
+    return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
+                                        : on_rejected(group, verdict, reterr);
 }
 
 /* -- Syncing -- */
@@ -237,11 +242,11 @@ static uint32_t topic_named(const struct client_group *group, struct bytes name)
     return index;
 }
 
-/* Decode @assignment into @shares and @had, unless they are NULL. Return the partition count. */
+/* Decode @assignment into @assignments and @owned, unless they are NULL. Return the partition count. */
 static uint32_t assignment_read(struct client_group *group,
                                 struct bytes assignment,
-                                struct client_share *shares,
-                                struct group_had *had)
+                                struct client_assignment *assignments,
+                                struct group_owned *owned)
 {
     struct subscription_walk walk;
     struct subscription_part part;
@@ -254,13 +259,13 @@ static uint32_t assignment_read(struct client_group *group,
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
             continue; /* Our metadata is older than the leader's; a later rebalance fixes it. */
         }
-        if (shares && had) {
-            shares[count] = (struct client_share){
+        if (assignments && owned) {
+            assignments[count] = (struct client_assignment){
                 .topic = group->topics[index].name,
                 .number = part.number,
                 .partition = client_topic_partition(group->client, topic, part.number),
                 .offset = -1};
-            had[count] = (struct group_had){index, part.number};
+            owned[count] = (struct group_owned){index, part.number};
         }
         count++;
     }
@@ -269,37 +274,37 @@ static uint32_t assignment_read(struct client_group *group,
 }
 
 /* Adopt @assignment, fetch its committed offsets, and run the assign callback. */
-static enum pyr_err assignment_take(struct client_group *group,
-                                    struct bytes assignment,
-                                    struct pyr_error *reterr)
+static enum pyr_err assignment_adopt(struct client_group *group,
+                                     struct bytes assignment,
+                                     struct pyr_error *reterr)
 {
     uint32_t count = assignment_read(group, assignment, NULL, NULL);
-    struct client_share *shares =
-        io_alloc(group->io, (count + 1) * sizeof *shares, _Alignof(struct client_share));
-    struct group_had *had =
-        io_alloc(group->io, (count + 1) * sizeof *had, _Alignof(struct group_had));
-    enum pyr_err err = shares && had ? PYR_OK
-                                     : err_set(reterr, PYR_ERR_NO_MEMORY,
-                                               "out of memory for the assigned partitions");
+    struct client_assignment *assignments =
+        io_alloc(group->io, (count + 1) * sizeof *assignments, _Alignof(struct client_assignment));
+    struct group_owned *owned =
+        io_alloc(group->io, (count + 1) * sizeof *owned, _Alignof(struct group_owned));
+    enum pyr_err err = assignments && owned ? PYR_OK
+                                            : err_set(reterr, PYR_ERR_NO_MEMORY,
+                                                      "out of memory for the assigned partitions");
     if (err == PYR_OK) {
-        uint32_t again = assignment_read(group, assignment, shares, had);
+        uint32_t again = assignment_read(group, assignment, assignments, owned);
         count = again < count ? again : count;
-        err = group_offsets(group, shares, count, reterr);
+        err = group_fetch_offsets(group, assignments, count, reterr);
     }
     if (err != PYR_OK) {
-        io_free(group->io, shares);
-        io_free(group->io, had);
+        io_free(group->io, assignments);
+        io_free(group->io, owned);
         return err;
     }
-    ASSERT(!group->shares);
-    io_free(group->io, group->had);
-    group->had = had;
-    group->had_count = count;
-    group->had_generation = group->generation;
-    group->shares = shares;
-    group->share_count = count;
-    group->phase = GROUP_PHASE_IN;
-    group->options.given(group->options.ctx, shares, count); /* CLG-1 */
+    ASSERT(!group->assignments);
+    io_free(group->io, group->owned);
+    group->owned = owned;
+    group->owned_count = count;
+    group->owned_generation = group->generation;
+    group->assignments = assignments;
+    group->assignment_count = count;
+    group->phase = GROUP_PHASE_STABLE;
+    group->options.on_assigned(group->options.ctx, assignments, count); /* CLG-1 */
     return PYR_OK;
 }
 
@@ -307,25 +312,26 @@ static enum pyr_err sync_step(struct client_group *group,
                               uint32_t wait_ms,
                               struct pyr_error *reterr)
 {
-    const struct wire_group_call who = group_who(group);
+    const struct wire_group_request identity = group_identity(group);
     struct client_call call;
     struct wire_message message = {.kind = WIRE_GROUP_SYNC,
-                                   .as.group_sync = {.log = who.log,
-                                                     .group = who.group,
-                                                     .member = who.member,
-                                                     .instance = who.instance,
-                                                     .generation = who.generation,
+                                   .as.group_sync = {.log = identity.log,
+                                                     .group = identity.group,
+                                                     .member = identity.member,
+                                                     .instance = identity.instance,
+                                                     .generation = identity.generation,
                                                      .wait_ms = wait_ms,
-                                                     .shares = group->made.rows,
-                                                     .share_count = group->made.count}};
+                                                     .shares = group->computed.rows,
+                                                     .share_count = group->computed.count}};
     ASSERT(group->phase == GROUP_PHASE_SYNCING);
-    enum pyr_err err = group_ask(group, &call, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
+    enum pyr_err err =
+        group_call_coordinator(group, &call, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
-        const struct wire_group_sync_answer *answer = &call.answer.as.group_sync_answer;
-        ASSERT(call.answer.kind == WIRE_GROUP_SYNC_ANSWER);
-        enum wire_verdict verdict = (enum wire_verdict)answer->verdict;
-        err = verdict == WIRE_VERDICT_DONE ? assignment_take(group, answer->assignment, reterr)
-                                           : step_back(group, verdict, reterr);
+        const struct wire_group_sync_response *response = &call.response.as.group_sync_response;
+        ASSERT(call.response.kind == WIRE_GROUP_SYNC_RESPONSE);
+        enum wire_verdict verdict = (enum wire_verdict)response->verdict;
+        err = verdict == WIRE_VERDICT_DONE ? assignment_adopt(group, response->assignment, reterr)
+                                           : on_rejected(group, verdict, reterr);
     }
     client_call_release(group->client, &call);
     return err;
@@ -334,20 +340,20 @@ static enum pyr_err sync_step(struct client_group *group,
 /* -- Steps -- */
 
 /* Revoke the assignment if the member must rejoin. */
-static void step_begin(struct client_group *group, uint64_t now_ns)
+static void revoke_if_needed(struct client_group *group, uint64_t now_ns)
 {
     (void)pthread_mutex_lock(&group->lock);
     group->stepped_ns = now_ns;
     uint64_t session_ns = group->options.session_ms * NS_PER_MS;
-    bool is_silent = group->generation > 0 && now_ns > group->heard_ns + session_ns;
-    bool is_lost = group->is_lost || is_silent;
+    bool is_session_expired = group->generation > 0 && now_ns > group->confirmed_ns + session_ns;
+    bool is_lost = group->is_lost || is_session_expired;
     bool must_join = group->must_join || is_lost;
     (void)pthread_mutex_unlock(&group->lock);
-    if (group->phase != GROUP_PHASE_IN) {
+    if (group->phase != GROUP_PHASE_STABLE) {
         return;
     }
-    if (must_join || (group->is_chief && has_grown(group))) {
-        group_give_back(group, is_lost);
+    if (must_join || (group->is_leader && has_grown(group))) {
+        group_revoke(group, is_lost);
         /* Keep the ID; the coordinator reports if it has expired. */
         group->phase = GROUP_PHASE_JOINING;
     }
@@ -360,18 +366,18 @@ enum pyr_err client_group_step(struct client_group *group,
     uint64_t now_ns = io_now_mono_ns(group->io);
     uint64_t deadline_ns = now_ns + timeout_ms * NS_PER_MS;
     enum pyr_err err = PYR_OK;
-    step_begin(group, now_ns);
+    revoke_if_needed(group, now_ns);
     (void)pthread_mutex_lock(&group->lock);
     bool is_fenced = group->is_fenced;
     (void)pthread_mutex_unlock(&group->lock);
     if (is_fenced) {
-        group_give_back(group, true);
+        group_revoke(group, true);
         return err_set(reterr, PYR_ERR_CONDITION,
                        "fenced: instance ID '%s' is in use by another member",
                        group->options.instance);
     }
     bool is_first = true;
-    while (err == PYR_OK && group->phase != GROUP_PHASE_IN) {
+    while (err == PYR_OK && group->phase != GROUP_PHASE_STABLE) {
         now_ns = io_now_mono_ns(group->io);
         if (!is_first && now_ns >= deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "the group is rebalancing");
@@ -383,6 +389,6 @@ enum pyr_err client_group_step(struct client_group *group,
         err = group->phase == GROUP_PHASE_SYNCING ? sync_step(group, wait_ms, reterr)
                                                   : join_step(group, wait_ms, reterr);
     }
-    ASSERT(err != PYR_OK || group->phase == GROUP_PHASE_IN);
+    ASSERT(err != PYR_OK || group->phase == GROUP_PHASE_STABLE);
     return err;
 }

@@ -14,7 +14,7 @@
 struct membership;
 
 /* A start position: an offset or a timestamp. */
-struct place {
+struct position {
     int64_t offset; /* Or PYR_READ_FIRST or PYR_READ_END. */
     bool is_time;   /* Use timestamp_ms instead of offset. */
     int64_t timestamp_ms;
@@ -24,15 +24,16 @@ struct place {
 struct source {
     struct client_topic *topic;
     uint32_t number;
-    struct place place; /* Start position. */
-    bool is_begun;      /* The start offset is resolved, and committed if that is required. */
+    struct position position; /* Start position. */
+    bool is_started;          /* The start offset is resolved, and committed if that is required. */
     bool is_paused;
-    const struct client_share *share; /* The group's assignment; NULL: assigned manually. */
-    int64_t offset_shown;             /* Offset after the last returned record; -1: none. */
-    int64_t offset_done;              /* Offset after the last processed record; -1: none. */
-    int64_t offset_asked;             /* Offset for the next commit; -1: none. */
-    int64_t offset_kept;              /* Last offset that this member committed; -1: none. */
-    bool is_end_told;                 /* The last batch had is_partition_end set. */
+    const struct client_assignment
+        *assignment;            /* The group's assignment; NULL: assigned manually. */
+    int64_t offset_returned;    /* Offset after the last returned record; -1: none. */
+    int64_t offset_processed;   /* Offset after the last processed record; -1: none. */
+    int64_t offset_to_commit;   /* Offset for the next commit; -1: none. */
+    int64_t offset_last_commit; /* Last offset that this member committed; -1: none. */
+    bool is_end_reported;       /* The last batch had is_partition_end set. */
     struct client_reader *reader;
 };
 
@@ -41,51 +42,51 @@ struct pyr_consumer {
     struct pyr_consumer_options options;
     struct source *sources;
     uint32_t source_count;
-    uint32_t source_room;
-    uint32_t turn;                 /* The source that the next poll tries first. */
+    uint32_t source_capacity;
+    uint32_t next_source;          /* The source that the next poll tries first. */
     struct membership *membership; /* NULL: not in a group. */
     bool is_end_reported;          /* The last batch had is_end set. */
 
     /* Storage for the last poll's result. */
     struct pyr_record *records; /* Allocated by the first poll. */
     struct pyr_header *headers;
-    size_t header_room;
+    size_t header_capacity;
 
     pthread_mutex_t lock; /* Guards the fields below. */
-    pthread_cond_t has_news;
-    uint64_t news; /* Counts responses and wakeups. */
+    pthread_cond_t wakeup;
+    uint64_t event_count; /* Counts responses and wakeups. */
     bool is_woken;
 };
 
-/** Resolve @place to an offset in @partition. Errors are those of client_find. */
-MUST_CHECK enum pyr_err place_offset(struct client *client,
-                                     struct client_partition *partition,
-                                     const struct place *place,
-                                     int64_t *ret_offset,
-                                     struct pyr_error *reterr);
+/** Resolve @position to an offset in @partition. Errors are those of client_find_offset. */
+MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
+                                                struct client_partition *partition,
+                                                const struct position *position,
+                                                int64_t *ret_offset,
+                                                struct pyr_error *reterr);
 
 /** Wake the consumer @ctx because a response has arrived. Thread-safe. */
-void news_come(void *ctx);
+void consumer_notify(void *ctx);
 
-/** Add the unassigned partition @number of topic @name, to be read from @place. Errors are
+/** Add the unassigned partition @number of topic @name, to be read from @position. Errors are
  * PYR_ERR_NO_MEMORY and those of client_topic_open. */
 MUST_CHECK enum pyr_err source_add(struct pyr_consumer *consumer,
                                    const char *name,
                                    uint32_t number,
-                                   const struct place *place,
+                                   const struct position *position,
                                    struct pyr_error *reterr);
 
 /** Open the reader of @source. Its first read resolves the start position. */
-MUST_CHECK enum pyr_err source_begin(struct pyr_consumer *consumer,
-                                     struct source *source,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,
+                                           struct source *source,
+                                           struct pyr_error *reterr);
 
-/** Remove all group-assigned sources if @is_shared, or else those that match @name and
+/** Remove all group-assigned sources if @is_group_assigned, or else those that match @name and
  * @partition. */
 void sources_remove(struct pyr_consumer *consumer,
                     const char *name,
                     int32_t partition,
-                    bool is_shared);
+                    bool is_group_assigned);
 
 /* -- Groups -- */
 
@@ -102,7 +103,8 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
 /** Commit the start offset of @source before anything is read from it. PYR_ERR_TIMEOUT: the commit
  * is in flight; call again after the next wakeup. The next group step reports a permanent
  * failure. */
-MUST_CHECK enum pyr_err consumer_group_mark(struct pyr_consumer *consumer, struct source *source);
+MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
+                                                           struct source *source);
 
 /** Leave the group of @consumer, if it is in one. */
 void consumer_group_close(struct pyr_consumer *consumer);

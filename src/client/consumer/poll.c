@@ -19,56 +19,56 @@
 
 /* -- Wakeups -- */
 
-void news_come(void *ctx)
+void consumer_notify(void *ctx)
 {
     struct pyr_consumer *consumer = ctx;
 
     (void)pthread_mutex_lock(&consumer->lock);
-    consumer->news++;
-    (void)pthread_cond_signal(&consumer->has_news);
+    consumer->event_count++;
+    (void)pthread_cond_signal(&consumer->wakeup);
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
 /* Return the event count, and read and clear the pyr_consumer_wake flag. */
-static uint64_t news_count(struct pyr_consumer *consumer, bool *ret_is_woken)
+static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
 {
     (void)pthread_mutex_lock(&consumer->lock);
-    uint64_t news = consumer->news;
+    uint64_t events = consumer->event_count;
     *ret_is_woken = consumer->is_woken;
     consumer->is_woken = false;
     (void)pthread_mutex_unlock(&consumer->lock);
-    ASSERT(!*ret_is_woken || news > 0);
-    return news;
+    ASSERT(!*ret_is_woken || events > 0);
+    return events;
 }
 
 /* Wait until the event count exceeds @seen. Return false if @deadline_ns passes first. */
-static bool news_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
+static bool events_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t deadline_ns)
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / NS_PER_S),
                                    .tv_nsec = (long)(deadline_ns % NS_PER_S)};
     int error = 0;
 
     (void)pthread_mutex_lock(&consumer->lock);
-    while (consumer->news == seen && error == 0) {
+    while (consumer->event_count == seen && error == 0) {
         error = deadline_ns == IO_TIME_NEVER
-                    ? pthread_cond_wait(&consumer->has_news, &consumer->lock)
-                    : pthread_cond_timedwait(&consumer->has_news, &consumer->lock, &until);
+                    ? pthread_cond_wait(&consumer->wakeup, &consumer->lock)
+                    : pthread_cond_timedwait(&consumer->wakeup, &consumer->lock, &until);
     }
-    bool has_news = consumer->news != seen;
-    ASSERT(consumer->news >= seen);
+    bool has_event = consumer->event_count != seen;
+    ASSERT(consumer->event_count >= seen);
     (void)pthread_mutex_unlock(&consumer->lock);
-    return has_news;
+    return has_event;
 }
 
 void pyr_consumer_wake(struct pyr_consumer *consumer)
 {
-    if (program_check_fork(consumer->client, NULL) != PYR_OK) {
+    if (api_check_fork(consumer->client, NULL) != PYR_OK) {
         return;
     }
     (void)pthread_mutex_lock(&consumer->lock);
     consumer->is_woken = true;
-    consumer->news++;
-    (void)pthread_cond_signal(&consumer->has_news);
+    consumer->event_count++;
+    (void)pthread_cond_signal(&consumer->wakeup);
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
@@ -79,31 +79,32 @@ static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
                                     size_t used,
                                     struct pyr_error *reterr)
 {
-    size_t room = consumer->header_room > 0 ? 2 * consumer->header_room : RECORD_HEADERS_MAX;
-    ASSERT(used <= consumer->header_room);
+    size_t capacity =
+        consumer->header_capacity > 0 ? 2 * consumer->header_capacity : RECORD_HEADERS_MAX;
+    ASSERT(used <= consumer->header_capacity);
 
-    if (consumer->header_room - used >= RECORD_HEADERS_MAX) {
+    if (consumer->header_capacity - used >= RECORD_HEADERS_MAX) {
         return PYR_OK;
     }
-    struct pyr_header *headers = realloc(consumer->headers, room * sizeof *headers);
+    struct pyr_header *headers = realloc(consumer->headers, capacity * sizeof *headers);
     if (!headers) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for record headers");
     }
     consumer->headers = headers;
-    consumer->header_room = room;
+    consumer->header_capacity = capacity;
     return PYR_OK;
 }
 
 /* Collect @view and the following records of its batch, and return their count. */
-static size_t records_take(struct pyr_consumer *consumer,
-                           struct source *source,
-                           struct record_view *view)
+static size_t records_collect(struct pyr_consumer *consumer,
+                              struct source *source,
+                              struct record_view *view)
 {
     size_t count = 0;
     size_t used = 0;
     do {
         struct pyr_record *record = &consumer->records[count++];
-        *record = given_view(view, consumer->headers + used);
+        *record = public_record_from_view(view, consumer->headers + used);
         used += record->header_count;
     } while (count < consumer->options.records_max &&
              headers_reserve(consumer, used, NULL) == PYR_OK &&
@@ -120,9 +121,9 @@ static size_t records_take(struct pyr_consumer *consumer,
 }
 
 /* Handle an out-of-range offset: describe the gap in @batch and reposition the reader. */
-static enum pyr_err gap_take(struct source *source, struct pyr_batch *batch)
+static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
 {
-    if (client_reader_go_back(source->reader)) {
+    if (client_reader_rewind(source->reader)) {
         batch->gap = PYR_GAP_LOST;
         batch->gap_first = client_reader_offset(source->reader);
         return PYR_OK;
@@ -155,7 +156,7 @@ static bool source_is_at_end(const struct source *source)
 static bool all_ends_reported(const struct pyr_consumer *consumer)
 {
     for (uint32_t index = 0; index < consumer->source_count; index++) {
-        if (!consumer->sources[index].is_paused && !consumer->sources[index].is_end_told) {
+        if (!consumer->sources[index].is_paused && !consumer->sources[index].is_end_reported) {
             return false;
         }
     }
@@ -165,26 +166,26 @@ static bool all_ends_reported(const struct pyr_consumer *consumer)
 /* Resolve the start offset of @source. If a group starts at the log end or at a timestamp, commit
  * that offset first; otherwise, after a crash, the next owner could resolve a later offset and skip
  * records. PYR_ERR_TIMEOUT: still in progress. */
-static enum pyr_err source_find(struct pyr_consumer *consumer,
-                                struct source *source,
-                                struct pyr_error *reterr)
+static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
+                                         struct source *source,
+                                         struct pyr_error *reterr)
 {
-    bool is_moving = source->place.is_time || source->place.offset == PYR_READ_END;
+    bool is_relative = source->position.is_time || source->position.offset == PYR_READ_END;
     ASSERT(source->reader);
 
-    if (source->is_begun) {
+    if (source->is_started) {
         return PYR_OK;
     }
-    enum pyr_err err = client_reader_find(source->reader, 0, reterr);
-    if (err == PYR_OK && source->share && is_moving) {
-        err = consumer_group_mark(consumer, source);
+    enum pyr_err err = client_reader_resolve(source->reader, 0, reterr);
+    if (err == PYR_OK && source->assignment && is_relative) {
+        err = consumer_group_commit_start_offset(consumer, source);
     }
-    source->is_begun = err == PYR_OK;
+    source->is_started = err == PYR_OK;
     return err;
 }
 
 /* Poll @source without blocking. PYR_ERR_TIMEOUT: it has nothing to report. */
-static enum pyr_err source_take(struct pyr_consumer *consumer,
+static enum pyr_err source_poll(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_batch *ret_batch,
                                 struct pyr_error *reterr)
@@ -194,39 +195,39 @@ static enum pyr_err source_take(struct pyr_consumer *consumer,
                               .partition = source->number};
     ASSERT(consumer->records);
 
-    enum pyr_err err = source_find(consumer, source, reterr);
+    enum pyr_err err = source_resolve_start(consumer, source, reterr);
     if (err != PYR_OK) {
         return err;
     }
     err = client_reader_next(source->reader, 0, &view, reterr);
     if (err == PYR_OK) {
         batch.records = consumer->records;
-        batch.record_count = records_take(consumer, source, &view);
+        batch.record_count = records_collect(consumer, source, &view);
     } else if (err == PYR_ERR_OUT_OF_RANGE) {
-        err = gap_take(source, &batch);
-    } else if (err == PYR_ERR_TIMEOUT && !source->is_end_told && source_is_at_end(source)) {
+        err = gap_handle(source, &batch);
+    } else if (err == PYR_ERR_TIMEOUT && !source->is_end_reported && source_is_at_end(source)) {
         err = PYR_OK;
     }
     if (err != PYR_OK) {
         return err;
     }
     batch.is_partition_end = source_is_at_end(source);
-    source->is_end_told = batch.is_partition_end;
+    source->is_end_reported = batch.is_partition_end;
     batch.is_end = all_ends_reported(consumer);
     consumer->is_end_reported = batch.is_end;
     batch.offset_next = client_reader_offset(source->reader);
-    source->offset_shown = batch.offset_next;
+    source->offset_returned = batch.offset_next;
     batch.offset_committed = client_reader_committed(source->reader);
     *ret_batch = batch;
     return PYR_OK;
 }
 
 /* Poll the sources round-robin and return the first result. */
-static enum pyr_err sources_take(struct pyr_consumer *consumer,
+static enum pyr_err sources_poll(struct pyr_consumer *consumer,
                                  struct pyr_batch *ret_batch,
                                  struct pyr_error *reterr)
 {
-    uint32_t first = consumer->turn;
+    uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
     /* If the last unfinished partition was paused or unassigned, another must report the end. */
@@ -237,15 +238,15 @@ static enum pyr_err sources_take(struct pyr_consumer *consumer,
         if (source->is_paused) {
             continue;
         }
-        source->is_end_told = source->is_end_told && !is_end_pending;
-        enum pyr_err err = source->reader ? PYR_OK : source_begin(consumer, source, reterr);
+        source->is_end_reported = source->is_end_reported && !is_end_pending;
+        enum pyr_err err = source->reader ? PYR_OK : source_open_reader(consumer, source, reterr);
         if (err == PYR_OK) {
-            err = source_take(consumer, source, ret_batch, reterr);
+            err = source_poll(consumer, source, ret_batch, reterr);
         }
         if (err == PYR_ERR_TIMEOUT) {
             continue;
         }
-        consumer->turn = (index + 1) % consumer->source_count;
+        consumer->next_source = (index + 1) % consumer->source_count;
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, client_topic_name(source->topic), source->number);
         }
@@ -255,9 +256,9 @@ static enum pyr_err sources_take(struct pyr_consumer *consumer,
 }
 
 /* Allocate the result buffers, and mark the previous poll's records as processed. */
-static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *reterr)
+static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(consumer->client, reterr);
+    enum pyr_err err = api_check_fork(consumer->client, reterr);
     if (err == PYR_OK) {
         err = headers_reserve(consumer, 0, reterr);
     }
@@ -269,8 +270,8 @@ static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        ASSERT(source->offset_shown >= -1); /* Can move backward after log truncation. */
-        source->offset_done = source->offset_shown;
+        ASSERT(source->offset_returned >= -1); /* Can move backward after log truncation. */
+        source->offset_processed = source->offset_returned;
     }
     return consumer->records ? PYR_OK
                              : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
@@ -279,9 +280,9 @@ static enum pyr_err poll_begin(struct pyr_consumer *consumer, struct pyr_error *
 /* Return when to stop sleeping. A group member wakes early to run its group step. */
 static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
 {
-    uint64_t look_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
+    uint64_t step_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
 
-    return consumer->membership && look_ns < deadline_ns ? look_ns : deadline_ns;
+    return consumer->membership && step_ns < deadline_ns ? step_ns : deadline_ns;
 }
 
 enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
@@ -289,29 +290,29 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
                                struct pyr_batch *ret_batch,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = poll_begin(consumer, reterr);
+    enum pyr_err err = poll_prepare(consumer, reterr);
     ASSERT(ret_batch);
 
     if (err != PYR_OK) {
         return err;
     }
-    uint64_t deadline_ns = program_deadline_ns(consumer->client, timeout_ms);
+    uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
     bool has_time = true;
     while (has_time) {
         bool is_woken = false;
-        uint64_t news = news_count(consumer, &is_woken);
+        uint64_t events = events_read(consumer, &is_woken);
         if (is_woken) {
             return err_set(reterr, PYR_ERR_CLOSED, "pyr_consumer_wake was called");
         }
         err = consumer->membership ? consumer_group_step(consumer, deadline_ns, reterr) : PYR_OK;
         if (err == PYR_OK) {
-            err = sources_take(consumer, ret_batch, reterr);
+            err = sources_poll(consumer, ret_batch, reterr);
         }
         if (err != PYR_ERR_TIMEOUT) {
             return err;
         }
         uint64_t until_ns = poll_until_ns(consumer, deadline_ns);
-        has_time = news_wait(consumer, news, until_ns) || until_ns < deadline_ns;
+        has_time = events_wait(consumer, events, until_ns) || until_ns < deadline_ns;
     }
     return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
 }

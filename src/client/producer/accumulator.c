@@ -42,263 +42,266 @@ static uint64_t now_ns_of(const struct pyr_producer *producer)
 
 /* -- Completion -- */
 
-/* Run the delivery callbacks of @parcel. Call without the lock. */
-static void parcel_tell(struct parcel *parcel)
+/* Run the delivery callbacks of @producer_batch. Call without the lock. */
+static void batch_run_callbacks(struct producer_batch *pending)
 {
-    struct pyr_producer *producer = parcel->lane->producer;
-    const struct client_receipt *whole = &parcel->append.receipt;
-    struct teller self = {0};
-    if (parcel->listener_count == 0) {
+    struct pyr_producer *producer = pending->partition_queue->producer;
+    const struct client_receipt *whole = &pending->append.receipt;
+    struct callback_thread self = {0};
+    if (pending->listener_count == 0) {
         return;
     }
-    program_tell_begin(producer->client, &self);
-    for (uint32_t index = 0; index < parcel->listener_count; index++) {
-        const struct listener *listener = &parcel->listeners[index];
+    api_callback_enter(producer->client, &self);
+    for (uint32_t index = 0; index < pending->listener_count; index++) {
+        const struct listener *listener = &pending->listeners[index];
         bool is_known = whole->offset >= 0;
         const struct pyr_receipt receipt = {
             .offset = is_known ? whole->offset + listener->first : -1,
             .offset_end = is_known ? whole->offset + listener->end : -1,
             .epoch = whole->epoch,
-            .copies_memory = whole->copies_memory,
-            .copies_durable = whole->copies_durable,
-            .partition = parcel->lane->number};
+            .replicas_in_memory = whole->copies_memory,
+            .replicas_durable = whole->copies_durable,
+            .partition = pending->partition_queue->number};
         ASSERT(listener->end > listener->first);
-        listener->delivered(listener->ctx, &receipt, &parcel->append.error); /* PRO-1 */
+        listener->delivered(listener->ctx, &receipt, &pending->append.error); /* PRO-1 */
     }
-    program_tell_end(producer->client, &self);
+    api_callback_exit(producer->client, &self);
 }
 
-/* Unlink and free the completed @parcel, under the lock. */
-static void parcel_forget(struct parcel *parcel)
+/* Unlink and free the completed @producer_batch, under the lock. */
+static void batch_free(struct producer_batch *pending)
 {
-    struct pyr_producer *producer = parcel->lane->producer;
-    ASSERT(producer->bytes >= parcel->bytes);
+    struct pyr_producer *producer = pending->partition_queue->producer;
+    ASSERT(producer->bytes >= pending->bytes);
 
-    *(parcel->previous ? &parcel->previous->next : &producer->first) = parcel->next;
-    *(parcel->next ? &parcel->next->previous : &producer->last) = parcel->previous;
-    producer->bytes -= parcel->bytes;
-    bool has_failed = parcel->append.error.code != PYR_OK && parcel->is_unheard;
-    if (has_failed && producer->trouble.code == PYR_OK) {
-        producer->trouble = parcel->append.error;
+    *(pending->previous ? &pending->previous->next : &producer->first) = pending->next;
+    *(pending->next ? &pending->next->previous : &producer->last) = pending->previous;
+    producer->bytes -= pending->bytes;
+    bool has_failed = pending->append.error.code != PYR_OK && pending->has_unreported;
+    if (has_failed && producer->first_error.code == PYR_OK) {
+        producer->first_error = pending->append.error;
     }
-    free(parcel->listeners);
-    free(parcel);
+    free(pending->listeners);
+    free(pending);
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Add the partition to the error of @parcel and run its callbacks. Call without the lock. */
-static void parcel_end(struct parcel *parcel)
+/* Add the partition to the error of @producer_batch and run its callbacks. Call without the lock. */
+static void batch_report(struct producer_batch *pending)
 {
-    struct pyr_producer *producer = parcel->lane->producer;
-    ASSERT(!parcel->batch.frame);
+    struct pyr_producer *producer = pending->partition_queue->producer;
+    ASSERT(!pending->batch.frame);
 
-    if (parcel->append.error.code != PYR_OK) {
-        err_wrap(&parcel->append.error, "%s-%" PRIu32, producer->name, parcel->lane->number);
+    if (pending->append.error.code != PYR_OK) {
+        err_wrap(&pending->append.error, "%s-%" PRIu32, producer->name,
+                 pending->partition_queue->number);
     }
-    parcel_tell(parcel);
+    batch_run_callbacks(pending);
 }
 
 /* -- Sending -- */
 
-/* Compress and send @parcel. Called without the lock, by the queue's sending thread. */
-static void parcel_send(struct parcel *parcel)
+/* Compress and send @producer_batch. Called without the lock, by the queue's sending thread. */
+static void batch_send(struct producer_batch *pending)
 {
-    struct lane *lane = parcel->lane;
-    struct pyr_producer *producer = lane->producer;
+    struct partition_queue *queue = pending->partition_queue;
+    struct pyr_producer *producer = queue->producer;
     struct client *client = producer->client->client;
-    struct client_append *append = &parcel->append;
-    struct client_batch batch = parcel->batch;
+    struct client_append *append = &pending->append;
+    struct client_batch batch = pending->batch;
     enum pyr_err err = PYR_OK;
-    ASSERT(parcel->is_closed);
+    ASSERT(pending->is_closed);
 
-    parcel->batch.frame = NULL; /* The batch may be freed before the send returns. */
-    if (lane->workspace.data) {
-        client_batch_pack(client, &batch, &lane->adaptive, lane->workspace);
+    pending->batch.frame = NULL; /* The batch may be freed before the send returns. */
+    if (queue->workspace.data) {
+        client_batch_compress(client, &batch, &queue->adaptive, queue->workspace);
     }
     if (append->deadline_ns <= now_ns_of(producer)) {
         client_batch_drop(&batch);
         err = err_set(&append->error, PYR_ERR_BUSY, "timed out in the send queue");
     } else {
-        err = client_produce_start(lane->inner, &batch, append, &append->error);
+        err = client_produce_start(queue->inner, &batch, append, &append->error);
     }
     if (err != PYR_OK) {
         append->receipt = (struct client_receipt){.offset = -1, .offset_end = -1};
         producer_lock(producer);
-        parcel->lane_next = producer->failed;
-        producer->failed = parcel;
-        client_chore_start(client, &producer->chore, 0);
+        pending->queue_next = producer->failed;
+        producer->failed = pending;
+        client_timer_start(client, &producer->timer, 0);
         producer_unlock(producer);
     }
 }
 
-bool lanes_grow(struct pyr_producer *producer)
+bool accumulator_grow(struct pyr_producer *producer)
 {
     uint32_t count = client_topic_partitions(producer->client->client, producer->topic);
     ASSERT(count > 0);
 
-    if (count > producer->lane_count) {
-        struct lane **lanes = realloc(producer->lanes, count * sizeof(struct lane *));
-        if (!lanes) {
-            return producer->lane_count > 0;
+    if (count > producer->queue_count) {
+        struct partition_queue **queues =
+            realloc(producer->queues, count * sizeof(struct partition_queue *));
+        if (!queues) {
+            return producer->queue_count > 0;
         }
-        memset(lanes + producer->lane_count, 0,
-               (count - producer->lane_count) * sizeof(struct lane *));
-        producer->lanes = lanes;
-        producer->lane_count = count;
+        memset(queues + producer->queue_count, 0,
+               (count - producer->queue_count) * sizeof(struct partition_queue *));
+        producer->queues = queues;
+        producer->queue_count = count;
     }
     producer->partition_count = count;
     return true;
 }
 
 /* Dequeue the next batch that is ready to send, or return NULL. */
-static struct parcel *lane_pop(struct lane *lane)
+static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
 {
-    struct pyr_producer *producer = lane->producer;
-    struct parcel *parcel = lane->first;
-    ASSERT(!lane->first == !lane->last);
+    struct pyr_producer *producer = queue->producer;
+    struct producer_batch *pending = queue->first;
+    ASSERT(!queue->first == !queue->last);
 
-    if (!parcel || lane->sent >= producer->options.batches_max ||
-        (!parcel->is_closed && parcel->due_ns > now_ns_of(producer))) {
+    if (!pending || queue->in_flight >= producer->options.batches_max ||
+        (!pending->is_closed && pending->due_ns > now_ns_of(producer))) {
         return NULL;
     }
-    parcel->is_closed = true;
-    lane->first = parcel->lane_next;
-    lane->last = lane->first ? lane->last : NULL;
-    lane->sent++;
-    bool is_sticky = producer->options.partitioner != PYR_PARTITIONER_TURN;
-    if (is_sticky && producer->turn == lane->number) {
-        producer->turn = (producer->turn + 1) % producer->partition_count;
+    pending->is_closed = true;
+    queue->first = pending->queue_next;
+    queue->last = queue->first ? queue->last : NULL;
+    queue->in_flight++;
+    bool is_sticky = producer->options.partitioner != PYR_PARTITIONER_ROUND_ROBIN;
+    if (is_sticky && producer->next_partition == queue->number) {
+        producer->next_partition = (producer->next_partition + 1) % producer->partition_count;
     }
-    (void)lanes_grow(producer); /* On failure, keep the old count. */
-    return parcel;
+    (void)accumulator_grow(producer); /* On failure, keep the old count. */
+    return pending;
 }
 
-/* Send the ready batches of @lane. The caller must hold the lock, which is released while
+/* Send the ready batches of @partition_queue. The caller must hold the lock, which is released while
  * sending. */
-static void lane_push(struct lane *lane)
+static void queue_send_ready(struct partition_queue *queue)
 {
-    struct pyr_producer *producer = lane->producer;
-    struct parcel *parcel = NULL;
-    ASSERT(producer->lane_count > lane->number);
-    if (lane->is_pushed) {
+    struct pyr_producer *producer = queue->producer;
+    struct producer_batch *pending = NULL;
+    ASSERT(producer->queue_count > queue->number);
+    if (queue->is_sending) {
         return; /* The sending thread checks the queue again (PRO-2). */
     }
-    while ((parcel = lane_pop(lane)) != NULL) {
-        lane->is_pushed = true;
-        producer->pushers++;
+    while ((pending = queue_pop_ready(queue)) != NULL) {
+        queue->is_sending = true;
+        producer->senders++;
         producer_unlock(producer);
-        parcel_send(parcel);
+        batch_send(pending);
         producer_lock(producer);
-        ASSERT(lane->is_pushed);
-        lane->is_pushed = false;
-        producer->pushers--;
+        ASSERT(queue->is_sending);
+        queue->is_sending = false;
+        producer->senders--;
         (void)pthread_cond_broadcast(&producer->ended);
     }
 }
 
-static void parcel_done(struct client_append *append)
+static void batch_on_done(struct client_append *append)
 {
-    struct parcel *parcel = append->ctx;
-    struct lane *lane = parcel->lane;
-    struct pyr_producer *producer = lane->producer;
-    ASSERT(parcel->is_closed);
+    struct producer_batch *pending = append->ctx;
+    struct partition_queue *queue = pending->partition_queue;
+    struct pyr_producer *producer = queue->producer;
+    ASSERT(pending->is_closed);
 
-    parcel_end(parcel);
+    batch_report(pending);
     producer_lock(producer);
-    ASSERT(lane->sent > 0);
-    lane->sent--;
-    lane_push(lane);
-    parcel_forget(parcel); /* Last, because pyr_producer_close waits for it. */
+    ASSERT(queue->in_flight > 0);
+    queue->in_flight--;
+    queue_send_ready(queue);
+    batch_free(pending); /* Last, because pyr_producer_close waits for it. */
     producer_unlock(producer);
 }
 
-void lanes_hurry(struct pyr_producer *producer)
+void accumulator_flush(struct pyr_producer *producer)
 {
-    ASSERT(producer->lanes);
+    ASSERT(producer->queues);
 
-    for (uint32_t index = 0; index < producer->lane_count; index++) {
-        struct lane *lane = producer->lanes[index];
-        if (lane && lane->last) {
-            lane->last->is_closed = true;
-            lane_push(lane);
+    for (uint32_t index = 0; index < producer->queue_count; index++) {
+        struct partition_queue *queue = producer->queues[index];
+        if (queue && queue->last) {
+            queue->last->is_closed = true;
+            queue_send_ready(queue);
         }
     }
 }
 
 /* Complete the batches that failed before they were sent. */
-static void failures_tell(struct pyr_producer *producer)
+static void failures_report(struct pyr_producer *producer)
 {
     producer_lock(producer);
-    struct parcel *failed = producer->failed;
+    struct producer_batch *failed = producer->failed;
     producer->failed = NULL;
     producer_unlock(producer);
     while (failed) {
-        struct parcel *next = failed->lane_next;
+        struct producer_batch *next = failed->queue_next;
         ASSERT(failed->append.error.code != PYR_OK);
-        parcel_done(&failed->append);
+        batch_on_done(&failed->append);
         failed = next;
     }
 }
 
-void lanes_run(struct client_chore *chore)
+void accumulator_on_timer(struct client_timer *timer)
 {
-    struct pyr_producer *producer = chore->ctx;
+    struct pyr_producer *producer = timer->ctx;
     uint64_t next_ns = IO_TIME_NEVER;
     uint64_t now_ns = now_ns_of(producer);
-    ASSERT(producer->lanes);
+    ASSERT(producer->queues);
 
-    failures_tell(producer);
+    failures_report(producer);
     producer_lock(producer);
-    for (uint32_t index = 0; index < producer->lane_count; index++) {
-        struct lane *lane = producer->lanes[index];
-        if (!lane || !lane->first) {
+    for (uint32_t index = 0; index < producer->queue_count; index++) {
+        struct partition_queue *queue = producer->queues[index];
+        if (!queue || !queue->first) {
             continue;
         }
-        lane_push(lane);
+        queue_send_ready(queue);
         /* Re-arm for a batch that is still lingering, because no completion may come to send it.
          * Batches that were already due were sent above, or will be at the next completion. */
-        const struct parcel *last = lane->last;
+        const struct producer_batch *last = queue->last;
         if (last && !last->is_closed && last->due_ns > now_ns && last->due_ns < next_ns) {
             next_ns = last->due_ns;
         }
     }
     if (next_ns != IO_TIME_NEVER) {
-        client_chore_start(producer->client->client, chore, next_ns);
+        client_timer_start(producer->client->client, timer, next_ns);
     }
     producer_unlock(producer);
 }
 
 /* -- Accumulating -- */
 
-/* Choose the partition for @given, under the lock. */
-static uint32_t given_partition(struct pyr_producer *producer, const struct given *given)
+/* Choose the partition for @append_args, under the lock. */
+static uint32_t choose_partition(struct pyr_producer *producer, const struct append_args *args)
 {
-    const struct pyr_record *record = given->records;
+    const struct pyr_record *record = args->records;
     enum pyr_partitioner partitioner = producer->options.partitioner;
     uint32_t count = producer->partition_count;
-    uint32_t number = producer->turn % count; /* A recreated topic may have fewer partitions. */
-    ASSERT(count <= producer->lane_count);
+    uint32_t number =
+        producer->next_partition % count; /* A recreated topic may have fewer partitions. */
+    ASSERT(count <= producer->queue_count);
 
-    if (given->partition != PYR_PARTITION_ANY) {
-        return (uint32_t)given->partition;
+    if (args->partition != PYR_PARTITION_ANY) {
+        return (uint32_t)args->partition;
     }
     if (partitioner == PYR_PARTITIONER_KEY && record->key) {
         const struct bytes key = {record->key, record->key_bytes};
         return (uint32_t)partitioner_partition(key, (int32_t)count);
     }
-    if (partitioner == PYR_PARTITIONER_TURN) {
-        producer->turn = (number + 1) % count;
+    if (partitioner == PYR_PARTITIONER_ROUND_ROBIN) {
+        producer->next_partition = (number + 1) % count;
     }
     return number;
 }
 
 /* Create the queue for partition @number, under the lock. */
-static enum pyr_err lane_make(struct pyr_producer *producer,
-                              uint32_t number,
-                              struct pyr_error *reterr)
+static enum pyr_err queue_create(struct pyr_producer *producer,
+                                 uint32_t number,
+                                 struct pyr_error *reterr)
 {
     struct client *client = producer->client->client;
-    ASSERT(!producer->lanes[number]);
+    ASSERT(!producer->queues[number]);
 
     static const enum client_acks acks[] = {[PYR_ACKS_ALL] = CLIENT_ACKS_ALL,
                                             [PYR_ACKS_LEADER] = CLIENT_ACKS_LEADER,
@@ -313,43 +316,44 @@ static enum pyr_err lane_make(struct pyr_producer *producer,
         .lane = number,
         .timeout_ms = options->timeout_ms};
     size_t workspace =
-        options->compression == PYR_COMPRESSION_LZ4 ? compress_pack_workspace_bytes() : 0;
-    struct lane *lane = calloc(1, sizeof *lane + COMPRESS_WORKSPACE_ALIGNMENT + workspace);
-    if (!lane) {
+        options->compression == PYR_COMPRESSION_LZ4 ? compress_encode_workspace_bytes() : 0;
+    struct partition_queue *queue =
+        calloc(1, sizeof *queue + COMPRESS_WORKSPACE_ALIGNMENT + workspace);
+    if (!queue) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
     }
-    enum pyr_err err = client_producer_open(client, &inner, &lane->inner, reterr);
+    enum pyr_err err = client_producer_open(client, &inner, &queue->inner, reterr);
     if (err != PYR_OK) {
-        free(lane);
+        free(queue);
         return err;
     }
     if (workspace > 0) {
-        uintptr_t end = (uintptr_t)(lane + 1);
+        uintptr_t end = (uintptr_t)(queue + 1);
         size_t gap = (COMPRESS_WORKSPACE_ALIGNMENT - end % COMPRESS_WORKSPACE_ALIGNMENT) %
                      COMPRESS_WORKSPACE_ALIGNMENT;
-        lane->workspace = (struct bytes_mut){(uint8_t *)(lane + 1) + gap, workspace};
+        queue->workspace = (struct bytes_mut){(uint8_t *)(queue + 1) + gap, workspace};
     }
-    lane->producer = producer;
-    lane->number = number;
-    producer->lanes[number] = lane;
+    queue->producer = producer;
+    queue->number = number;
+    producer->queues[number] = queue;
     return PYR_OK;
 }
 
 /* Ensure space for one more callback. */
-static enum pyr_err listeners_grow(struct parcel *parcel, struct pyr_error *reterr)
+static enum pyr_err listeners_grow(struct producer_batch *pending, struct pyr_error *reterr)
 {
-    uint32_t room = parcel->listener_room > 0 ? 2 * parcel->listener_room : 4;
-    ASSERT(parcel->listener_count <= parcel->listener_room);
+    uint32_t capacity = pending->listener_capacity > 0 ? 2 * pending->listener_capacity : 4;
+    ASSERT(pending->listener_count <= pending->listener_capacity);
 
-    if (parcel->listener_count < parcel->listener_room) {
+    if (pending->listener_count < pending->listener_capacity) {
         return PYR_OK;
     }
-    struct listener *listeners = realloc(parcel->listeners, room * sizeof *listeners);
+    struct listener *listeners = realloc(pending->listeners, capacity * sizeof *listeners);
     if (!listeners) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a delivery callback");
     }
-    parcel->listeners = listeners;
-    parcel->listener_room = room;
+    pending->listeners = listeners;
+    pending->listener_capacity = capacity;
     return PYR_OK;
 }
 
@@ -365,123 +369,127 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
 
-/* Add a new batch that fits @given to the end of @lane, under the lock. PYR_ERR_BUSY: the memory
+/* Add a new batch that fits @append_args to the end of @partition_queue, under the lock. PYR_ERR_BUSY: the memory
  * limit is reached. */
-static enum pyr_err parcel_begin(struct lane *lane,
-                                 const struct given *given,
+static enum pyr_err batch_create(struct partition_queue *queue,
+                                 const struct append_args *args,
                                  struct pyr_error *reterr)
 {
-    struct pyr_producer *producer = lane->producer;
+    struct pyr_producer *producer = queue->producer;
     const struct pyr_producer_options *options = &producer->options;
-    size_t room = given->is_whole || given->bytes > options->batch_bytes ? given->bytes
-                                                                         : options->batch_bytes;
-    ASSERT(!lane->last || lane->last->is_closed);
+    size_t capacity = args->needs_own_batch || args->bytes > options->batch_bytes
+                          ? args->bytes
+                          : options->batch_bytes;
+    ASSERT(!queue->last || queue->last->is_closed);
 
-    if (producer->first && producer->bytes + room > options->memory_bytes_max) {
+    if (producer->first && producer->bytes + capacity > options->memory_bytes_max) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "%" PRIu64 " bytes are buffered; the producer's limit is %" PRIu64,
                        producer->bytes, options->memory_bytes_max);
     }
-    struct parcel *parcel = calloc(1, sizeof *parcel);
-    if (!parcel) {
+    struct producer_batch *pending = calloc(1, sizeof *pending);
+    if (!pending) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch");
     }
-    enum pyr_err err = listeners_grow(parcel, reterr);
+    enum pyr_err err = listeners_grow(pending, reterr);
     if (err == PYR_OK) {
-        err = client_batch_begin(producer->client->client, room, &parcel->batch, reterr);
+        err = client_batch_begin(producer->client->client, capacity, &pending->batch, reterr);
     }
     if (err != PYR_OK) {
-        free(parcel->listeners);
-        free(parcel);
+        free(pending->listeners);
+        free(pending);
         return err;
     }
-    parcel->lane = lane;
-    parcel->number = ++producer->parcels;
-    parcel->bytes = room;
-    parcel->append.done = parcel_done;
-    parcel->append.ctx = parcel;
-    parcel->append.deadline_ns = given->deadline_ns;
-    parcel->expected_end = given->expected_end;
-    parcel->append.expected_end = given->expected_end >= 0 ? &parcel->expected_end : NULL;
-    parcel->due_ns = linger_until_ns(producer, given->deadline_ns);
-    parcel->previous = producer->last;
-    *(producer->last ? &producer->last->next : &producer->first) = parcel;
-    producer->last = parcel;
-    producer->bytes += room;
-    *(lane->last ? &lane->last->lane_next : &lane->first) = parcel;
-    lane->last = parcel;
+    pending->partition_queue = queue;
+    pending->number = ++producer->batches_created;
+    pending->bytes = capacity;
+    pending->append.done = batch_on_done;
+    pending->append.ctx = pending;
+    pending->append.deadline_ns = args->deadline_ns;
+    pending->expected_end = args->expected_end;
+    pending->append.expected_end = args->expected_end >= 0 ? &pending->expected_end : NULL;
+    pending->due_ns = linger_until_ns(producer, args->deadline_ns);
+    pending->previous = producer->last;
+    *(producer->last ? &producer->last->next : &producer->first) = pending;
+    producer->last = pending;
+    producer->bytes += capacity;
+    *(queue->last ? &queue->last->queue_next : &queue->first) = pending;
+    queue->last = pending;
     return PYR_OK;
 }
 
-/* Add the records of @given to @parcel, under the lock. PYR_ERR_TOO_LARGE: they do not fit. */
-static enum pyr_err parcel_add(struct parcel *parcel,
-                               const struct given *given,
-                               struct pyr_error *reterr)
+/* Add the records of @append_args to @producer_batch, under the lock. PYR_ERR_TOO_LARGE: they do not fit. */
+static enum pyr_err batch_add_records(struct producer_batch *pending,
+                                      const struct append_args *args,
+                                      struct pyr_error *reterr)
 {
-    const struct pyr_producer *producer = parcel->lane->producer;
-    uint32_t first = (uint32_t)parcel->batch.builder.record_count;
+    const struct pyr_producer *producer = pending->partition_queue->producer;
+    uint32_t first = (uint32_t)pending->batch.builder.record_count;
     int64_t now_ms = io_now_wall_ms(producer->client->io);
-    enum pyr_err err = given->listener.delivered ? listeners_grow(parcel, reterr) : PYR_OK;
-    ASSERT(!parcel->is_closed);
+    enum pyr_err err = args->listener.delivered ? listeners_grow(pending, reterr) : PYR_OK;
+    ASSERT(!pending->is_closed);
 
-    for (size_t index = 0; index < given->count && err == PYR_OK; index++) {
-        err = given_add(&parcel->batch.builder, &given->records[index], now_ms, reterr);
+    for (size_t index = 0; index < args->count && err == PYR_OK; index++) {
+        err = public_record_add(&pending->batch.builder, &args->records[index], now_ms, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    parcel->is_unheard = parcel->is_unheard || !given->listener.delivered;
-    if (given->listener.delivered) {
-        struct listener *listener = &parcel->listeners[parcel->listener_count++];
-        *listener = given->listener;
+    pending->has_unreported = pending->has_unreported || !args->listener.delivered;
+    if (args->listener.delivered) {
+        struct listener *listener = &pending->listeners[pending->listener_count++];
+        *listener = args->listener;
         listener->first = first;
-        listener->end = first + (uint32_t)given->count;
+        listener->end = first + (uint32_t)args->count;
     }
-    parcel->due_ns = given->is_waited ? 0 : parcel->due_ns;
-    parcel->is_closed = given->is_whole || first + given->count >= producer->options.batch_records;
+    pending->due_ns = args->is_blocking ? 0 : pending->due_ns;
+    pending->is_closed =
+        args->needs_own_batch || first + args->count >= producer->options.batch_records;
     return PYR_OK;
 }
 
-/* Add the records of @given to the open batch of @lane, or to a new one. */
-static enum pyr_err lane_add(struct lane *lane, const struct given *given, struct pyr_error *reterr)
+/* Add the records of @append_args to the open batch of @partition_queue, or to a new one. */
+static enum pyr_err queue_add_records(struct partition_queue *queue,
+                                      const struct append_args *args,
+                                      struct pyr_error *reterr)
 {
-    struct parcel *parcel = lane->last;
+    struct producer_batch *pending = queue->last;
     enum pyr_err err = PYR_ERR_TOO_LARGE;
 
-    if (parcel && !parcel->is_closed && !given->is_whole) {
-        err = parcel_add(parcel, given, reterr);
+    if (pending && !pending->is_closed && !args->needs_own_batch) {
+        err = batch_add_records(pending, args, reterr);
         if (err != PYR_ERR_TOO_LARGE) {
             return err;
         }
     }
-    if (parcel) {
-        parcel->is_closed = true;
+    if (pending) {
+        pending->is_closed = true;
     }
-    err = parcel_begin(lane, given, reterr);
+    err = batch_create(queue, args, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    parcel = lane->last;
-    ASSERT(parcel);
-    err = parcel_add(parcel, given, reterr);
-    if (err == PYR_OK && !parcel->is_closed && parcel->due_ns > 0) {
-        struct pyr_producer *producer = lane->producer;
-        client_chore_start(producer->client->client, &producer->chore, parcel->due_ns);
+    pending = queue->last;
+    ASSERT(pending);
+    err = batch_add_records(pending, args, reterr);
+    if (err == PYR_OK && !pending->is_closed && pending->due_ns > 0) {
+        struct pyr_producer *producer = queue->producer;
+        client_timer_start(producer->client->client, &producer->timer, pending->due_ns);
     }
     return err;
 }
 
-enum pyr_err lanes_take(struct pyr_producer *producer,
-                        const struct given *given,
-                        struct pyr_error *reterr)
+enum pyr_err accumulator_append(struct pyr_producer *producer,
+                                const struct append_args *append_args,
+                                struct pyr_error *reterr)
 {
-    uint32_t number = given_partition(producer, given);
-    enum pyr_err err = producer->lanes[number] ? PYR_OK : lane_make(producer, number, reterr);
-    ASSERT(number < producer->lane_count);
+    uint32_t number = choose_partition(producer, append_args);
+    enum pyr_err err = producer->queues[number] ? PYR_OK : queue_create(producer, number, reterr);
+    ASSERT(number < producer->queue_count);
 
     if (err == PYR_OK) {
-        err = lane_add(producer->lanes[number], given, reterr);
-        lane_push(producer->lanes[number]);
+        err = queue_add_records(producer->queues[number], append_args, reterr);
+        queue_send_ready(producer->queues[number]);
     }
     return err;
 }

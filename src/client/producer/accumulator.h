@@ -36,36 +36,36 @@ struct listener {
     uint32_t end;
 };
 
-struct lane;
+struct partition_queue;
 
 /* One batch, from its first record until its callbacks have run. */
-struct parcel {
+struct producer_batch {
     struct client_append append;
     struct client_batch batch;
-    struct lane *lane;
+    struct partition_queue *partition_queue;
     uint64_t number; /* Creation order within the producer. */
     uint64_t due_ns; /* When its linger time expires. */
     uint64_t bytes;  /* Buffer capacity. */
     int64_t expected_end;
-    bool is_closed;  /* Accepts no more records. */
-    bool is_unheard; /* Has records without a callback, so a flush reports its error. */
+    bool is_closed;      /* Accepts no more records. */
+    bool has_unreported; /* Has records without a callback, so a flush reports its error. */
     struct listener *listeners;
     uint32_t listener_count;
-    uint32_t listener_room;
-    struct parcel *lane_next;
-    struct parcel *next; /* All of the producer's batches, in creation order. */
-    struct parcel *previous;
+    uint32_t listener_capacity;
+    struct producer_batch *queue_next;
+    struct producer_batch *next; /* All of the producer's batches, in creation order. */
+    struct producer_batch *previous;
 };
 
 /* The queue of batches for one partition. */
-struct lane {
+struct partition_queue {
     struct pyr_producer *producer;
     struct client_producer *inner;
     uint32_t number;
-    uint32_t sent;        /* Batches in flight. */
-    bool is_pushed;       /* A thread is sending from this queue. */
-    struct parcel *first; /* Unsent batches; the last may still be open. */
-    struct parcel *last;
+    uint32_t in_flight;           /* Batches in flight. */
+    bool is_sending;              /* A thread is sending from this queue. */
+    struct producer_batch *first; /* Unsent batches; the last may still be open. */
+    struct producer_batch *last;
     struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
     struct bytes_mut workspace;
 };
@@ -75,34 +75,34 @@ struct pyr_producer {
     struct client_topic *topic;
     char *name; /* Topic name. */
     struct pyr_producer_options options;
-    struct client_number number;
+    struct client_producer_id number;
     atomic_uint partition_count; /* Last known count. */
 
-    pthread_mutex_t lock; /* Guards the fields below. */
-    pthread_cond_t ended; /* Broadcast when a batch completes or a send finishes. */
-    struct lane **lanes;  /* Created on first use. */
-    uint32_t lane_count;  /* Array size: the highest partition count seen. */
-    uint32_t turn;        /* Partition for the next record without a key. */
-    uint32_t pushers;     /* Threads that are currently sending. */
-    uint64_t parcels;     /* Batches created so far. */
-    uint64_t bytes;       /* Total capacity of all pending batches. */
-    struct parcel *first; /* Oldest pending batch. */
-    struct parcel *last;
-    struct parcel *failed;    /* Failed before sending; the timer runs their callbacks. */
-    struct pyr_error trouble; /* First error without a callback since the last flush. */
+    pthread_mutex_t lock;            /* Guards the fields below. */
+    pthread_cond_t ended;            /* Broadcast when a batch completes or a send finishes. */
+    struct partition_queue **queues; /* Created on first use. */
+    uint32_t queue_count;            /* Array size: the highest partition count seen. */
+    uint32_t next_partition;         /* Partition for the next record without a key. */
+    uint32_t senders;                /* Threads that are currently sending. */
+    uint64_t batches_created;        /* Batches created so far. */
+    uint64_t bytes;                  /* Total capacity of all pending batches. */
+    struct producer_batch *first;    /* Oldest pending batch. */
+    struct producer_batch *last;
+    struct producer_batch *failed; /* Failed before sending; the timer runs their callbacks. */
+    struct pyr_error first_error;  /* First error without a callback since the last flush. */
     /* Reports failed batches and sends those whose linger has expired. */
-    struct client_chore chore;
+    struct client_timer timer;
 };
 
 /* The arguments of one append call. */
-struct given {
+struct append_args {
     const struct pyr_record *records;
     size_t count;
     size_t bytes; /* Upper bound on the encoded batch size. */
     int32_t partition;
     int64_t expected_end;
-    bool is_whole;  /* Needs a batch of its own. */
-    bool is_waited; /* The caller blocks, so do not linger. */
+    bool needs_own_batch; /* Needs a batch of its own. */
+    bool is_blocking;     /* The caller blocks, so do not linger. */
     struct listener listener;
     uint64_t deadline_ns;
 };
@@ -117,24 +117,24 @@ void producer_unlock(struct pyr_producer *producer);
 void producer_wait(struct pyr_producer *producer, uint64_t until_ns);
 
 /**
- * Copy the records of @given into a batch, and send that partition's ready batches. The caller must
+ * Copy the records of @append_args into a batch, and send that partition's ready batches. The caller must
  * hold the lock, which is released while sending.
  *
  * PYR_ERR_BUSY: the memory limit is reached, and nothing was added.
  */
-MUST_CHECK enum pyr_err lanes_take(struct pyr_producer *producer,
-                                   const struct given *given,
-                                   struct pyr_error *reterr);
+MUST_CHECK enum pyr_err accumulator_append(struct pyr_producer *producer,
+                                           const struct append_args *append_args,
+                                           struct pyr_error *reterr);
 
 /** Update the partition count and grow the queue array. Return whether there is at least one slot.
  * The caller must hold the lock or have exclusive access. */
-bool lanes_grow(struct pyr_producer *producer);
+bool accumulator_grow(struct pyr_producer *producer);
 
 /** Close all open batches and send those that can be sent. The caller must hold the lock, which is
  * released while sending. */
-void lanes_hurry(struct pyr_producer *producer);
+void accumulator_flush(struct pyr_producer *producer);
 
 /** Run the producer's timer: report failed batches and send those whose linger has expired. */
-void lanes_run(struct client_chore *chore);
+void accumulator_on_timer(struct client_timer *timer);
 
 #endif /* PRODUCER_ACCUMULATOR_H */

@@ -22,11 +22,11 @@ struct client_producer {
     struct client *client;
     struct client_producer_options options;
     int64_t token;
-    bool has_own_number; /* False if the ID came from the options, and so cannot be renewed. */
+    bool owns_id; /* False if the ID came from the options, and so cannot be renewed. */
 
     pthread_mutex_t lock; /* Taken before the client's lock. Guards the fields below. */
     struct client_stream stream;
-    struct batch_stamp stamp; /* ID, epoch and sequence for the next batch. */
+    struct batch_identity stamp; /* ID, epoch and sequence for the next batch. */
 };
 
 /* -- Batches -- */
@@ -44,59 +44,59 @@ enum pyr_err client_batch_begin(struct client *client,
                        "batch is too large: the maximum is %lld bytes, not %zu",
                        (long long)BATCH_BYTES_MAX, bytes);
     }
-    struct transport_buffer *frame = client_frame_take(client, WIRE_PRODUCE, bytes, &payload);
+    struct transport_buffer *frame = client_frame_acquire(client, WIRE_PRODUCE, bytes, &payload);
     if (!frame) {
         return err_set(reterr, PYR_ERR_BUSY, "client memory limit reached by in-flight requests");
     }
     builder_init(&ret_batch->builder, payload);
     ret_batch->frame = frame;
-    ret_batch->packed = (struct bytes_mut){0};
+    ret_batch->compressed = (struct bytes_mut){0};
     return PYR_OK;
 }
 
-void client_batch_pack(struct client *client,
-                       struct client_batch *batch,
-                       struct adaptive *adaptive,
-                       struct bytes_mut workspace)
+void client_batch_compress(struct client *client,
+                           struct client_batch *batch,
+                           struct adaptive *adaptive,
+                           struct bytes_mut workspace)
 {
     struct bytes records = builder_records(&batch->builder);
-    ASSERT(!batch->packed.data);
+    ASSERT(!batch->compressed.data);
 
     if (!adaptive_should_try(adaptive, records.count)) {
         return;
     }
     struct bytes_mut payload = {0};
-    size_t room = adaptive_room(records.count);
+    size_t space = adaptive_output_limit(records.count);
     struct transport_buffer *frame =
-        client_frame_take(client, WIRE_PRODUCE, BATCH_HEADER_BYTES + room, &payload);
+        client_frame_acquire(client, WIRE_PRODUCE, BATCH_HEADER_BYTES + space, &payload);
     if (!frame) {
         return;
     }
-    struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, room};
+    struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, space};
     size_t packed = 0;
     uint64_t begin_ns = io_now_mono_ns(client->io);
-    if (compress_pack(records, workspace, out, &packed, NULL) != PYR_OK) {
+    if (compress_encode(records, workspace, out, &packed, NULL) != PYR_OK) {
         packed = 0;
     }
     uint64_t duration_ns = io_now_mono_ns(client->io) - begin_ns;
-    if (!adaptive_learn(adaptive, records.count, packed, duration_ns)) {
+    if (!adaptive_record_attempt(adaptive, records.count, packed, duration_ns)) {
         transport_buffer_release(frame);
         return;
     }
     transport_buffer_release(batch->frame);
     batch->frame = frame;
-    batch->packed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
+    batch->compressed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
 }
 
 /* Finish the header of @batch with @stamp, and return the encoded batch. */
-static struct bytes payload_seal(struct client_batch *batch, const struct batch_stamp *stamp)
+static struct bytes payload_seal(struct client_batch *batch, const struct batch_identity *stamp)
 {
-    if (!batch->packed.data) {
+    if (!batch->compressed.data) {
         const struct bytes_mut sealed = builder_seal(&batch->builder, stamp);
         return (struct bytes){sealed.data, sealed.count};
     }
-    builder_seal_packed(&batch->builder, stamp, BATCH_CODEC_LZ4, batch->packed);
-    return (struct bytes){batch->packed.data, batch->packed.count};
+    builder_seal_compressed(&batch->builder, stamp, BATCH_CODEC_LZ4, batch->compressed);
+    return (struct bytes){batch->compressed.data, batch->compressed.count};
 }
 
 void client_batch_drop(struct client_batch *batch)
@@ -109,20 +109,20 @@ void client_batch_drop(struct client_batch *batch)
 
 /* -- Producers -- */
 
-enum pyr_err client_number_ask(struct client *client,
-                               uint32_t timeout_ms,
-                               struct client_number *ret_number,
-                               struct pyr_error *reterr)
+enum pyr_err client_producer_id_request(struct client *client,
+                                        uint32_t timeout_ms,
+                                        struct client_producer_id *ret_number,
+                                        struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_ANY,
-                               .is_safe = true,
+                               .is_idempotent = true,
                                .deadline_ns = client_deadline_ns(client, timeout_ms)};
     struct wire_message message = {.kind = WIRE_PRODUCER_ID,
                                    .as.producer_id = {.producer = -1, .epoch = -1}};
-    enum pyr_err err = client_ask(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     if (err == PYR_OK) {
-        const struct wire_producer_id_answer *answer = &call.answer.as.producer_id_answer;
-        *ret_number = (struct client_number){answer->producer, (int16_t)answer->epoch};
+        const struct wire_producer_id_response *response = &call.response.as.producer_id_response;
+        *ret_number = (struct client_producer_id){response->producer, (int16_t)response->epoch};
         ASSERT(ret_number->producer >= 0);
     } else {
         err_wrap(reterr, "request a producer ID");
@@ -132,21 +132,22 @@ enum pyr_err client_number_ask(struct client *client,
 }
 
 /* Restart at sequence 0 with the producer ID @number. */
-static void stamp_begin(struct client_producer *producer, const struct client_number *number)
+static void sequence_reset(struct client_producer *producer,
+                           const struct client_producer_id *number)
 {
     producer->stamp.producer_id = number->producer;
     producer->stamp.producer_epoch = number->epoch;
     producer->stamp.base_sequence = 0;
 }
 
-static enum pyr_err number_renew(struct client_producer *producer, struct pyr_error *reterr)
+static enum pyr_err producer_id_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
-    struct client_number number;
+    struct client_producer_id number;
     enum pyr_err err =
-        client_number_ask(producer->client, producer->options.timeout_ms, &number, reterr);
+        client_producer_id_request(producer->client, producer->options.timeout_ms, &number, reterr);
     ASSERT(!producer->stream.first);
     if (err == PYR_OK) {
-        stamp_begin(producer, &number);
+        sequence_reset(producer, &number);
     }
     return err;
 }
@@ -165,17 +166,17 @@ enum pyr_err client_producer_open(struct client *client,
     }
     producer->client = client;
     producer->options = *options;
-    producer->stamp = BATCH_STAMP_NONE;
+    producer->stamp = BATCH_IDENTITY_NONE;
     /* Without acknowledgements there are no retries. */
     producer->options.is_plain = options->is_plain || options->acks == CLIENT_ACKS_NONE;
     (void)pthread_mutex_init(&producer->lock, NULL);
     producer->token = options->token ? *options->token : WIRE_NONE;
-    producer->has_own_number = !options->number;
+    producer->owns_id = !options->number;
     enum pyr_err err = PYR_OK;
     if (options->number && !producer->options.is_plain) {
-        stamp_begin(producer, options->number);
+        sequence_reset(producer, options->number);
     } else if (!producer->options.is_plain) {
-        err = number_renew(producer, reterr);
+        err = producer_id_renew(producer, reterr);
     }
     if (err != PYR_OK) {
         client_producer_close(producer);
@@ -200,18 +201,18 @@ static void append_done(struct client_call *call)
 {
     struct client_append *append = call->ctx;
     const struct client_producer *producer = append->producer;
-    const struct wire_produce_answer *answer = &call->answer.as.produce_answer;
+    const struct wire_produce_response *response = &call->response.as.produce_response;
 
     append->error = call->error;
     append->receipt = (struct client_receipt){.partition = producer->options.partition->number,
                                               .offset = -1,
                                               .offset_end = -1};
-    if (call->error.code == PYR_OK && call->answer.kind == WIRE_PRODUCE_ANSWER) {
-        append->receipt.epoch = answer->epoch;
-        append->receipt.offset = answer->offset;
-        append->receipt.offset_end = answer->offset_end;
-        append->receipt.copies_memory = answer->copies_memory;
-        append->receipt.copies_durable = answer->copies_durable;
+    if (call->error.code == PYR_OK && call->response.kind == WIRE_PRODUCE_RESPONSE) {
+        append->receipt.epoch = response->epoch;
+        append->receipt.offset = response->offset;
+        append->receipt.offset_end = response->offset_end;
+        append->receipt.copies_memory = response->replicas_in_memory;
+        append->receipt.copies_durable = response->replicas_durable;
     }
     client_call_release(producer->client, call);
     append->done(append);
@@ -236,8 +237,8 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
         return err_set(reterr, PYR_ERR_BUSY, "batches after a failed batch are still in flight");
     }
     if (producer->stamp.producer_epoch == INT16_MAX) { /* After 32,767 failures. */
-        return producer->has_own_number
-                   ? number_renew(producer, reterr)
+        return producer->owns_id
+                   ? producer_id_renew(producer, reterr)
                    : err_set(reterr, PYR_ERR_FAILED,
                              "producer epoch exhausted by failed batches: open a new producer");
     }
@@ -270,8 +271,8 @@ static enum pyr_err append_start(struct client_producer *producer,
         .payload = payload_seal(batch, &producer->stamp),
         .as.produce = {.log = client_partition_log(producer->client, options->partition),
                        .acks = acks[options->acks],
-                       .timeout_ms = left_ms < CLIENT_ANSWER_MS_MAX ? (uint32_t)left_ms
-                                                                    : CLIENT_ANSWER_MS_MAX,
+                       .timeout_ms = left_ms < CLIENT_RESPONSE_MS_MAX ? (uint32_t)left_ms
+                                                                      : CLIENT_RESPONSE_MS_MAX,
                        .token = producer->token,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
 
@@ -281,8 +282,8 @@ static enum pyr_err append_start(struct client_producer *producer,
         .partition = options->partition,
         .stream = options->is_plain ? NULL : &producer->stream,
         .lane = lane_of(options->lane, false),
-        .is_safe = !options->is_plain,
-        .is_silent = options->acks == CLIENT_ACKS_NONE,
+        .is_idempotent = !options->is_plain,
+        .is_one_way = options->acks == CLIENT_ACKS_NONE,
         .deadline_ns = append->deadline_ns,
         .done = append_done,
         .ctx = append,

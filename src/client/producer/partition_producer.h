@@ -36,7 +36,7 @@ enum client_acks {
 
 /* A cluster-wide unique producer ID and its epoch. It can be shared by one producer per
  * partition. */
-struct client_number {
+struct client_producer_id {
     int64_t producer;
     int16_t epoch;
 };
@@ -46,7 +46,7 @@ struct client_producer_options {
     enum client_acks acks;
     bool is_plain; /* Not idempotent: no ID or sequence, and no retry after a lost response. */
     /* Copied. NULL: request an ID. If set, starting an append never blocks. */
-    const struct client_number *number;
+    const struct client_producer_id *number;
     const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
     uint32_t lane;        /* See client_call.lane. */
     uint32_t timeout_ms;  /* Per append; 0: the client's timeout. */
@@ -66,7 +66,7 @@ struct client_receipt {
 struct client_batch {
     struct builder builder; /* For builder_add. */
     struct transport_buffer *frame;
-    struct bytes_mut packed; /* The compressed batch, after client_batch_pack. */
+    struct bytes_mut compressed; /* The compressed batch, after client_batch_compress. */
 };
 
 /* An asynchronous append. The caller's memory must stay valid until `done`. */
@@ -82,10 +82,10 @@ struct client_append {
 };
 
 /** Request a new producer ID, waiting up to @timeout_ms (0: the client's timeout). */
-MUST_CHECK enum pyr_err client_number_ask(struct client *client,
-                                          uint32_t timeout_ms,
-                                          struct client_number *ret_number,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err client_producer_id_request(struct client *client,
+                                                   uint32_t timeout_ms,
+                                                   struct client_producer_id *ret_number,
+                                                   struct pyr_error *reterr);
 
 /** Open a producer. @options is copied, but its partition must outlive the producer. Blocks if it
  * needs to request a producer ID. The caller must close it with client_producer_close. */
@@ -105,12 +105,12 @@ MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            struct pyr_error *reterr);
 
 /** Compress @batch with LZ4 into a new frame, if @adaptive finds it worthwhile and memory is
- * available. @workspace must have compress_pack_workspace_bytes(). No records may be added
+ * available. @workspace must have compress_encode_workspace_bytes(). No records may be added
  * afterward. */
-void client_batch_pack(struct client *client,
-                       struct client_batch *batch,
-                       struct adaptive *adaptive,
-                       struct bytes_mut workspace);
+void client_batch_compress(struct client *client,
+                           struct client_batch *batch,
+                           struct adaptive *adaptive,
+                           struct bytes_mut workspace);
 
 /** Free @batch without sending it. */
 void client_batch_drop(struct client_batch *batch);

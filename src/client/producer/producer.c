@@ -34,7 +34,7 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
 {
     if ((uint32_t)options->acks > PYR_ACKS_NONE ||
         (uint32_t)options->compression > PYR_COMPRESSION_LZ4 ||
-        (uint32_t)options->partitioner > PYR_PARTITIONER_TURN) {
+        (uint32_t)options->partitioner > PYR_PARTITIONER_ROUND_ROBIN) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid value for acks, compression or partitioner");
     }
@@ -48,10 +48,10 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
     return PYR_OK;
 }
 
-static void lock_make(struct pyr_producer *producer)
+static void lock_init(struct pyr_producer *producer)
 {
     pthread_condattr_t attributes;
-    ASSERT(!producer->lanes);
+    ASSERT(!producer->queues);
 
     (void)pthread_mutex_init(&producer->lock, NULL);
     (void)pthread_condattr_init(&attributes);
@@ -65,40 +65,41 @@ static void producer_free(struct pyr_producer *producer)
 {
     ASSERT(!producer->first);
 
-    for (uint32_t index = 0; producer->lanes && index < producer->lane_count; index++) {
-        if (producer->lanes[index]) {
-            client_producer_close(producer->lanes[index]->inner);
-            free(producer->lanes[index]);
+    for (uint32_t index = 0; producer->queues && index < producer->queue_count; index++) {
+        if (producer->queues[index]) {
+            client_producer_close(producer->queues[index]->inner);
+            free(producer->queues[index]);
         }
     }
     client_topic_close(producer->client->client, producer->topic);
     (void)pthread_cond_destroy(&producer->ended);
     (void)pthread_mutex_destroy(&producer->lock);
-    free(producer->lanes);
+    free(producer->queues);
     free(producer->name);
     free(producer);
 }
 
 /* Open the topic @name and request a producer ID. */
-static enum pyr_err producer_begin(struct pyr_producer *producer,
-                                   const char *name,
-                                   struct pyr_error *reterr)
+static enum pyr_err producer_init(struct pyr_producer *producer,
+                                  const char *name,
+                                  struct pyr_error *reterr)
 {
     struct client *client = producer->client->client;
-    enum pyr_err err = program_topic_open(producer->client, name, &producer->topic, reterr);
+    enum pyr_err err = api_topic_open(producer->client, name, &producer->topic, reterr);
 
     if (err == PYR_OK && producer->options.is_idempotent) {
-        err = client_number_ask(client, producer->options.timeout_ms, &producer->number, reterr);
+        err = client_producer_id_request(client, producer->options.timeout_ms, &producer->number,
+                                         reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
     producer->name = strdup(name);
-    if (lanes_grow(producer)) { /* Spread producers over the partitions. */
-        producer->turn =
+    if (accumulator_grow(producer)) { /* Spread producers over the partitions. */
+        producer->next_partition =
             (uint32_t)(io_random_seed(producer->client->io) % producer->partition_count);
     }
-    return producer->name && producer->lanes
+    return producer->name && producer->queues
                ? PYR_OK
                : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
 }
@@ -112,7 +113,7 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     struct pyr_producer_options defaults;
     pyr_producer_options_init(&defaults);
     const struct pyr_producer_options *given = options ? options : &defaults;
-    enum pyr_err err = program_check_fork(client, reterr);
+    enum pyr_err err = api_check_fork(client, reterr);
     if (err == PYR_OK) {
         err = options_check(given, reterr);
     }
@@ -128,9 +129,9 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     producer->options = *given;
     /* Without acknowledgements there are no retries. */
     producer->options.is_idempotent = given->is_idempotent && given->acks != PYR_ACKS_NONE;
-    producer->chore = (struct client_chore){.run = lanes_run, .ctx = producer};
-    lock_make(producer);
-    err = producer_begin(producer, topic, reterr);
+    producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
+    lock_init(producer);
+    err = producer_init(producer, topic, reterr);
     if (err != PYR_OK) {
         producer_free(producer);
         return err;
@@ -141,18 +142,18 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
 
 void pyr_producer_close(struct pyr_producer *producer)
 {
-    if (!producer || program_check_fork(producer->client, NULL) != PYR_OK) {
+    if (!producer || api_check_fork(producer->client, NULL) != PYR_OK) {
         return;
     }
     producer_lock(producer);
-    while (producer->first || producer->pushers > 0) {
-        lanes_hurry(producer);
-        if (producer->first || producer->pushers > 0) {
-            producer_wait(producer, program_deadline_ns(producer->client, CLIENT_ANSWER_MS_MAX));
+    while (producer->first || producer->senders > 0) {
+        accumulator_flush(producer);
+        if (producer->first || producer->senders > 0) {
+            producer_wait(producer, api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
         }
     }
     producer_unlock(producer);
-    client_chore_stop(producer->client->client, &producer->chore);
+    client_timer_stop(producer->client->client, &producer->timer);
     ASSERT(producer->bytes == 0);
     producer_free(producer);
 }
@@ -169,23 +170,23 @@ static bool has_partition(struct pyr_producer *producer, int32_t number)
 {
     if (number >= 0 && (uint32_t)number >= producer->partition_count) {
         producer_lock(producer);
-        (void)lanes_grow(producer);
+        (void)accumulator_grow(producer);
         producer_unlock(producer);
     }
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
 
-/* Validate @given, run the custom partitioner if there is one, and set the deadline. */
-static enum pyr_err given_begin(struct pyr_producer *producer,
-                                struct given *given,
-                                struct pyr_error *reterr)
+/* Validate @append_args, run the custom partitioner if there is one, and set the deadline. */
+static enum pyr_err append_prepare(struct pyr_producer *producer,
+                                   struct append_args *given,
+                                   struct pyr_error *reterr)
 {
     const struct pyr_producer_options *options = &producer->options;
-    const struct given_limit limit = {.bytes_max = BATCH_BYTES_MAX,
-                                      .reason = "the 16 MiB batch limit"};
-    enum pyr_err err = program_check_fork(producer->client, reterr);
+    const struct public_record_limit limit = {.bytes_max = BATCH_BYTES_MAX,
+                                              .reason = "the 16 MiB batch limit"};
+    enum pyr_err err = api_check_fork(producer->client, reterr);
     if (err == PYR_OK) {
-        err = given_check(given->records, given->count, &limit, &given->bytes, reterr);
+        err = public_record_check(given->records, given->count, &limit, &given->bytes, reterr);
     }
     if (err != PYR_OK) {
         return err;
@@ -200,34 +201,34 @@ static enum pyr_err given_begin(struct pyr_producer *producer,
                        producer->partition_count - 1, given->partition);
     }
     given->deadline_ns = options->timeout_ms > 0
-                             ? program_deadline_ns(producer->client, options->timeout_ms)
+                             ? api_deadline_ns(producer->client, options->timeout_ms)
                              : client_deadline_ns(producer->client->client, 0);
     return PYR_OK;
 }
 
-/* Validate and enqueue @given. Wait for buffer space, except inside a delivery callback. */
-static enum pyr_err given_take(struct pyr_producer *producer,
-                               struct given *given,
-                               struct pyr_error *reterr)
+/* Validate and enqueue @append_args. Wait for buffer space, except inside a delivery callback. */
+static enum pyr_err append_enqueue(struct pyr_producer *producer,
+                                   struct append_args *given,
+                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = given_begin(producer, given, reterr);
+    enum pyr_err err = append_prepare(producer, given, reterr);
     if (err != PYR_OK) {
         return err;
     }
     producer_lock(producer);
-    bool is_telling = program_is_telling(producer->client);
-    if (is_telling && given->is_waited) {
+    bool is_in_callback = api_is_in_callback(producer->client);
+    if (is_in_callback && given->is_blocking) {
         err = err_set(reterr, PYR_ERR_INVALID,
                       "cannot make a blocking append from a delivery callback");
     } else {
-        err = lanes_take(producer, given, reterr);
+        err = accumulator_append(producer, given, reterr);
     }
     uint64_t now_ns = io_now_mono_ns(producer->client->io);
-    while (err == PYR_ERR_BUSY && !is_telling && now_ns < given->deadline_ns) {
-        uint64_t look_ns = now_ns + PRODUCER_ROOM_NS;
-        lanes_hurry(producer);
-        producer_wait(producer, look_ns < given->deadline_ns ? look_ns : given->deadline_ns);
-        err = lanes_take(producer, given, reterr);
+    while (err == PYR_ERR_BUSY && !is_in_callback && now_ns < given->deadline_ns) {
+        uint64_t retry_ns = now_ns + PRODUCER_SPACE_NS;
+        accumulator_flush(producer);
+        producer_wait(producer, retry_ns < given->deadline_ns ? retry_ns : given->deadline_ns);
+        err = accumulator_append(producer, given, reterr);
         now_ns = io_now_mono_ns(producer->client->io);
     }
     producer_unlock(producer);
@@ -251,18 +252,18 @@ static void waiter_wake(void *ctx, const struct pyr_receipt *receipt, const stru
     ASSERT(failure == 0);
 }
 
-static enum pyr_err given_append(struct pyr_producer *producer,
-                                 struct given *given,
-                                 struct pyr_receipt *ret_receipt,
-                                 struct pyr_error *reterr)
+static enum pyr_err append_and_wait(struct pyr_producer *producer,
+                                    struct append_args *given,
+                                    struct pyr_receipt *ret_receipt,
+                                    struct pyr_error *reterr)
 {
     struct waiter waiter = {.error.code = PYR_OK};
     int failure = sem_init(&waiter.wake, 0, 0);
     ASSERT(failure == 0);
 
-    given->is_waited = true;
+    given->is_blocking = true;
     given->listener = (struct listener){.delivered = waiter_wake, .ctx = &waiter};
-    enum pyr_err err = given_take(producer, given, reterr);
+    enum pyr_err err = append_enqueue(producer, given, reterr);
     if (err == PYR_OK) {
         while (sem_wait(&waiter.wake) != 0) {
             ASSERT(errno == EINTR);
@@ -285,13 +286,13 @@ enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                  struct pyr_receipt *ret_receipt,
                                  struct pyr_error *reterr)
 {
-    struct given given = {.records = record,
-                          .count = 1,
-                          .partition = partition,
-                          .expected_end = PYR_END_ANY};
+    struct append_args given = {.records = record,
+                                .count = 1,
+                                .partition = partition,
+                                .expected_end = PYR_END_ANY};
     ASSERT(producer);
 
-    return given_append(producer, &given, ret_receipt, reterr);
+    return append_and_wait(producer, &given, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
@@ -299,18 +300,18 @@ enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
                                     struct pyr_receipt *ret_receipt,
                                     struct pyr_error *reterr)
 {
-    struct given given = {.records = append->records,
-                          .count = append->record_count,
-                          .partition = append->partition,
-                          .expected_end = append->expected_end,
-                          .is_whole = true};
+    struct append_args given = {.records = append->records,
+                                .count = append->record_count,
+                                .partition = append->partition,
+                                .expected_end = append->expected_end,
+                                .needs_own_batch = true};
     ASSERT(producer);
 
     if (append->expected_end < PYR_END_ANY) {
         return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 " is negative",
                        append->expected_end);
     }
-    return given_append(producer, &given, ret_receipt, reterr);
+    return append_and_wait(producer, &given, ret_receipt, reterr);
 }
 
 enum pyr_err pyr_producer_start(struct pyr_producer *producer,
@@ -320,36 +321,36 @@ enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                 void *ctx,
                                 struct pyr_error *reterr)
 {
-    struct given given = {.records = record,
-                          .count = 1,
-                          .partition = partition,
-                          .expected_end = PYR_END_ANY,
-                          .listener = {.delivered = delivered, .ctx = ctx}};
+    struct append_args given = {.records = record,
+                                .count = 1,
+                                .partition = partition,
+                                .expected_end = PYR_END_ANY,
+                                .listener = {.delivered = delivered, .ctx = ctx}};
     ASSERT(producer);
 
-    return given_take(producer, &given, reterr);
+    return append_enqueue(producer, &given, reterr);
 }
 
 enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(producer->client, reterr);
+    enum pyr_err err = api_check_fork(producer->client, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (program_is_telling(producer->client)) {
+    if (api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot flush from a delivery callback");
     }
     producer_lock(producer);
-    uint64_t last = producer->parcels;
-    lanes_hurry(producer);
+    uint64_t last = producer->batches_created;
+    accumulator_flush(producer);
     while (producer->first && producer->first->number <= last) {
-        producer_wait(producer, program_deadline_ns(producer->client, CLIENT_ANSWER_MS_MAX));
+        producer_wait(producer, api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
     }
-    err = producer->trouble.code;
+    err = producer->first_error.code;
     if (err != PYR_OK && reterr) {
-        *reterr = producer->trouble;
+        *reterr = producer->first_error;
     }
-    producer->trouble.code = PYR_OK;
+    producer->first_error.code = PYR_OK;
     ASSERT(!producer->first == !producer->last);
     producer_unlock(producer);
     return err;
@@ -361,7 +362,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                 uint32_t partition,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = program_check_fork(producer->client, reterr);
+    enum pyr_err err = api_check_fork(producer->client, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -372,12 +373,13 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
     }
     struct client *client = producer->client->client;
     struct client_partition *place = client_topic_partition(client, producer->topic, partition);
-    struct client_call call = {.target = CLIENT_LEADER, .partition = place, .is_safe = true};
-    struct wire_message message = {.kind = WIRE_RAISE_TOKEN,
-                                   .as.raise_token = {.log = client_partition_log(client, place),
-                                                      .token = producer->options.token,
-                                                      .timeout_ms = client_answer_ms(client)}};
-    err = client_ask(client, &call, &message, NULL, reterr);
+    struct client_call call = {.target = CLIENT_LEADER, .partition = place, .is_idempotent = true};
+    struct wire_message message = {
+        .kind = WIRE_RAISE_TOKEN,
+        .as.raise_token = {.log = client_partition_log(client, place),
+                           .token = producer->options.token,
+                           .timeout_ms = client_request_timeout_ms(client)}};
+    err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s-%" PRIu32, producer->name, partition);

@@ -14,20 +14,20 @@
 /* -- Persistent state -- */
 
 /* Persist and adopt @identity. On failure, return false and change nothing. */
-static bool identity_keep(struct station *station, const struct identity *identity)
+static bool persist_identity(struct broker_shard *broker, const struct identity *identity)
 {
     struct pyr_error error;
-    ASSERT(station->node->identity->state != IDENTITY_FORMED); /* NID-1 */
+    ASSERT(broker->node->identity->state != IDENTITY_FORMED); /* NID-1 */
 
-    if (identity_save(station->node->folder, identity, &error) != PYR_OK) {
-        station_tell(station, "bootstrap_failed", "%s", error.message);
+    if (identity_save(broker->node->dir, identity, &error) != PYR_OK) {
+        broker_log(broker, "bootstrap_failed", "%s", error.message);
         return false;
     }
-    struct identity *kept = station->node->identity;
+    struct identity *kept = broker->node->identity;
     kept->cluster = identity->cluster;
     kept->proposer = identity->proposer;
-    kept->seat_count = identity->seat_count;
-    memcpy(kept->seats, identity->seats, sizeof kept->seats);
+    kept->initial_voter_count = identity->initial_voter_count;
+    memcpy(kept->initial_voters, identity->initial_voters, sizeof kept->initial_voters);
     kept->incarnation = identity->incarnation;
     kept->state = identity->state; /* Written last: it publishes the fields to other threads. */
     return true;
@@ -38,7 +38,7 @@ static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
     return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
 }
 
-/* Derive the correlation id of FORM, so that responses to older proposals are ignored. */
+/* Derive the correlation id of BOOTSTRAP, so that responses to older proposals are ignored. */
 static uint64_t cluster_number(const struct cluster_id *cluster)
 {
     uint64_t number = 0;
@@ -48,84 +48,87 @@ static uint64_t cluster_number(const struct cluster_id *cluster)
 
 /* -- Sending -- */
 
-static void form_send(struct station *station, struct node_id to, enum wire_kind kind)
+static void form_send(struct broker_shard *broker, struct node_id to, enum wire_kind kind)
 {
-    const struct identity *identity = station->node->identity;
-    struct wire_founder founders[CLUSTER_SEATS_MAX];
+    const struct identity *identity = broker->node->identity;
+    struct wire_initial_voter founders[CLUSTER_SEED_NODES_MAX];
     ASSERT(identity->state != IDENTITY_BLANK);
 
-    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
-        const char *address = station->node->seats[seat].address;
-        founders[seat] =
-            (struct wire_founder){.node = identity->seats[seat].node,
-                                  .storage = identity->seats[seat].storage,
-                                  .address = {(const uint8_t *)address, strlen(address)}};
+    for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++) {
+        const char *address = broker->node->seeds[voter].address;
+        founders[voter] =
+            (struct wire_initial_voter){.node = identity->initial_voters[voter].node,
+                                        .storage = identity->initial_voters[voter].storage,
+                                        .address = {(const uint8_t *)address, strlen(address)}};
     }
-    struct wire_message message = {.kind = kind,
-                                   .correlation = cluster_number(&identity->cluster),
-                                   .as.form = {.metadata = cluster_own_log(&identity->cluster),
-                                               .founders = founders,
-                                               .founder_count = identity->seat_count}};
-    memcpy(message.as.form.cluster.value, identity->cluster.value, CLUSTER_ID_BYTES);
-    station_send(station, to, STATION_PRIORITY_DATA, &message);
+    struct wire_message message = {
+        .kind = kind,
+        .correlation = cluster_number(&identity->cluster),
+        .as.bootstrap = {.metadata = cluster_metadata_log_id(&identity->cluster),
+                         .founders = founders,
+                         .founder_count = identity->initial_voter_count}};
+    memcpy(message.as.bootstrap.cluster.value, identity->cluster.value, CLUSTER_ID_BYTES);
+    broker_send(broker, to, BROKER_PRIORITY_DATA, &message);
 }
 
 /* Accept the proposal of @to, or reject it with @error. */
-static void answer_send(struct station *station, struct node_id to, const struct pyr_error *error)
+static void send_form_response(struct broker_shard *broker,
+                               struct node_id to,
+                               const struct pyr_error *error)
 {
     struct wire_message message = {
-        .kind = WIRE_FORM_ANSWER,
-        .correlation = cluster_number(&station->node->identity->cluster),
+        .kind = WIRE_BOOTSTRAP_RESPONSE,
+        .correlation = cluster_number(&broker->node->identity->cluster),
         .as.outcome = {.error = error->code,
                        .message = {(const uint8_t *)error->message, strlen(error->message)}}};
-    station_send(station, to, STATION_PRIORITY_DATA, &message);
+    broker_send(broker, to, BROKER_PRIORITY_DATA, &message);
 }
 
 /* -- Proposer -- */
 
 /* Propose a cluster with a random id, once the storage id of every node is known. */
-static void cluster_propose(struct formation *formation)
+static void cluster_propose(struct bootstrap *bootstrap)
 {
-    ASSERT(formation->station->node->seat_count <= CLUSTER_SEATS_MAX);
+    ASSERT(bootstrap->broker->node->seed_count <= CLUSTER_SEED_NODES_MAX);
 
-    struct station *station = formation->station;
-    const struct station_node *node = station->node;
+    struct broker_shard *broker = bootstrap->broker;
+    const struct broker_node *node = broker->node;
     struct identity identity = *node->identity;
     identity.state = IDENTITY_PROPOSED;
     identity.proposer = node->self.storage;
-    identity.seat_count = node->seat_count;
+    identity.initial_voter_count = node->seed_count;
     uint32_t missing = 0;
-    for (uint32_t seat = 0; seat < node->seat_count; seat++) {
-        const struct neighbour *neighbour = station_neighbour(station, node->seats[seat].node);
-        bool is_self = node_id_equal(node->seats[seat].node, node->self.node);
-        missing += !is_self && !neighbour;
-        identity.seats[seat] = is_self || !neighbour ? node->self : neighbour->member;
+    for (uint32_t voter = 0; voter < node->seed_count; voter++) {
+        const struct peer *peer = broker_find_peer(broker, node->seeds[voter].node);
+        bool is_self = node_id_equal(node->seeds[voter].node, node->self.node);
+        missing += !is_self && !peer;
+        identity.initial_voters[voter] = is_self || !peer ? node->self : peer->member;
     }
     if (missing > 0) {
-        if (missing != formation->told_missing) {
-            station_tell(station, "bootstrap_waiting",
-                         "%" PRIu32 " of %" PRIu32 " nodes have not connected yet", missing,
-                         node->seat_count);
+        if (missing != bootstrap->logged_missing) {
+            broker_log(broker, "bootstrap_waiting",
+                       "%" PRIu32 " of %" PRIu32 " nodes have not connected yet", missing,
+                       node->seed_count);
         }
-        formation->told_missing = missing;
+        bootstrap->logged_missing = missing;
         return;
     }
     for (size_t at = 0; at < CLUSTER_ID_BYTES; at += sizeof(uint64_t)) {
-        uint64_t random = prng_next(&station->prng);
+        uint64_t random = prng_next(&broker->prng);
         memcpy(identity.cluster.value + at, &random, sizeof random);
     }
-    (void)identity_keep(station, &identity);
+    (void)persist_identity(broker, &identity);
 }
 
 /* Return whether a node's disk was wiped after the proposal was made. */
-static bool proposal_is_old(const struct formation *formation)
+static bool proposal_is_old(const struct bootstrap *bootstrap)
 {
-    struct station *station = formation->station;
-    const struct identity *identity = station->node->identity;
-    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
-        const struct quorum_member *member = &identity->seats[seat];
-        const struct neighbour *neighbour = station_neighbour(station, member->node);
-        if (neighbour && !storage_id_equal(&neighbour->member.storage, &member->storage)) {
+    struct broker_shard *broker = bootstrap->broker;
+    const struct identity *identity = broker->node->identity;
+    for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++) {
+        const struct replica_id *member = &identity->initial_voters[voter];
+        const struct peer *peer = broker_find_peer(broker, member->node);
+        if (peer && !storage_id_equal(&peer->member.storage, &member->storage)) {
             return true;
         }
     }
@@ -134,18 +137,18 @@ static bool proposal_is_old(const struct formation *formation)
 
 /* Resend the proposal to nodes that have not accepted it; form the cluster once all have
  * (FRM-2). */
-static void proposal_go_on(struct formation *formation)
+static void advance_proposal(struct bootstrap *bootstrap)
 {
-    ASSERT(formation->station->node->identity->state == IDENTITY_PROPOSED);
+    ASSERT(bootstrap->broker->node->identity->state == IDENTITY_PROPOSED);
 
-    struct station *station = formation->station;
-    const struct station_node *node = station->node;
+    struct broker_shard *broker = bootstrap->broker;
+    const struct broker_node *node = broker->node;
     struct identity identity = *node->identity;
     uint32_t missing = 0;
-    for (uint32_t seat = 0; seat < identity.seat_count; seat++) {
-        bool is_self = node_id_equal(identity.seats[seat].node, node->self.node);
-        if (!is_self && !formation->has_answered[seat]) {
-            form_send(station, identity.seats[seat].node, WIRE_FORM);
+    for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
+        bool is_self = node_id_equal(identity.initial_voters[voter].node, node->self.node);
+        if (!is_self && !bootstrap->has_accepted[voter]) {
+            form_send(broker, identity.initial_voters[voter].node, WIRE_BOOTSTRAP);
             missing++;
         }
     }
@@ -153,72 +156,72 @@ static void proposal_go_on(struct formation *formation)
         return;
     }
     identity.state = IDENTITY_FORMED;
-    if (!identity_keep(station, &identity)) {
+    if (!persist_identity(broker, &identity)) {
         return;
     }
-    station_tell(station, "cluster_formed", "cluster '%s' of %s", node->cluster_name,
-                 plural(identity.seat_count, "node").text);
-    for (uint32_t seat = 0; seat < identity.seat_count; seat++) {
-        if (!node_id_equal(identity.seats[seat].node, node->self.node)) {
-            form_send(station, identity.seats[seat].node, WIRE_FORMED);
+    broker_log(broker, "cluster_formed", "cluster '%s' of %s", node->cluster_name,
+               plural(identity.initial_voter_count, "node").text);
+    for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
+        if (!node_id_equal(identity.initial_voters[voter].node, node->self.node)) {
+            form_send(broker, identity.initial_voters[voter].node, WIRE_BOOTSTRAP_DONE);
         }
     }
 }
 
-/* Broadcast this node's bootstrap state. Any node of a formed cluster replies FORMED. */
-static void answer_repeat(struct station *station)
+/* Broadcast this node's bootstrap state. Any node of a formed cluster replies BOOTSTRAP_DONE. */
+static void broadcast_form_response(struct broker_shard *broker)
 {
-    const struct station_node *node = station->node;
+    const struct broker_node *node = broker->node;
     ASSERT(node->identity->state != IDENTITY_FORMED);
 
-    for (uint32_t seat = 0; seat < node->seat_count; seat++) {
-        if (!node_id_equal(node->seats[seat].node, node->self.node)) {
-            answer_send(station, node->seats[seat].node, &(struct pyr_error){0});
+    for (uint32_t voter = 0; voter < node->seed_count; voter++) {
+        if (!node_id_equal(node->seeds[voter].node, node->self.node)) {
+            send_form_response(broker, node->seeds[voter].node, &(struct pyr_error){0});
         }
     }
 }
 
-bool formation_step(struct formation *formation)
+bool bootstrap_step(struct bootstrap *bootstrap)
 {
-    struct station *station = formation->station;
-    const struct station_node *node = station->node;
+    struct broker_shard *broker = bootstrap->broker;
+    const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
-    ASSERT(node->seat_count > 0);
+    ASSERT(node->seed_count > 0);
 
     if (identity->state == IDENTITY_FORMED) {
         return true;
     }
-    if (formation->next_ns > station->now_ns) {
+    if (bootstrap->next_ns > broker->now_ns) {
         return false;
     }
-    formation->next_ns = station->now_ns + REPEAT_NS;
-    bool is_lowest = node_id_equal(node->seats[0].node, node->self.node);
-    bool is_new = identity->state == IDENTITY_BLANK || proposal_is_old(formation);
+    bootstrap->next_ns = broker->now_ns + REPEAT_NS;
+    bool is_lowest = node_id_equal(node->seeds[0].node, node->self.node);
+    bool is_new = identity->state == IDENTITY_BLANK || proposal_is_old(bootstrap);
     if (is_lowest && is_new) {
-        memset(formation->has_answered, 0, sizeof formation->has_answered);
-        cluster_propose(formation);
+        memset(bootstrap->has_accepted, 0, sizeof bootstrap->has_accepted);
+        cluster_propose(bootstrap);
     }
     if (is_lowest && identity->state == IDENTITY_PROPOSED) {
-        proposal_go_on(formation);
+        advance_proposal(bootstrap);
     }
     if (identity->state != IDENTITY_FORMED) {
-        answer_repeat(station);
+        broadcast_form_response(broker);
     }
     return node->identity->state == IDENTITY_FORMED;
 }
 
-struct pyr_error bootstrap_pending_error(const struct station *shard)
+struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
 {
-    const struct station_node *node = shard->node;
+    const struct broker_node *node = shard->node;
     struct pyr_error error = {.code = PYR_ERR_BUSY};
     char buffer[PYR_ERROR_MESSAGE_MAX];
     struct text missing = text_of(buffer, sizeof buffer);
     uint32_t count = 0;
-    for (uint32_t index = 0; index < node->seat_count; index++) {
-        struct node_id id = node->seats[index].node;
+    for (uint32_t index = 0; index < node->seed_count; index++) {
+        struct node_id id = node->seeds[index].node;
         bool is_known = node_id_equal(id, node->self.node);
-        for (uint32_t peer = 0; peer < shard->neighbour_count; peer++) {
-            is_known |= node_id_equal(id, shard->neighbours[peer].member.node);
+        for (uint32_t peer = 0; peer < shard->peer_count; peer++) {
+            is_known |= node_id_equal(id, shard->peers[peer].member.node);
         }
         if (!is_known) {
             text_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
@@ -235,15 +238,15 @@ struct pyr_error bootstrap_pending_error(const struct station *shard)
 
 /* -- Acceptors -- */
 
-static enum pyr_err form_check(const struct station *station,
+static enum pyr_err form_check(const struct broker_shard *broker,
                                const struct wire_message *message,
                                struct pyr_error *reterr)
 {
-    ASSERT(message->kind == WIRE_FORM);
+    ASSERT(message->kind == WIRE_BOOTSTRAP);
 
-    const struct station_node *node = station->node;
+    const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
-    const struct wire_form *form = &message->as.form;
+    const struct wire_bootstrap *form = &message->as.bootstrap;
     ASSERT(identity->state != IDENTITY_FORMED);
     if (identity->state == IDENTITY_PROPOSED &&
         !storage_id_equal(&identity->proposer, &message->sender.storage)) {
@@ -252,14 +255,14 @@ static enum pyr_err form_check(const struct station *station,
                        "disk is lost, empty the data directories of all nodes",
                        node->self.node.value);
     }
-    bool is_alike = form->founder_count == node->seat_count;
+    bool is_same = form->founder_count == node->seed_count;
     bool has_self = false;
-    for (uint32_t seat = 0; is_alike && seat < node->seat_count; seat++) {
-        is_alike = node_id_equal(form->founders[seat].node, node->seats[seat].node);
-        has_self |= node_id_equal(form->founders[seat].node, node->self.node) &&
-                    storage_id_equal(&form->founders[seat].storage, &node->self.storage);
+    for (uint32_t voter = 0; is_same && voter < node->seed_count; voter++) {
+        is_same = node_id_equal(form->founders[voter].node, node->seeds[voter].node);
+        has_self |= node_id_equal(form->founders[voter].node, node->self.node) &&
+                    storage_id_equal(&form->founders[voter].storage, &node->self.storage);
     }
-    if (!is_alike || !has_self) {
+    if (!is_same || !has_self) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "node.cluster_nodes differs between node %d and node %d",
                        node->self.node.value, message->sender.node.value);
@@ -267,139 +270,140 @@ static enum pyr_err form_check(const struct station *station,
     return PYR_OK;
 }
 
-static void cluster_take(struct identity *identity, const struct wire_message *message)
+static void copy_cluster_identity(struct identity *identity, const struct wire_message *message)
 {
-    const struct wire_form *form = &message->as.form;
-    ASSERT(form->founder_count <= CLUSTER_SEATS_MAX);
+    const struct wire_bootstrap *form = &message->as.bootstrap;
+    ASSERT(form->founder_count <= CLUSTER_SEED_NODES_MAX);
 
     identity->proposer = message->sender.storage;
-    identity->seat_count = form->founder_count;
+    identity->initial_voter_count = form->founder_count;
     memcpy(identity->cluster.value, form->cluster.value, CLUSTER_ID_BYTES);
-    for (uint32_t seat = 0; seat < form->founder_count; seat++) {
-        identity->seats[seat] = (struct quorum_member){.node = form->founders[seat].node,
-                                                       .storage = form->founders[seat].storage};
+    for (uint32_t voter = 0; voter < form->founder_count; voter++) {
+        identity->initial_voters[voter] =
+            (struct replica_id){.node = form->founders[voter].node,
+                                .storage = form->founders[voter].storage};
     }
 }
 
-static void form_take(struct station *station, const struct wire_message *message)
+static void on_form(struct broker_shard *broker, const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_FORM);
+    ASSERT(message->kind == WIRE_BOOTSTRAP);
 
-    const struct wire_form *form = &message->as.form;
+    const struct wire_bootstrap *form = &message->as.bootstrap;
     struct pyr_error error = {0};
-    struct identity identity = *station->node->identity;
+    struct identity identity = *broker->node->identity;
     bool is_known =
         identity.state != IDENTITY_BLANK && cluster_equal(&identity.cluster, form->cluster.value);
     if (!is_known && identity.state == IDENTITY_FORMED) { /* NID-1 */
-        form_send(station, message->sender.node, WIRE_FORMED);
+        form_send(broker, message->sender.node, WIRE_BOOTSTRAP_DONE);
         return;
     }
-    if (!is_known && form_check(station, message, &error) == PYR_OK) {
+    if (!is_known && form_check(broker, message, &error) == PYR_OK) {
         identity.state = IDENTITY_PROPOSED;
-        cluster_take(&identity, message);
-        if (!identity_keep(station, &identity)) {
+        copy_cluster_identity(&identity, message);
+        if (!persist_identity(broker, &identity)) {
             return;
         }
     }
     if (error.code != PYR_OK) {
-        station_tell(station, "bootstrap_rejected", "%s", error.message);
+        broker_log(broker, "bootstrap_rejected", "%s", error.message);
     }
-    answer_send(station, message->sender.node, &error);
+    send_form_response(broker, message->sender.node, &error);
 }
 
-/* Handle FORM_ANSWER. Only the proposer and formed nodes react; otherwise two waiting nodes would
+/* Handle BOOTSTRAP_RESPONSE. Only the proposer and formed nodes react; otherwise two waiting nodes would
  * reply to each other forever. */
-static void answer_take(struct formation *formation, const struct wire_message *message)
+static void on_form_response(struct bootstrap *bootstrap, const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_FORM_ANSWER);
+    ASSERT(message->kind == WIRE_BOOTSTRAP_RESPONSE);
 
-    struct station *station = formation->station;
-    const struct identity *identity = station->node->identity;
+    struct broker_shard *broker = bootstrap->broker;
+    const struct identity *identity = broker->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
     if (outcome->error != PYR_OK) { /* Log the rejection of any proposal. */
-        station_tell(station, "bootstrap_rejected", "node %d: %.*s", message->sender.node.value,
-                     (int)outcome->message.count, (const char *)outcome->message.data);
+        broker_log(broker, "bootstrap_rejected", "node %d: %.*s", message->sender.node.value,
+                   (int)outcome->message.count, (const char *)outcome->message.data);
         return;
     }
     bool is_ours = message->correlation == cluster_number(&identity->cluster);
     if (!is_ours && identity->state == IDENTITY_FORMED) {
-        form_send(station, message->sender.node, WIRE_FORMED);
+        form_send(broker, message->sender.node, WIRE_BOOTSTRAP_DONE);
     }
-    for (uint32_t seat = 0; is_ours && seat < identity->seat_count; seat++) {
-        const struct quorum_member *member = &identity->seats[seat];
+    for (uint32_t voter = 0; is_ours && voter < identity->initial_voter_count; voter++) {
+        const struct replica_id *member = &identity->initial_voters[voter];
         if (!node_id_equal(member->node, message->sender.node) ||
             !storage_id_equal(&member->storage, &message->sender.storage)) {
             continue;
         }
         if (identity->state == IDENTITY_FORMED) {
-            form_send(station, member->node, WIRE_FORMED);
-        } else if (node_id_equal(station->node->seats[0].node, station->node->self.node)) {
-            formation->has_answered[seat] = true;
-            formation->next_ns = 0;
+            form_send(broker, member->node, WIRE_BOOTSTRAP_DONE);
+        } else if (node_id_equal(broker->node->seeds[0].node, broker->node->self.node)) {
+            bootstrap->has_accepted[voter] = true;
+            bootstrap->next_ns = 0;
         }
     }
 }
 
 /* Return whether this node may join a cluster that was formed without it. */
-static bool may_join(const struct station *station, const struct wire_message *message)
+static bool may_join(const struct broker_shard *broker, const struct wire_message *message)
 {
-    const struct identity *identity = station->node->identity;
-    const struct wire_form *form = &message->as.form;
-    ASSERT(message->kind == WIRE_FORMED);
+    const struct identity *identity = broker->node->identity;
+    const struct wire_bootstrap *form = &message->as.bootstrap;
+    ASSERT(message->kind == WIRE_BOOTSTRAP_DONE);
 
     if (identity->state == IDENTITY_FORMED || form->founder_count == 0 ||
-        form->founder_count > CLUSTER_SEATS_MAX) {
+        form->founder_count > CLUSTER_SEED_NODES_MAX) {
         return false; /* NID-1 */
     }
     bool may_join = identity->state == IDENTITY_BLANK ||
-                    storage_id_equal(&identity->proposer, &station->node->self.storage);
-    const struct quorum_member sender = {message->sender.node, message->sender.storage};
-    for (uint32_t seat = 0; seat < identity->seat_count; seat++) {
-        may_join = may_join || quorum_member_equal(&identity->seats[seat], &sender);
+                    storage_id_equal(&identity->proposer, &broker->node->self.storage);
+    const struct replica_id sender = {message->sender.node, message->sender.storage};
+    for (uint32_t voter = 0; voter < identity->initial_voter_count; voter++) {
+        may_join = may_join || replica_id_equal(&identity->initial_voters[voter], &sender);
     }
     return may_join;
 }
 
-static void cluster_join(struct station *station, const struct wire_message *message)
+static void cluster_join(struct broker_shard *broker, const struct wire_message *message)
 {
-    struct identity identity = *station->node->identity;
-    ASSERT(message->as.form.founder_count <= CLUSTER_SEATS_MAX);
+    struct identity identity = *broker->node->identity;
+    ASSERT(message->as.bootstrap.founder_count <= CLUSTER_SEED_NODES_MAX);
 
     /* Skip past all incarnations used on a lost disk. Producer ids derive from the incarnation
      * (metadata_manager.c), and reusing one would make new appends look like duplicates. */
-    uint64_t passed = (uint64_t)io_now_wall_ms(station->io) / START_MS;
+    uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
     identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
     identity.state = IDENTITY_FORMED;
-    cluster_take(&identity, message);
-    if (identity_keep(station, &identity)) {
-        station_tell(station, "cluster_joined",
-                     "joined cluster '%s' with an empty data directory; replicas will be copied "
-                     "from other nodes",
-                     station->node->cluster_name);
+    copy_cluster_identity(&identity, message);
+    if (persist_identity(broker, &identity)) {
+        broker_log(broker, "cluster_joined",
+                   "joined cluster '%s' with an empty data directory; replicas will be copied "
+                   "from other nodes",
+                   broker->node->cluster_name);
     }
 }
 
-void formation_take(struct formation *formation, const struct wire_message *message)
+void bootstrap_on_message(struct bootstrap *bootstrap, const struct wire_message *message)
 {
-    struct station *station = formation->station;
-    struct identity identity = *station->node->identity;
-    if (message->kind == WIRE_FORM) {
-        form_take(station, message);
+    struct broker_shard *broker = bootstrap->broker;
+    struct identity identity = *broker->node->identity;
+    if (message->kind == WIRE_BOOTSTRAP) {
+        on_form(broker, message);
         return;
     }
-    if (message->kind == WIRE_FORM_ANSWER) {
-        answer_take(formation, message);
+    if (message->kind == WIRE_BOOTSTRAP_RESPONSE) {
+        on_form_response(bootstrap, message);
         return;
     }
-    ASSERT(message->kind == WIRE_FORMED);
+    ASSERT(message->kind == WIRE_BOOTSTRAP_DONE);
     if (identity.state == IDENTITY_PROPOSED &&
-        cluster_equal(&identity.cluster, message->as.form.cluster.value)) {
+        cluster_equal(&identity.cluster, message->as.bootstrap.cluster.value)) {
         identity.state = IDENTITY_FORMED;
-        if (identity_keep(station, &identity)) {
-            station_tell(station, "cluster_formed", "cluster '%s' of %s",
-                         station->node->cluster_name, plural(identity.seat_count, "node").text);
+        if (persist_identity(broker, &identity)) {
+            broker_log(broker, "cluster_formed", "cluster '%s' of %s", broker->node->cluster_name,
+                       plural(identity.initial_voter_count, "node").text);
         }
-    } else if (may_join(station, message)) {
-        cluster_join(station, message);
+    } else if (may_join(broker, message)) {
+        cluster_join(broker, message);
     }
 }

@@ -25,114 +25,117 @@
 #include "node/controller/bootstrap.h"
 #include "node/shard_msg.h"
 
-#define OFFICE_LOG_NAME "__meta-0"
+#define METADATA_LOG_NAME "__meta-0"
 
 /* Maximum number of completed reassignments recorded in one batch. */
-#define OFFICE_ARRIVALS_MAX 64
+#define COMPLETED_MOVES_MAX 64
 
 /* The leader of a log, as reported by a local shard. */
-struct office_lead {
+struct known_leader {
     int32_t epoch;
     int32_t node;
 };
 
 /* The set of partitions being scanned for changes. */
-enum office_walk {
-    OFFICE_WALK_NONE,
-    OFFICE_WALK_TOPIC, /* All partitions of a changed topic. */
-    OFFICE_WALK_HELD,  /* All partitions assigned to this node, after changes were missed. */
+enum manager_walk {
+    MANAGER_WALK_NONE,
+    MANAGER_WALK_TOPIC, /* All partitions of a changed topic. */
+    MANAGER_WALK_HELD,  /* All partitions assigned to this node, after changes were missed. */
 };
 
-struct office {
-    struct station *station;
-    struct formation formation;
-    struct cluster_meta *meta;
-    struct resident *log; /* The replica of __meta; NULL before the cluster is formed. */
-    struct feed feed;     /* Applies that log to the image. */
-    struct kv_map leads;  /* Log id to struct office_lead. */
+struct metadata_manager {
+    struct broker_shard *broker;
+    struct bootstrap bootstrap;
+    struct metadata_image *meta;
+    struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
+    struct applier applier;       /* Applies that log to the image. */
+    struct kv_map leaders;        /* Log id to struct known_leader. */
 
     /* Progress of notifying the shards (OFC-2). */
     uint64_t seen; /* Changes below this number were handled, apart from the current scan. */
-    enum office_walk walk; /* The scan in progress. */
+    enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
-    struct station_note *refused; /* Message to resend because the shard's mailbox was full. */
-    bool is_current;              /* All records committed before startup have been applied. */
+    struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
+    bool is_current;               /* All records committed before startup have been applied. */
     /* After an image reset, topics are served only once this offset is applied. */
     int64_t known_end;
 
     /* Controller state. */
-    struct request_queue asking; /* Admin requests in arrival order. */
-    bool is_deciding;            /* A change is appended but not yet committed and applied. */
-    struct request *decided;     /* The request waiting for that change, or NULL. */
-    struct cluster_decision decision;
-    struct member_answer answer;     /* Result of appending the change. */
-    uint8_t *memory;                 /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
-    bool is_silent[EPOCH_NODES];     /* Nodes that were unreachable at the last check. */
-    bool is_lost[EPOCH_NODES];       /* Nodes unreachable for longer than replace_after_ns. */
-    uint64_t silent_ns[EPOCH_NODES]; /* When each node became unreachable. */
-    bool has_looked;        /* The timers above were started during this controller's tenure. */
-    uint64_t producers;     /* Producer ids allocated since startup. */
-    uint64_t chores_ns;     /* When periodic tasks run next. */
-    bool was_chore;         /* The last change came from a periodic task. */
-    uint32_t arrival_count; /* Completed reassignments not yet recorded. */
-    struct cluster_arrival arrivals[OFFICE_ARRIVALS_MAX];
+    struct request_queue admin_requests; /* Admin requests in arrival order. */
+    bool has_pending_change;         /* A change is appended but not yet committed and applied. */
+    struct request *pending_request; /* The request waiting for that change, or NULL. */
+    struct controller_result change;
+    struct replica_response append_result; /* Result of appending the change. */
+    uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
+    bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
+    bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ns. */
+    uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
+    bool has_down_timers; /* The timers above were started during this controller's tenure. */
+    uint64_t producers;   /* Producer ids allocated since startup. */
+    uint64_t periodic_ns; /* When periodic tasks run next. */
+    bool was_periodic;    /* The last change came from a periodic task. */
+    uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
+    struct cluster_reassignment_done completed_moves[COMPLETED_MOVES_MAX];
     uint64_t open_ns; /* Earliest retry after the log failed to open. */
 };
 
 /* -- metadata_manager.c -- */
 
-/** Create the metadata manager of shard 0. The caller must free it with office_close. */
-MUST_CHECK enum pyr_err office_open(struct station *station, struct pyr_error *reterr);
+/** Create the metadata manager of shard 0. The caller must free it with manager_close. */
+MUST_CHECK enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr);
 
-/** Free @office (NULL does nothing). */
-void office_close(struct office *office);
+/** Free @metadata_manager (NULL does nothing). */
+void manager_close(struct metadata_manager *manager);
 
-/** Handle the closing of @resident. If it is the metadata log, the controller stops. */
-void office_leave(struct office *office, const struct resident *resident);
+/** Handle the closing of @hosted_partition. If it is the metadata log, the controller stops. */
+void manager_on_partition_closed(struct metadata_manager *manager,
+                                 const struct hosted_partition *hosted);
 
 /** Run pending work. Return whether polling is needed because no event will trigger the rest. */
-bool office_step(struct office *office);
+bool manager_step(struct metadata_manager *manager);
 
 /** Return the metadata log configuration for @count @members. The voters are taken from the first
  * @staying members. */
-struct quorum_config office_config(const struct quorum_member *members,
-                                   uint32_t count,
-                                   uint32_t staying);
+struct quorum_config manager_config(const struct replica_id *members,
+                                    uint32_t count,
+                                    uint32_t staying);
 
 /** Start handling a request that is not addressed to a specific log. */
-void office_begin(struct office *office,
-                  struct request *request,
-                  const struct wire_message *message);
+void manager_handle_request(struct metadata_manager *manager,
+                            struct request *request,
+                            const struct wire_message *message);
 
-/** Record the leader reported in a NOTE_LEADS message. */
-void office_take_lead(struct office *office, const struct station_note *note);
+/** Record the leader reported in a SHARD_MSG_LEADER_CHANGED message. */
+void manager_on_leader_changed(struct metadata_manager *manager, const struct shard_msg *msg);
 
-/** Handle a NOTE_STRAY message: if the log's topic is gone, tell the shard to remove it. */
-void office_take_stray(struct office *office, struct station_note *note);
+/** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove it. */
+void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg);
 
 /** Return the last known leader of log @id. */
-struct office_lead office_leader(const struct office *office, const struct log_id *id);
+struct known_leader manager_leader(const struct metadata_manager *manager, const struct log_id *id);
 
 /* -- node/reassignment.c -- */
 
 /** Record that @log finished reassignment @move, or forward the report to the controller. */
-void office_arrived(struct office *office, const struct log_id *log, uint32_t move);
+void manager_on_reassigned(struct metadata_manager *manager,
+                           const struct log_id *log,
+                           uint32_t move);
 
 /* -- controller.c -- */
 
 /** Queue an admin request for the controller. */
-void topic_begin(struct office *office,
-                 struct request *request,
-                 const struct wire_message *message);
+void controller_enqueue(struct metadata_manager *manager,
+                        struct request *request,
+                        const struct wire_message *message);
 
 /** Advance the controller. */
-void topics_step(struct office *office);
+void controller_step(struct metadata_manager *manager);
 
 /* -- node/service/metadata.c -- */
 
 /** Respond to a METADATA request. */
-void catalog_answer(struct office *office,
-                    struct request *request,
-                    const struct wire_message *message);
+void handle_metadata(struct metadata_manager *manager,
+                     struct request *request,
+                     const struct wire_message *message);
 
 #endif /* CONTROLLER_METADATA_MANAGER_H */

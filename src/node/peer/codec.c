@@ -5,30 +5,30 @@
  */
 #include "node/peer/codec.h"
 
-static const enum wire_kind wire_kinds[REPLICA_MESSAGE_KINDS] = {
-    [REPLICA_PREVOTE] = WIRE_PREVOTE,
-    [REPLICA_PREVOTE_ANSWER] = WIRE_PREVOTE_ANSWER,
-    [REPLICA_VOTE] = WIRE_VOTE,
-    [REPLICA_VOTE_ANSWER] = WIRE_VOTE_ANSWER,
-    [REPLICA_APPEND] = WIRE_APPEND,
-    [REPLICA_APPEND_ANSWER] = WIRE_APPEND_ANSWER,
-    [REPLICA_HAND_OVER] = WIRE_HAND_OVER,
-    [REPLICA_TAIL] = WIRE_TAIL,
-    [REPLICA_TAIL_ANSWER] = WIRE_TAIL_ANSWER,
-    [REPLICA_HEAD] = WIRE_HEAD,
-    [REPLICA_MEND] = WIRE_MEND,
-    [REPLICA_MEND_ANSWER] = WIRE_MEND_ANSWER,
+static const enum wire_kind wire_kinds[CONSENSUS_MESSAGE_KINDS] = {
+    [CONSENSUS_PREVOTE] = WIRE_PREVOTE,
+    [CONSENSUS_PREVOTE_RESPONSE] = WIRE_PREVOTE_RESPONSE,
+    [CONSENSUS_VOTE] = WIRE_VOTE,
+    [CONSENSUS_VOTE_RESPONSE] = WIRE_VOTE_RESPONSE,
+    [CONSENSUS_APPEND] = WIRE_APPEND,
+    [CONSENSUS_APPEND_RESPONSE] = WIRE_APPEND_RESPONSE,
+    [CONSENSUS_TIMEOUT_NOW] = WIRE_TIMEOUT_NOW,
+    [CONSENSUS_GET_LOG_END] = WIRE_GET_LOG_END,
+    [CONSENSUS_GET_LOG_END_RESPONSE] = WIRE_GET_LOG_END_RESPONSE,
+    [CONSENSUS_INSTALL_SNAPSHOT] = WIRE_INSTALL_SNAPSHOT,
+    [CONSENSUS_REPAIR] = WIRE_REPAIR,
+    [CONSENSUS_REPAIR_RESPONSE] = WIRE_REPAIR_RESPONSE,
 };
 
-static enum replica_message_kind kind_of(enum wire_kind kind)
+static enum consensus_message_kind kind_of(enum wire_kind kind)
 {
-    for (int found = REPLICA_PREVOTE; found < REPLICA_MESSAGE_KINDS; found++) {
+    for (int found = CONSENSUS_PREVOTE; found < CONSENSUS_MESSAGE_KINDS; found++) {
         ASSERT(wire_kinds[found] != WIRE_NO_KIND);
         if (wire_kinds[found] == kind) {
-            return (enum replica_message_kind)found;
+            return (enum consensus_message_kind)found;
         }
     }
-    return REPLICA_MESSAGE_NONE;
+    return CONSENSUS_MESSAGE_NONE;
 }
 
 static struct wire_position to_wire(struct quorum_position position)
@@ -41,26 +41,27 @@ static struct quorum_position from_wire(struct wire_position position)
     return (struct quorum_position){.epoch = position.epoch, .end = position.end};
 }
 
-static void fields_to_wire(const struct replica_message *message,
+static void fields_to_wire(const struct consensus_message *message,
                            struct wire_replica replica,
                            struct wire_message *ret_message)
 {
     ASSERT(wire_is_peer(ret_message->kind));
     switch (message->kind) {
-    case REPLICA_PREVOTE:
-    case REPLICA_VOTE:
-        ret_message->as.candidacy =
-            (struct wire_candidacy){.replica = replica,
-                                    .log = to_wire(message->as.candidacy.log),
-                                    .handed_over = message->as.candidacy.handed_over};
+    case CONSENSUS_PREVOTE:
+    case CONSENSUS_VOTE:
+        ret_message->as.vote_request =
+            (struct wire_vote_request){.replica = replica,
+                                       .log = to_wire(message->as.vote_request.log),
+                                       .transfer_epoch = message->as.vote_request.transfer_epoch};
         return;
-    case REPLICA_PREVOTE_ANSWER:
-    case REPLICA_VOTE_ANSWER:
-        ret_message->as.ballot = (struct wire_ballot){.replica = replica,
-                                                      .is_granted = message->as.ballot.is_granted,
-                                                      .is_removed = message->as.ballot.is_removed};
+    case CONSENSUS_PREVOTE_RESPONSE:
+    case CONSENSUS_VOTE_RESPONSE:
+        ret_message->as.vote_response =
+            (struct wire_vote_response){.replica = replica,
+                                        .is_granted = message->as.vote_response.is_granted,
+                                        .is_removed = message->as.vote_response.is_removed};
         return;
-    case REPLICA_APPEND:
+    case CONSENSUS_APPEND:
         ret_message->as.append = (struct wire_append){.replica = replica,
                                                       .before = to_wire(message->as.batches.before),
                                                       .batches_epoch = message->as.batches.epoch,
@@ -68,148 +69,155 @@ static void fields_to_wire(const struct replica_message *message,
                                                       .committed = message->as.batches.committed,
                                                       .durable = message->as.batches.durable};
         return;
-    case REPLICA_APPEND_ANSWER:
-        ret_message->as.append_answer =
-            (struct wire_append_answer){.replica = replica,
-                                        .outcome = (uint8_t)message->as.answer.outcome,
-                                        .place = message->as.answer.place,
-                                        .durable = message->as.answer.durable,
-                                        .held = message->as.answer.held,
-                                        .fork = to_wire(message->as.answer.fork)};
+    case CONSENSUS_APPEND_RESPONSE:
+        ret_message->as.append_response =
+            (struct wire_append_response){.replica = replica,
+                                          .outcome = (uint8_t)message->as.response.outcome,
+                                          .place = message->as.response.position,
+                                          .durable = message->as.response.durable,
+                                          .held = message->as.response.buffered,
+                                          .divergence = to_wire(message->as.response.epoch_end)};
         return;
-    case REPLICA_TAIL:
-    case REPLICA_TAIL_ANSWER:
-        ret_message->as.tail = (struct wire_tail){.replica = replica,
-                                                  .run = message->as.tail.run,
-                                                  .number = message->as.tail.number,
-                                                  .log = to_wire(message->as.tail.log),
-                                                  .seen = to_wire(message->as.tail.seen),
-                                                  .seen_batch = message->as.tail.seen_batch,
-                                                  .reach = to_wire(message->as.tail.reach)};
+    case CONSENSUS_GET_LOG_END:
+    case CONSENSUS_GET_LOG_END_RESPONSE:
+        ret_message->as.log_end =
+            (struct wire_log_end){.replica = replica,
+                                  .run = message->as.log_end.boot_id,
+                                  .number = message->as.log_end.number,
+                                  .log = to_wire(message->as.log_end.log),
+                                  .seen = to_wire(message->as.log_end.reported),
+                                  .seen_batch = message->as.log_end.reported_batch_epoch,
+                                  .reach = to_wire(message->as.log_end.upper_bound)};
         return;
-    case REPLICA_HEAD:
-        ret_message->as.head = (struct wire_head){.replica = replica,
-                                                  .place = to_wire(message->as.head.place),
-                                                  .digest = message->as.head.digest,
-                                                  .committed = message->as.head.committed};
+    case CONSENSUS_INSTALL_SNAPSHOT:
+        ret_message->as.install_snapshot =
+            (struct wire_install_snapshot){.replica = replica,
+                                           .place = to_wire(message->as.install_snapshot.position),
+                                           .digest = message->as.install_snapshot.digest,
+                                           .committed = message->as.install_snapshot.committed};
         return;
-    case REPLICA_MEND:
-    case REPLICA_MEND_ANSWER:
-        ret_message->as.mend = (struct wire_mend){.replica = replica,
-                                                  .offset = message->as.mend.offset,
-                                                  .offset_end = message->as.mend.offset_end};
+    case CONSENSUS_REPAIR:
+    case CONSENSUS_REPAIR_RESPONSE:
+        ret_message->as.repair = (struct wire_repair){.replica = replica,
+                                                      .offset = message->as.repair.offset,
+                                                      .offset_end = message->as.repair.offset_end};
         return;
-    case REPLICA_HAND_OVER:
-        ret_message->as.hand_over = (struct wire_hand_over){.replica = replica};
+    case CONSENSUS_TIMEOUT_NOW:
+        ret_message->as.timeout_now = (struct wire_timeout_now){.replica = replica};
         return;
-    case REPLICA_MESSAGE_NONE:
-    case REPLICA_MESSAGE_KINDS:
+    case CONSENSUS_MESSAGE_NONE:
+    case CONSENSUS_MESSAGE_KINDS:
         break;
     }
     ASSERT(false);
 }
 
-void letter_to_wire(const struct member_letter *letter, struct wire_message *ret_message)
+void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_message)
 {
-    const struct replica_message *message = &letter->message;
-    const struct wire_replica replica = {.log = letter->envelope.log,
+    const struct consensus_message *message = &msg->message;
+    const struct wire_replica replica = {.log = msg->envelope.log,
                                          .epoch = message->epoch,
-                                         .promise = message->promise,
+                                         .promised_epoch = message->promised_epoch,
                                          .config_end = message->config_end};
-    ASSERT(message->kind > REPLICA_MESSAGE_NONE);
-    ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
-    ASSERT(letter->envelope.from.node.value > 0);
-    ASSERT(letter->batches.count == 0 || message->kind == REPLICA_APPEND ||
-           message->kind == REPLICA_HEAD || message->kind == REPLICA_MEND_ANSWER);
+    ASSERT(message->kind > CONSENSUS_MESSAGE_NONE);
+    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
+    ASSERT(msg->envelope.from.node.value > 0);
+    ASSERT(msg->batches.count == 0 || message->kind == CONSENSUS_APPEND ||
+           message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
+           message->kind == CONSENSUS_REPAIR_RESPONSE);
     ret_message->kind = wire_kinds[message->kind];
-    ret_message->payload = letter->batches;
-    ret_message->sender.node = letter->envelope.from.node;
-    ret_message->sender.storage = letter->envelope.from.storage;
-    ret_message->sender.incarnation = letter->envelope.incarnation;
-    ret_message->sender.run = letter->envelope.run;
+    ret_message->payload = msg->batches;
+    ret_message->sender.node = msg->envelope.from.node;
+    ret_message->sender.storage = msg->envelope.from.storage;
+    ret_message->sender.incarnation = msg->envelope.incarnation;
+    ret_message->sender.boot_id = msg->envelope.boot_id;
     fields_to_wire(message, replica, ret_message);
 }
 
 /* Convert the kind-specific fields of @message and return the part common to all kinds. */
 static const struct wire_replica *inner_from_wire(const struct wire_message *message,
-                                                  struct replica_message *ret_inner)
+                                                  struct consensus_message *ret_inner)
 {
-    ASSERT(ret_inner->kind != REPLICA_MESSAGE_NONE);
+    ASSERT(ret_inner->kind != CONSENSUS_MESSAGE_NONE);
     ASSERT(wire_kinds[ret_inner->kind] == message->kind);
     switch (ret_inner->kind) {
-    case REPLICA_PREVOTE:
-    case REPLICA_VOTE:
-        ret_inner->as.candidacy =
-            (struct replica_candidacy){.log = from_wire(message->as.candidacy.log),
-                                       .handed_over = message->as.candidacy.handed_over};
-        return &message->as.candidacy.replica;
-    case REPLICA_PREVOTE_ANSWER:
-    case REPLICA_VOTE_ANSWER:
-        ret_inner->as.ballot = (struct replica_ballot){.is_granted = message->as.ballot.is_granted,
-                                                       .is_removed = message->as.ballot.is_removed};
-        return &message->as.ballot.replica;
-    case REPLICA_APPEND:
+    case CONSENSUS_PREVOTE:
+    case CONSENSUS_VOTE:
+        ret_inner->as.vote_request = (struct consensus_vote_request){
+            .log = from_wire(message->as.vote_request.log),
+            .transfer_epoch = message->as.vote_request.transfer_epoch};
+        return &message->as.vote_request.replica;
+    case CONSENSUS_PREVOTE_RESPONSE:
+    case CONSENSUS_VOTE_RESPONSE:
+        ret_inner->as.vote_response =
+            (struct consensus_vote_response){.is_granted = message->as.vote_response.is_granted,
+                                             .is_removed = message->as.vote_response.is_removed};
+        return &message->as.vote_response.replica;
+    case CONSENSUS_APPEND:
         ret_inner->as.batches =
-            (struct replica_batches){.before = from_wire(message->as.append.before),
-                                     .epoch = message->as.append.batches_epoch,
-                                     .offset_end = message->as.append.offset_end,
-                                     .committed = message->as.append.committed,
-                                     .durable = message->as.append.durable};
+            (struct consensus_batches){.before = from_wire(message->as.append.before),
+                                       .epoch = message->as.append.batches_epoch,
+                                       .offset_end = message->as.append.offset_end,
+                                       .committed = message->as.append.committed,
+                                       .durable = message->as.append.durable};
         return &message->as.append.replica;
-    case REPLICA_APPEND_ANSWER:
-        ret_inner->as.answer = (struct replica_answer){
-            .outcome = (enum replica_outcome)message->as.append_answer.outcome,
-            .place = message->as.append_answer.place,
-            .durable = message->as.append_answer.durable,
-            .held = message->as.append_answer.held,
-            .fork = from_wire(message->as.append_answer.fork)};
-        return &message->as.append_answer.replica;
-    case REPLICA_TAIL:
-    case REPLICA_TAIL_ANSWER:
-        ret_inner->as.tail = (struct replica_tail){.run = message->as.tail.run,
-                                                   .number = message->as.tail.number,
-                                                   .log = from_wire(message->as.tail.log),
-                                                   .seen = from_wire(message->as.tail.seen),
-                                                   .seen_batch = message->as.tail.seen_batch,
-                                                   .reach = from_wire(message->as.tail.reach)};
-        return &message->as.tail.replica;
-    case REPLICA_HEAD:
-        ret_inner->as.head = (struct replica_head){.place = from_wire(message->as.head.place),
-                                                   .digest = message->as.head.digest,
-                                                   .committed = message->as.head.committed};
-        return &message->as.head.replica;
-    case REPLICA_MEND:
-    case REPLICA_MEND_ANSWER:
-        ret_inner->as.mend = (struct replica_mend){.offset = message->as.mend.offset,
-                                                   .offset_end = message->as.mend.offset_end};
-        return &message->as.mend.replica;
-    case REPLICA_HAND_OVER:
-    case REPLICA_MESSAGE_NONE:
-    case REPLICA_MESSAGE_KINDS:
+    case CONSENSUS_APPEND_RESPONSE:
+        ret_inner->as.response = (struct consensus_append_response){
+            .outcome = (enum consensus_outcome)message->as.append_response.outcome,
+            .position = message->as.append_response.place,
+            .durable = message->as.append_response.durable,
+            .buffered = message->as.append_response.held,
+            .epoch_end = from_wire(message->as.append_response.divergence)};
+        return &message->as.append_response.replica;
+    case CONSENSUS_GET_LOG_END:
+    case CONSENSUS_GET_LOG_END_RESPONSE:
+        ret_inner->as.log_end =
+            (struct consensus_log_end){.boot_id = message->as.log_end.run,
+                                       .number = message->as.log_end.number,
+                                       .log = from_wire(message->as.log_end.log),
+                                       .reported = from_wire(message->as.log_end.seen),
+                                       .reported_batch_epoch = message->as.log_end.seen_batch,
+                                       .upper_bound = from_wire(message->as.log_end.reach)};
+        return &message->as.log_end.replica;
+    case CONSENSUS_INSTALL_SNAPSHOT:
+        ret_inner->as.install_snapshot = (struct consensus_install_snapshot){
+            .position = from_wire(message->as.install_snapshot.place),
+            .digest = message->as.install_snapshot.digest,
+            .committed = message->as.install_snapshot.committed};
+        return &message->as.install_snapshot.replica;
+    case CONSENSUS_REPAIR:
+    case CONSENSUS_REPAIR_RESPONSE:
+        ret_inner->as.repair =
+            (struct consensus_repair){.offset = message->as.repair.offset,
+                                      .offset_end = message->as.repair.offset_end};
+        return &message->as.repair.replica;
+    case CONSENSUS_TIMEOUT_NOW:
+    case CONSENSUS_MESSAGE_NONE:
+    case CONSENSUS_MESSAGE_KINDS:
         break;
     }
-    return &message->as.hand_over.replica;
+    return &message->as.timeout_now.replica;
 }
 
-bool letter_from_wire(const struct wire_message *message, struct member_letter *ret_letter)
+bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret_msg)
 {
-    struct replica_message inner = {.kind = kind_of(message->kind)};
-    if (inner.kind == REPLICA_MESSAGE_NONE ||
-        (inner.kind == REPLICA_APPEND_ANSWER &&
-         message->as.append_answer.outcome > REPLICA_OUTCOME_UNKNOWN)) {
+    struct consensus_message inner = {.kind = kind_of(message->kind)};
+    if (inner.kind == CONSENSUS_MESSAGE_NONE ||
+        (inner.kind == CONSENSUS_APPEND_RESPONSE &&
+         message->as.append_response.outcome > CONSENSUS_OUTCOME_UNKNOWN)) {
         return false;
     }
     const struct wire_replica *replica = inner_from_wire(message, &inner);
-    ASSERT(message->payload.count == 0 || inner.kind == REPLICA_APPEND ||
-           inner.kind == REPLICA_HEAD || inner.kind == REPLICA_MEND_ANSWER);
+    ASSERT(message->payload.count == 0 || inner.kind == CONSENSUS_APPEND ||
+           inner.kind == CONSENSUS_INSTALL_SNAPSHOT || inner.kind == CONSENSUS_REPAIR_RESPONSE);
     inner.epoch = replica->epoch;
-    inner.promise = replica->promise;
+    inner.promised_epoch = replica->promised_epoch;
     inner.config_end = replica->config_end;
-    *ret_letter = (struct member_letter){
+    *ret_msg = (struct peer_msg){
         .envelope = {.log = replica->log,
                      .from = {.node = message->sender.node, .storage = message->sender.storage},
                      .incarnation = message->sender.incarnation,
-                     .run = message->sender.run},
+                     .boot_id = message->sender.boot_id},
         .message = inner,
         .batches = message->payload};
     return true;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Converts replication messages between their in-memory form (struct member_letter) and their wire
+ * Converts replication messages between their in-memory form (struct peer_msg) and their wire
  * form (struct wire_message).
  *
  * Conversion is field by field, so the consensus core and the versioned wire protocol stay
@@ -15,12 +15,12 @@
 #include "partition/replica/replica.h"
 #include "wire/messages.h"
 
-/** Set the kind, body, payload and sender (except its cluster id) of @ret_message from @letter.
+/** Set the kind, body, payload and sender (except its cluster id) of @ret_message from @msg.
  * Other fields are unchanged. */
-void letter_to_wire(const struct member_letter *letter, struct wire_message *ret_message);
+void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_message);
 
-/** Convert @message to @ret_letter. Return false if it is not a valid replication message. The
- * sender and the batches are checked later, by member_receive. */
-bool letter_from_wire(const struct wire_message *message, struct member_letter *ret_letter);
+/** Convert @message to @ret_msg. Return false if it is not a valid replication message. The
+ * sender and the batches are checked later, by replica_receive. */
+bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret_msg);
 
 #endif /* PEER_CODEC_H */

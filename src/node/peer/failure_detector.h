@@ -25,37 +25,37 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-struct suspicion_bounds {
-    uint64_t look_ns;  /* Interval between calls to suspicion_look. */
-    uint64_t least_ns; /* Minimum timeout. */
-    uint64_t most_ns;  /* Maximum timeout. */
+struct failure_detector_bounds {
+    uint64_t poll_ns; /* Interval between calls to failure_detector_poll. */
+    uint64_t min_ns;  /* Minimum timeout. */
+    uint64_t max_ns;  /* Maximum timeout. */
 };
 
 /* State for one peer. Fields are private. */
-struct suspicion {
-    struct suspicion_bounds bounds;
+struct failure_detector {
+    struct failure_detector_bounds bounds;
     uint64_t heard_ns;
-    uint64_t looked_ns;
-    uint64_t excused_ns; /* Local pause time since the last heartbeat. */
+    uint64_t polled_ns;
+    uint64_t paused_ns; /* Local pause time since the last heartbeat. */
     uint64_t mean_ns;
     uint64_t deviation_ns;
     uint64_t longest_ns[2]; /* Longest interval in the current and the previous window. */
-    uint32_t window_beats;
+    uint32_t window_heartbeats;
     bool has_mean;
 };
 
-/** Initialize @suspicion as if a heartbeat had arrived at @now_ns. */
-void suspicion_init(struct suspicion *suspicion,
-                    const struct suspicion_bounds *bounds,
-                    uint64_t now_ns);
+/** Initialize @failure_detector as if a heartbeat had arrived at @now_ns. */
+void failure_detector_init(struct failure_detector *failure_detector,
+                           const struct failure_detector_bounds *bounds,
+                           uint64_t now_ns);
 
 /** Record a heartbeat received at @now_ns. */
-void suspicion_heard(struct suspicion *suspicion, uint64_t now_ns);
+void failure_detector_on_heartbeat(struct failure_detector *failure_detector, uint64_t now_ns);
 
 /** Return whether the peer is suspected at @now_ns. Call once per poll interval. */
-bool suspicion_look(struct suspicion *suspicion, uint64_t now_ns);
+bool failure_detector_poll(struct failure_detector *failure_detector, uint64_t now_ns);
 
 /** Return the current timeout. */
-uint64_t suspicion_timeout_ns(const struct suspicion *suspicion);
+uint64_t failure_detector_timeout_ns(const struct failure_detector *failure_detector);
 
 #endif /* PEER_FAILURE_DETECTOR_H */

@@ -4,474 +4,486 @@
 #include <string.h>
 
 /* Half of the row buffer holds led logs; the rest holds removals. */
-enum { ROWS_MAX = STATION_ROWS_BYTES / 2 / sizeof(struct wire_led) };
+enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 
 /* Replicas poll rarely after this many timeouts without a late heartbeat. */
 enum { STEADY_TIMEOUTS = 4 };
 
-/* Responses are deferred only if the timeout spans SPARE_BEATS heartbeats. Every TIMED_TURNS-th
+/* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every RTT_SAMPLE_PERIOD-th
  * response is immediate, to measure the round trip. */
-enum { SPARE_BEATS = 5, TIMED_TURNS = 16 };
+enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 
 /* Return whether all recent heartbeats were on time. */
-static bool is_steady(const struct station *station)
+static bool is_steady(const struct broker_shard *broker)
 {
-    return station->now_ns > station->late_ns + STEADY_TIMEOUTS * station->node->timeout_ns;
+    return broker->now_ns > broker->late_ns + STEADY_TIMEOUTS * broker->node->timeout_ns;
 }
 
 /* -- Pairs -- */
 
-/* Return the state for the peer shard that hosts @resident's log. */
-static struct beat_pair *pair_of(const struct resident *resident, const struct neighbour *neighbour)
+/* Return the state for the peer shard that hosts @hosted_partition's log. */
+static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
+                                      const struct peer *peer)
 {
-    ASSERT(neighbour->stations > 0);
+    ASSERT(peer->shard_count > 0);
 
-    return &neighbour->pairs[resident->key % neighbour->stations];
+    return &peer->pairs[hosted->key % peer->shard_count];
 }
 
 /* Return the peer that hosts @member, or NULL if it is unknown, untracked or has another disk. */
-static struct neighbour *neighbour_of(struct station *station, const struct quorum_member *member)
+static struct peer *peer_of(struct broker_shard *broker, const struct replica_id *member)
 {
-    struct neighbour *neighbour = station_neighbour(station, member->node);
+    struct peer *peer = broker_find_peer(broker, member->node);
 
-    bool is_heard = neighbour && neighbour->pairs &&
-                    storage_id_same_disk(&neighbour->member.storage, &member->storage);
-    return is_heard ? neighbour : NULL;
+    bool is_heard =
+        peer && peer->pairs && storage_id_same_disk(&peer->member.storage, &member->storage);
+    return is_heard ? peer : NULL;
 }
 
 /* Return whether @member is on the node and disk of @node, ignoring the assignment epoch. */
-static bool is_at(const struct quorum_member *member, const struct quorum_member *node)
+static bool is_at(const struct replica_id *member, const struct replica_id *node)
 {
     return node_id_equal(member->node, node->node) &&
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Map a node to its replica id in @resident's log, which also includes the assignment epoch. */
-static struct quorum_member member_at(const struct resident *resident,
-                                      const struct quorum_member *node)
+/* Map a node to its replica id in @hosted_partition's log, which also includes the assignment epoch. */
+static struct replica_id member_at(const struct hosted_partition *hosted,
+                                   const struct replica_id *node)
 {
-    const struct replica *replica = member_replica(resident->member);
-    bool is_led = replica->role == REPLICA_FOLLOWER && replica->leader != QUORUM_NO_MEMBER;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    bool is_led = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER;
 
-    if (is_led && is_at(replica_peer(replica, replica->leader), node)) {
-        return *replica_peer(replica, replica->leader);
+    if (is_led && is_at(consensus_peer(consensus, consensus->leader), node)) {
+        return *consensus_peer(consensus, consensus->leader);
     }
-    for (int32_t peer = 0; peer < replica->peer_count; peer++) {
-        if (is_at(replica_peer(replica, peer), node)) {
-            return *replica_peer(replica, peer);
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        if (is_at(consensus_peer(consensus, peer), node)) {
+            return *consensus_peer(consensus, peer);
         }
     }
     return *node;
 }
 
-void beats_end(struct station *station, struct neighbour *neighbour)
+void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
 {
-    ASSERT(neighbour->stations > 0 || !neighbour->pairs);
+    ASSERT(peer->shard_count > 0 || !peer->pairs);
 
-    for (uint32_t index = 0; neighbour->pairs && index < neighbour->stations; index++) {
-        beats_out_deinit(&neighbour->pairs[index].out);
-        beats_in_deinit(&neighbour->pairs[index].in);
+    for (uint32_t index = 0; peer->pairs && index < peer->shard_count; index++) {
+        heartbeats_out_deinit(&peer->pairs[index].out);
+        heartbeats_in_deinit(&peer->pairs[index].in);
     }
-    io_free(station->io, neighbour->pairs);
-    neighbour->pairs = NULL;
+    io_free(broker->io, peer->pairs);
+    peer->pairs = NULL;
 }
 
 /* Record a late heartbeat and make all replicas resume polling. */
-static void late_note(struct station *station)
+static void on_late_heartbeat(struct broker_shard *broker)
 {
-    ASSERT(station->late_ns <= station->now_ns);
+    ASSERT(broker->late_ns <= broker->now_ns);
 
-    bool was_steady = is_steady(station);
-    station->late_ns = station->now_ns;
-    for (struct resident *one = was_steady ? station->all : NULL; one; one = one->all_next) {
-        member_step(one->member);
+    bool was_steady = is_steady(broker);
+    broker->late_ns = broker->now_ns;
+    for (struct hosted_partition *one = was_steady ? broker->all : NULL; one; one = one->all_next) {
+        replica_step(one->replica);
     }
 }
 
-bool beats_begin(struct station *station, struct neighbour *neighbour)
+bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer)
 {
-    const struct station_node *node = station->node;
-    const struct suspicion_bounds bounds = {.look_ns = node->beat_ns,
-                                            .least_ns = node->timeout_ns,
-                                            .most_ns = node->timeout_ns * BEATS_PATIENCE};
-    ASSERT(neighbour->stations > 0);
-    ASSERT(!neighbour->pairs);
+    const struct broker_node *node = broker->node;
+    const struct failure_detector_bounds bounds = {.poll_ns = node->heartbeat_ns,
+                                                   .min_ns = node->timeout_ns,
+                                                   .max_ns = node->timeout_ns *
+                                                             FAILURE_DETECTOR_TIMEOUTS_MAX};
+    ASSERT(peer->shard_count > 0);
+    ASSERT(!peer->pairs);
 
-    neighbour->pairs = io_alloc(station->io, neighbour->stations * sizeof(struct beat_pair),
-                                _Alignof(struct beat_pair));
-    if (!neighbour->pairs) {
+    peer->pairs = io_alloc(broker->io, peer->shard_count * sizeof(struct heartbeat_pair),
+                           _Alignof(struct heartbeat_pair));
+    if (!peer->pairs) {
         return false;
     }
-    for (uint32_t index = 0; index < neighbour->stations; index++) {
-        struct beat_pair *pair = &neighbour->pairs[index];
-        beats_out_init(&pair->out, station->io, node->run);
-        beats_in_init(&pair->in, station->io);
-        suspicion_init(&pair->suspicion, &bounds, station->now_ns);
-        pair->heard_ns = station->now_ns;
+    for (uint32_t index = 0; index < peer->shard_count; index++) {
+        struct heartbeat_pair *pair = &peer->pairs[index];
+        heartbeats_out_init(&pair->out, broker->io, node->boot_id);
+        heartbeats_in_init(&pair->in, broker->io);
+        failure_detector_init(&pair->detector, &bounds, broker->now_ns);
+        pair->heard_ns = broker->now_ns;
     }
-    late_note(station);
-    for (struct resident *one = station->all; one; one = one->all_next) {
-        beats_update(one);
+    on_late_heartbeat(broker);
+    for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        heartbeats_update(one);
     }
     return true;
 }
 
-bool beats_is_alive(const struct neighbour *neighbour)
+bool peer_is_alive(const struct peer *peer)
 {
-    return neighbour->pairs && !neighbour->is_silent;
+    return peer->pairs && !peer->is_silent;
 }
 
 /* -- Queries from replicas -- */
 
-uint64_t beats_heard_ns(void *ctx, const struct quorum_member *leader, int32_t epoch)
+uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch)
 {
-    struct resident *resident = ctx;
-    struct station *station = resident->station;
-    const struct neighbour *neighbour = neighbour_of(station, leader);
-    struct beats_heard heard;
-    ASSERT(resident->partition);
+    struct hosted_partition *hosted = ctx;
+    struct broker_shard *broker = hosted->broker;
+    const struct peer *peer = peer_of(broker, leader);
+    struct heartbeats_heard heard;
+    ASSERT(hosted->partition);
 
-    if (!neighbour) {
+    if (!peer) {
         return 0;
     }
-    const struct beat_pair *pair = pair_of(resident, neighbour);
-    if (!beats_in_heard(&pair->in, &resident->id, &heard) || heard.epoch != epoch) {
+    const struct heartbeat_pair *pair = pair_of(hosted, peer);
+    if (!heartbeats_in_heard(&pair->in, &hosted->id, &heard) || heard.epoch != epoch) {
         return 0;
     }
-    const struct station_world *world = &station->world;
+    const struct broker_env *world = &broker->env;
     if (world->peer_is_gone && world->peer_is_gone(world->ctx, leader->node)) {
         return heard.heard_ns;
     }
-    uint64_t borne_ns =
-        heard.heard_ns + suspicion_timeout_ns(&pair->suspicion) - station->node->timeout_ns;
-    uint64_t now_ns = io_now_mono_ns(station->io);
-    return borne_ns < now_ns ? borne_ns : now_ns;
+    uint64_t tolerated_ns =
+        heard.heard_ns + failure_detector_timeout_ns(&pair->detector) - broker->node->timeout_ns;
+    uint64_t now_ns = io_now_mono_ns(broker->io);
+    return tolerated_ns < now_ns ? tolerated_ns : now_ns;
 }
 
-uint64_t beats_confirmed_ns(void *ctx, const struct quorum_member *voter, int32_t epoch)
+uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch)
 {
-    struct resident *resident = ctx;
-    const struct neighbour *neighbour = neighbour_of(resident->station, voter);
-    ASSERT(resident->partition);
+    struct hosted_partition *hosted = ctx;
+    const struct peer *peer = peer_of(hosted->broker, voter);
+    ASSERT(hosted->partition);
 
-    return neighbour
-               ? beats_out_confirmed_ns(&pair_of(resident, neighbour)->out, &resident->id, epoch)
-               : 0;
+    return peer ? heartbeats_out_confirmed_ns(&pair_of(hosted, peer)->out, &hosted->id, epoch) : 0;
 }
 
-bool beats_are_steady(void *ctx)
+bool heartbeats_are_steady(void *ctx)
 {
-    struct resident *resident = ctx;
+    struct hosted_partition *hosted = ctx;
 
-    if (!resident->member || !is_steady(resident->station)) {
+    if (!hosted->replica || !is_steady(hosted->broker)) {
         return false;
     }
-    const struct replica *replica = member_replica(resident->member);
-    return replica->role == REPLICA_LEADER ||
-           beats_heard_ns(resident, replica_peer(replica, replica->leader), replica->promise) > 0;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    return consensus->role == CONSENSUS_LEADER ||
+           heartbeats_heard_ns(hosted, consensus_peer(consensus, consensus->leader),
+                               consensus->promised_epoch) > 0;
 }
 
 /* -- List updates -- */
 
-/* Return whether heartbeats to @node must cover @resident's log. */
-static bool is_peer(const struct resident *resident, const struct quorum_member *node)
+/* Return whether heartbeats to @node must cover @hosted_partition's log. */
+static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
-    const struct quorum_member member = member_at(resident, node);
-    int32_t number = replica_find(member_replica(resident->member), &member);
-    ASSERT(resident->member);
+    const struct replica_id member = member_at(hosted, node);
+    int32_t number = consensus_find(replica_consensus(hosted->replica), &member);
+    ASSERT(hosted->replica);
 
-    return number != QUORUM_NO_MEMBER && number < REPLICA_STRANGER_FOLLOWED;
+    return number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER;
 }
 
-/* Add the log to, or remove it from, the outgoing list for @neighbour. */
-static void lead_update(struct resident *resident, struct neighbour *neighbour)
+/* Add the log to, or remove it from, the outgoing list for @peer. */
+static void lead_update(struct hosted_partition *hosted, struct peer *peer)
 {
-    struct beats_out *out = &pair_of(resident, neighbour)->out;
-    struct beat_led led = {.log = resident->id, .committed = resident->partition->offset_committed};
+    struct heartbeats_out *out = &pair_of(hosted, peer)->out;
+    struct heartbeat_led led = {.log = hosted->id,
+                                .committed = hosted->partition->offset_committed};
     struct pyr_error error;
-    ASSERT(resident->member);
+    ASSERT(hosted->replica);
 
-    if (!member_leads(resident->member, &led.epoch) || !is_peer(resident, &neighbour->member)) {
-        beats_out_leave(out, &resident->id);
+    if (!replica_leads(hosted->replica, &led.epoch) || !is_peer(hosted, &peer->member)) {
+        heartbeats_out_remove(out, &hosted->id);
         return;
     }
-    if (beats_out_lead(out, &led, &error) != PYR_OK) {
-        station_tell(resident->station, "heartbeat_error", "log '%s': %s",
-                     resident->partition->name, error.message);
+    if (heartbeats_out_lead(out, &led, &error) != PYR_OK) {
+        broker_log(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->partition->name,
+                   error.message);
     }
 }
 
-/* Mark the log as an exception if @resident no longer follows @neighbour. */
-static void follow_update(struct resident *resident, struct neighbour *neighbour)
+/* Mark the log as an exception if @hosted_partition no longer follows @peer. */
+static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 {
-    struct beats_in *in = &pair_of(resident, neighbour)->in;
-    struct beats_heard heard;
-    const struct quorum_member leader = member_at(resident, &neighbour->member);
-    ASSERT(resident->member);
+    struct heartbeats_in *in = &pair_of(hosted, peer)->in;
+    struct heartbeats_heard heard;
+    const struct replica_id leader = member_at(hosted, &peer->member);
+    ASSERT(hosted->replica);
 
-    if (beats_in_heard(in, &resident->id, &heard) &&
-        !member_follows(resident->member, &leader, heard.epoch)) {
-        beats_in_follow(in, &resident->id, heard.epoch, false,
-                        member_replica(resident->member)->promise_durable);
+    if (heartbeats_in_heard(in, &hosted->id, &heard) &&
+        !replica_follows(hosted->replica, &leader, heard.epoch)) {
+        heartbeats_in_follow(in, &hosted->id, heard.epoch, false,
+                             replica_consensus(hosted->replica)->promised_epoch_durable);
     }
 }
 
-void beats_update(struct resident *resident)
+void heartbeats_update(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    struct broker_shard *broker = hosted->broker;
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
-    for (uint32_t number = 0; number < station->neighbour_count; number++) {
-        if (station->neighbours[number].pairs) {
-            lead_update(resident, &station->neighbours[number]);
-            follow_update(resident, &station->neighbours[number]);
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        if (broker->peers[number].pairs) {
+            lead_update(hosted, &broker->peers[number]);
+            follow_update(hosted, &broker->peers[number]);
         }
     }
 }
 
-void beats_leave(struct resident *resident)
+void heartbeat_remove_partition(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    struct broker_shard *broker = hosted->broker;
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
-    for (uint32_t number = 0; number < station->neighbour_count; number++) {
-        struct neighbour *neighbour = &station->neighbours[number];
-        if (neighbour->pairs) {
-            beats_out_leave(&pair_of(resident, neighbour)->out, &resident->id);
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        struct peer *peer = &broker->peers[number];
+        if (peer->pairs) {
+            heartbeats_out_remove(&pair_of(hosted, peer)->out, &hosted->id);
         }
     }
 }
 
 /* -- Sending and receiving -- */
 
-static void beat_send(struct station *station,
-                      const struct neighbour *neighbour,
-                      struct beat_pair *pair,
-                      uint32_t index)
+static void heartbeat_send(struct broker_shard *broker,
+                           const struct peer *peer,
+                           struct heartbeat_pair *pair,
+                           uint32_t index)
 {
-    struct wire_led *leds = (struct wire_led *)(void *)station->rows;
-    struct log_id *unleds = (struct log_id *)(void *)(station->rows + (STATION_ROWS_BYTES / 2));
-    struct beat beat;
-    ASSERT(index < neighbour->stations);
+    struct wire_leadership *leds = (struct wire_leadership *)(void *)broker->rows;
+    struct log_id *unleds = (struct log_id *)(void *)(broker->rows + (BROKER_ROWS_BYTES / 2));
+    struct heartbeat heartbeat;
+    ASSERT(index < peer->shard_count);
 
-    beats_out_beat(&pair->out, station->now_ns, (struct beat_led *)(void *)leds, unleds, ROWS_MAX,
-                   &beat);
+    heartbeats_out_build(&pair->out, broker->now_ns, (struct heartbeat_led *)(void *)leds, unleds,
+                         ROWS_MAX, &heartbeat);
     struct wire_message message = {
-        .kind = WIRE_BEAT,
+        .kind = WIRE_HEARTBEAT,
         .shard = index,
-        .correlation = station->index,
-        .as.beat = {.list_version = beat.list_version,
-                    .list_before = beat.list_before,
-                    .is_full = beat.is_full,
-                    .turn = beat.turn,
-                    .sent_ns = beat.sent_ns,
-                    .leds = leds,
-                    .led_count = beat.led_count,
-                    .unleds = (const struct wire_unled *)(const void *)beat.unleds,
-                    .unled_count = beat.unled_count}};
-    station_send(station, neighbour->member.node, STATION_PRIORITY_LIVE, &message);
+        .correlation = broker->index,
+        .as.heartbeat = {.list_version = heartbeat.list_version,
+                         .list_before = heartbeat.list_before,
+                         .is_full = heartbeat.is_full,
+                         .turn = heartbeat.sequence,
+                         .sent_ns = heartbeat.sent_ns,
+                         .leds = leds,
+                         .led_count = heartbeat.led_count,
+                         .unleds =
+                             (const struct wire_leadership_end *)(const void *)heartbeat.unleds,
+                         .unled_count = heartbeat.unled_count}};
+    broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, &message);
 }
 
 /* Send the pending response of @pair, if any, with the current exceptions. */
-static void answer_send(struct station *station,
-                        struct node_id node,
-                        struct beat_pair *pair,
-                        uint32_t index)
+static void send_response(struct broker_shard *broker,
+                          struct node_id node,
+                          struct heartbeat_pair *pair,
+                          uint32_t index)
 {
-    struct wire_exception *exceptions = (struct wire_exception *)(void *)station->rows;
-    const struct beat beat = {.turn = pair->owed_turn, .sent_ns = pair->owed_ns};
-    struct beat_answer answer;
+    struct wire_heartbeat_rejection *exceptions =
+        (struct wire_heartbeat_rejection *)(void *)broker->rows;
+    const struct heartbeat heartbeat = {.sequence = pair->deferred_sequence,
+                                        .sent_ns = pair->deferred_sent_ns};
+    struct heartbeat_response response;
 
-    if (pair->owed_turn == 0) {
+    if (pair->deferred_sequence == 0) {
         return;
     }
-    pair->owed_turn = 0;
-    beats_in_answer(&pair->in, &beat, (struct beat_exception *)(void *)exceptions, ROWS_MAX,
-                    &answer);
-    struct wire_message reply = {.kind = WIRE_BEAT_ANSWER,
-                                 .shard = index,
-                                 .correlation = station->index,
-                                 .as.beat_answer = {.list_version = answer.list_version,
-                                                    .turn = answer.turn,
-                                                    .sent_ns = answer.sent_ns,
-                                                    .exceptions = exceptions,
-                                                    .exception_count = answer.exception_count}};
-    station_send(station, node, STATION_PRIORITY_LIVE, &reply);
+    pair->deferred_sequence = 0;
+    heartbeats_in_build_response(&pair->in, &heartbeat,
+                                 (struct heartbeat_exception *)(void *)exceptions, ROWS_MAX,
+                                 &response);
+    struct wire_message reply = {
+        .kind = WIRE_HEARTBEAT_RESPONSE,
+        .shard = index,
+        .correlation = broker->index,
+        .as.heartbeat_response = {.list_version = response.list_version,
+                                  .turn = response.sequence,
+                                  .sent_ns = response.sent_ns,
+                                  .exceptions = exceptions,
+                                  .exception_count = response.exception_count}};
+    broker_send(broker, node, BROKER_PRIORITY_LIVE, &reply);
 }
 
-/* Return whether the response to @beat can wait for the next outgoing heartbeat. */
-static bool answer_may_wait(const struct station *station,
-                            const struct beat_pair *pair,
-                            const struct beat *beat)
+/* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
+static bool can_defer_response(const struct broker_shard *broker,
+                               const struct heartbeat_pair *pair,
+                               const struct heartbeat *heartbeat)
 {
-    const struct station_node *node = station->node;
+    const struct broker_node *node = broker->node;
 
-    bool is_news = beat->is_full || beat->list_before != beat->list_version ||
-                   beat->list_version != pair->in.version || pair->in.exception_count > 0;
-    bool is_idle = is_steady(station) && shard_progress(station->shard) == station->beat_progress;
-    return !is_news && is_idle && beat->turn % TIMED_TURNS != 0 &&
-           node->timeout_ns >= SPARE_BEATS * node->beat_ns;
+    bool is_news = heartbeat->is_full || heartbeat->list_before != heartbeat->list_version ||
+                   heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
+    bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
+    return !is_news && is_idle && heartbeat->sequence % RTT_SAMPLE_PERIOD != 0 &&
+           node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
 }
 
-void beats_step(struct station *station)
+void heartbeats_step(struct broker_shard *broker)
 {
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
-    if (station->beat_ns > station->now_ns) {
+    if (broker->heartbeat_ns > broker->now_ns) {
         return;
     }
-    station->beat_ns = station->now_ns + station->node->beat_ns;
-    station->beat_progress = shard_progress(station->shard);
-    uint64_t borne_ns = station->node->timeout_ns - station->node->beat_ns;
+    broker->heartbeat_ns = broker->now_ns + broker->node->heartbeat_ns;
+    broker->heartbeat_progress = shard_progress(broker->shard);
+    uint64_t tolerated_ns = broker->node->timeout_ns - broker->node->heartbeat_ns;
     bool is_late = false;
-    for (uint32_t number = 0; number < station->neighbour_count; number++) {
-        struct neighbour *neighbour = &station->neighbours[number];
-        neighbour->is_silent = false;
-        for (uint32_t index = 0; neighbour->pairs && index < neighbour->stations; index++) {
-            struct beat_pair *pair = &neighbour->pairs[index];
-            neighbour->is_silent |= suspicion_look(&pair->suspicion, station->now_ns);
-            is_late |= station->now_ns > pair->heard_ns + borne_ns;
-            answer_send(station, neighbour->member.node, pair, index);
-            beat_send(station, neighbour, pair, index);
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        struct peer *peer = &broker->peers[number];
+        peer->is_silent = false;
+        for (uint32_t index = 0; peer->pairs && index < peer->shard_count; index++) {
+            struct heartbeat_pair *pair = &peer->pairs[index];
+            peer->is_silent |= failure_detector_poll(&pair->detector, broker->now_ns);
+            is_late |= broker->now_ns > pair->heard_ns + tolerated_ns;
+            send_response(broker, peer->member.node, pair, index);
+            heartbeat_send(broker, peer, pair, index);
         }
     }
     if (is_late) {
-        late_note(station);
+        on_late_heartbeat(broker);
     }
 }
 
 /* Notify the local replica of any change in @led, and record in @in whether it follows @from. */
-static void led_tell(struct station *station,
-                     struct beats_in *in,
-                     const struct quorum_member *from,
-                     const struct beat_led *led)
+static void notify_follower(struct broker_shard *broker,
+                            struct heartbeats_in *in,
+                            const struct replica_id *from,
+                            const struct heartbeat_led *led)
 {
-    struct resident *resident = resident_find(station, &led->log);
+    struct hosted_partition *hosted = hosted_find(broker, &led->log);
 
-    if (!resident) {
-        beats_in_follow(in, &led->log, led->epoch, false, 0);
+    if (!hosted) {
+        heartbeats_in_follow(in, &led->log, led->epoch, false, 0);
         return;
     }
-    const struct quorum_member leader = member_at(resident, from);
-    bool is_known = led->committed <= resident->partition->offset_committed;
-    bool is_followed = (is_known && member_follows(resident->member, &leader, led->epoch)) ||
-                       member_heard(resident->member, &leader, led->epoch, led->committed);
+    const struct replica_id leader = member_at(hosted, from);
+    bool is_known = led->committed <= hosted->partition->offset_committed;
+    bool is_followed = (is_known && replica_follows(hosted->replica, &leader, led->epoch)) ||
+                       replica_on_heartbeat(hosted->replica, &leader, led->epoch, led->committed);
     /* Leaders count nodes. An old leader must not count a replica that was assigned here again and
      * has not yet seen that in its own log. */
-    bool has_come = member_replica(resident->member)->peer != QUORUM_NO_MEMBER;
-    beats_in_follow(in, &led->log, led->epoch, is_followed && has_come,
-                    member_replica(resident->member)->promise_durable);
+    bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
+    heartbeats_in_follow(in, &led->log, led->epoch, is_followed && is_member,
+                         replica_consensus(hosted->replica)->promised_epoch_durable);
 }
 
 /* Return the state for the shard that sent @message, or NULL. */
-static struct beat_pair *pair_named(struct station *station, const struct wire_message *message)
+static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
+                                          const struct wire_message *message)
 {
-    const struct quorum_member from = {.node = message->sender.node,
-                                       .storage = message->sender.storage};
-    const struct neighbour *neighbour = neighbour_of(station, &from);
-    ASSERT(message->kind == WIRE_BEAT || message->kind == WIRE_BEAT_ANSWER);
+    const struct replica_id from = {.node = message->sender.node,
+                                    .storage = message->sender.storage};
+    const struct peer *peer = peer_of(broker, &from);
+    ASSERT(message->kind == WIRE_HEARTBEAT || message->kind == WIRE_HEARTBEAT_RESPONSE);
 
-    bool is_there = neighbour && neighbour->run == message->sender.run &&
-                    message->correlation < neighbour->stations;
-    return is_there ? &neighbour->pairs[message->correlation] : NULL;
+    bool is_there = peer && peer->boot_id == message->sender.boot_id &&
+                    message->correlation < peer->shard_count;
+    return is_there ? &peer->pairs[message->correlation] : NULL;
 }
 
-/* Wake the replicas whose leader stepped down in @beat; they may be polling rarely. */
-static void members_step(struct station *station, const struct beat *beat)
+/* Wake the replicas whose leader stepped down in @heartbeat; they may be polling rarely. */
+static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
 {
-    ASSERT(beat->unleds || beat->unled_count == 0);
+    ASSERT(heartbeat->unleds || heartbeat->unled_count == 0);
 
-    for (uint32_t row = 0; row < beat->unled_count; row++) {
-        struct resident *resident = resident_find(station, &beat->unleds[row]);
-        if (resident) {
-            member_step(resident->member);
+    for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
+        struct hosted_partition *hosted = hosted_find(broker, &heartbeat->unleds[row]);
+        if (hosted) {
+            replica_step(hosted->replica);
         }
     }
 }
 
-void beat_take(struct station *station, const struct wire_message *message)
+void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)
 {
-    const struct wire_beat *wire = &message->as.beat;
-    struct beat_pair *pair = pair_named(station, message);
-    const struct quorum_member from = {.node = message->sender.node,
-                                       .storage = message->sender.storage};
-    const struct beat beat = {.run = message->sender.run,
-                              .turn = wire->turn,
-                              .sent_ns = wire->sent_ns,
-                              .list_version = wire->list_version,
-                              .list_before = wire->list_before,
-                              .is_full = wire->is_full,
-                              .led_count = wire->led_count,
-                              .unled_count = wire->unled_count,
-                              .leds = (const struct beat_led *)(const void *)wire->leds,
-                              .unleds = (const struct log_id *)(const void *)wire->unleds};
+    const struct wire_heartbeat *wire = &message->as.heartbeat;
+    struct heartbeat_pair *pair = sender_pair(broker, message);
+    const struct replica_id from = {.node = message->sender.node,
+                                    .storage = message->sender.storage};
+    const struct heartbeat heartbeat = {
+        .boot_id = message->sender.boot_id,
+        .sequence = wire->turn,
+        .sent_ns = wire->sent_ns,
+        .list_version = wire->list_version,
+        .list_before = wire->list_before,
+        .is_full = wire->is_full,
+        .led_count = wire->led_count,
+        .unled_count = wire->unled_count,
+        .leds = (const struct heartbeat_led *)(const void *)wire->leds,
+        .unleds = (const struct log_id *)(const void *)wire->unleds};
     struct pyr_error error;
     bool is_new = false;
-    ASSERT(message->kind == WIRE_BEAT);
+    ASSERT(message->kind == WIRE_HEARTBEAT);
 
     if (!pair) {
         return;
     }
     /* Let them read the leader's last heartbeat time before its row is removed. */
-    members_step(station, &beat);
-    if (beats_in_take(&pair->in, &beat, station->now_ns, &is_new, &error) != PYR_OK) {
-        station_tell(station, "heartbeat_error", "node %d: %s", from.node.value, error.message);
+    wake_unled_replicas(broker, &heartbeat);
+    if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
+        broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
     }
     if (!is_new) {
         return;
     }
-    members_step(station, &beat);
-    suspicion_heard(&pair->suspicion, station->now_ns);
-    pair->heard_ns = station->now_ns;
-    for (uint32_t row = 0; row < beat.led_count; row++) {
-        led_tell(station, &pair->in, &from, &beat.leds[row]);
+    wake_unled_replicas(broker, &heartbeat);
+    failure_detector_on_heartbeat(&pair->detector, broker->now_ns);
+    pair->heard_ns = broker->now_ns;
+    for (uint32_t row = 0; row < heartbeat.led_count; row++) {
+        notify_follower(broker, &pair->in, &from, &heartbeat.leds[row]);
     }
     for (uint32_t row = pair->in.exception_count; row > 0; row--) {
-        const struct beat_led led = beats_in_exception(&pair->in, row - 1);
-        led_tell(station, &pair->in, &from, &led);
+        const struct heartbeat_led led = heartbeats_in_exception(&pair->in, row - 1);
+        notify_follower(broker, &pair->in, &from, &led);
     }
-    pair->owed_turn = beat.turn;
-    pair->owed_ns = beat.sent_ns;
-    if (!answer_may_wait(station, pair, &beat)) {
-        answer_send(station, from.node, pair, (uint32_t)message->correlation);
-    } else if (station->beat_ns < station->now_ns + station->node->beat_ns / 2) {
-        station->beat_ns = station->now_ns; /* Send early, since the shard is already awake. */
+    pair->deferred_sequence = heartbeat.sequence;
+    pair->deferred_sent_ns = heartbeat.sent_ns;
+    if (!can_defer_response(broker, pair, &heartbeat)) {
+        send_response(broker, from.node, pair, (uint32_t)message->correlation);
+    } else if (broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
+        broker->heartbeat_ns = broker->now_ns; /* Send early, since the shard is already awake. */
     }
 }
 
-void beat_answer_take(struct station *station, const struct wire_message *message)
+void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message)
 {
-    const struct wire_beat_answer *wire = &message->as.beat_answer;
-    struct beat_pair *pair = pair_named(station, message);
-    const struct beat_answer answer = {
-        .turn = wire->turn,
+    const struct wire_heartbeat_response *wire = &message->as.heartbeat_response;
+    struct heartbeat_pair *pair = sender_pair(broker, message);
+    const struct heartbeat_response response = {
+        .sequence = wire->turn,
         .sent_ns = wire->sent_ns,
         .list_version = wire->list_version,
         .exception_count = wire->exception_count,
-        .exceptions = (const struct beat_exception *)(const void *)wire->exceptions};
-    ASSERT(message->kind == WIRE_BEAT_ANSWER);
+        .exceptions = (const struct heartbeat_exception *)(const void *)wire->exceptions};
+    ASSERT(message->kind == WIRE_HEARTBEAT_RESPONSE);
 
-    if (!pair || !beats_out_answer(&pair->out, &answer)) {
+    if (!pair || !heartbeats_out_on_response(&pair->out, &response)) {
         return;
     }
-    struct neighbour *neighbour = station_neighbour(station, message->sender.node);
-    neighbour->heard_ns = station->now_ns;
-    if (answer.turn % TIMED_TURNS == 0) {
-        neighbour->round_trip_ns = station->now_ns - answer.sent_ns;
+    struct peer *peer = broker_find_peer(broker, message->sender.node);
+    peer->heard_ns = broker->now_ns;
+    if (response.sequence % RTT_SAMPLE_PERIOD == 0) {
+        peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
-    for (uint32_t row = 0; row < answer.exception_count; row++) {
-        struct resident *resident = resident_find(station, &answer.exceptions[row].log);
-        if (resident) { /* The leader may have to step down. */
-            member_step(resident->member);
+    for (uint32_t row = 0; row < response.exception_count; row++) {
+        struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
+        if (hosted) { /* The leader may have to step down. */
+            replica_step(hosted->replica);
         }
     }
 }
 
 /* Heartbeat rows are cast between the wire and list types, so their layouts must match. */
-ASSERT_STATIC(sizeof(struct wire_led) == sizeof(struct beat_led), "layouts must match");
-ASSERT_STATIC(offsetof(struct wire_led, committed) == offsetof(struct beat_led, committed),
+ASSERT_STATIC(sizeof(struct wire_leadership) == sizeof(struct heartbeat_led), "layouts must match");
+ASSERT_STATIC(offsetof(struct wire_leadership, committed) ==
+                  offsetof(struct heartbeat_led, committed),
               "layout");
-ASSERT_STATIC(sizeof(struct wire_unled) == sizeof(struct log_id), "layout");
-ASSERT_STATIC(sizeof(struct wire_exception) == sizeof(struct beat_exception), "layout");
-ASSERT_STATIC(offsetof(struct wire_exception, promise) == offsetof(struct beat_exception, promise),
+ASSERT_STATIC(sizeof(struct wire_leadership_end) == sizeof(struct log_id), "layout");
+ASSERT_STATIC(sizeof(struct wire_heartbeat_rejection) == sizeof(struct heartbeat_exception),
+              "layout");
+ASSERT_STATIC(offsetof(struct wire_heartbeat_rejection, promised_epoch) ==
+                  offsetof(struct heartbeat_exception, promise),
               "layout");

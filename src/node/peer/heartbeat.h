@@ -2,9 +2,9 @@
 /*
  * Heartbeats between the shards of two nodes, and peer liveness.
  *
- * Every beat_ns, each shard sends one heartbeat to each shard of every peer. It covers all logs
+ * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all logs
  * that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
- * notified only of changes; otherwise they query member_options.heard_ns and confirmed_ns when
+ * notified only of changes; otherwise they query replica_options.heard_ns and confirmed_ns when
  * needed.
  *
  * The timeout adapts to each peer (node/peer/failure_detector.h). Replicas use a fixed minimum
@@ -29,47 +29,47 @@
 #include "node/peer/heartbeat_list.h"
 
 /* Heartbeat state between this shard and one shard of a peer. */
-struct beat_pair {
-    struct beats_out out;
-    struct beats_in in;
-    struct suspicion suspicion;
+struct heartbeat_pair {
+    struct heartbeats_out out;
+    struct heartbeats_in in;
+    struct failure_detector detector;
     uint64_t heard_ns; /* When that shard's last heartbeat arrived. */
     /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
-    uint64_t owed_turn;
-    uint64_t owed_ns; /* Send time of that heartbeat. */
+    uint64_t deferred_sequence;
+    uint64_t deferred_sent_ns; /* Send time of that heartbeat. */
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */
-bool beats_begin(struct station *station, struct neighbour *neighbour);
+bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer);
 
-/** Free the heartbeat state of @neighbour. */
-void beats_end(struct station *station, struct neighbour *neighbour);
+/** Free the heartbeat state of @peer. */
+void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer);
 
-/** Update the heartbeat lists after @resident changed. */
-void beats_update(struct resident *resident);
+/** Update the heartbeat lists after @hosted_partition changed. */
+void heartbeats_update(struct hosted_partition *hosted);
 
-/** Remove the closed @resident from the heartbeat lists. */
-void beats_leave(struct resident *resident);
+/** Remove the closed @hosted_partition from the heartbeat lists. */
+void heartbeat_remove_partition(struct hosted_partition *hosted);
 
 /** Send heartbeats if they are due. */
-void beats_step(struct station *station);
+void heartbeats_step(struct broker_shard *broker);
 
 /** Handle a heartbeat and respond to it. */
-void beat_take(struct station *station, const struct wire_message *message);
+void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message);
 
 /** Handle a heartbeat response. */
-void beat_answer_take(struct station *station, const struct wire_message *message);
+void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message);
 
-/** Implement member_options.heard_ns for the hosted partition @ctx. */
-uint64_t beats_heard_ns(void *ctx, const struct quorum_member *leader, int32_t epoch);
+/** Implement replica_options.heard_ns for the hosted partition @ctx. */
+uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
-/** Implement member_options.confirmed_ns for the hosted partition @ctx. */
-uint64_t beats_confirmed_ns(void *ctx, const struct quorum_member *voter, int32_t epoch);
+/** Implement replica_options.confirmed_ns for the hosted partition @ctx. */
+uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
-/** Implement member_options.is_watched for the hosted partition @ctx. */
-bool beats_are_steady(void *ctx);
+/** Implement replica_options.is_watched for the hosted partition @ctx. */
+bool heartbeats_are_steady(void *ctx);
 
-/** Return whether heartbeats from @neighbour are arriving within the timeout. */
-bool beats_is_alive(const struct neighbour *neighbour);
+/** Return whether heartbeats from @peer are arriving within the timeout. */
+bool peer_is_alive(const struct peer *peer);
 
 #endif /* PEER_HEARTBEAT_H */

@@ -25,10 +25,10 @@ static struct bytes key_of(const struct log_id *log)
 }
 
 /* Return the row index of @log, or 0. */
-static uint32_t find(const struct beats_out *out, const struct log_id *log)
+static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
     struct kv_view view;
-    if (!kv_map_get(&out->numbers, key_of(log), &view)) {
+    if (!kv_map_get(&out->row_index, key_of(log), &view)) {
         return 0;
     }
     uint32_t number = get_le32(view.value.data);
@@ -37,18 +37,18 @@ static uint32_t find(const struct beats_out *out, const struct log_id *log)
     return number;
 }
 
-static void unchain(struct beats_out *out, uint32_t number)
+static void unchain(struct heartbeats_out *out, uint32_t number)
 {
-    struct beats_out_row *row = &out->rows[number];
+    struct heartbeats_out_row *row = &out->rows[number];
     ASSERT(out->rows[row->previous].next == number);
     ASSERT(out->rows[row->next].previous == number);
     out->rows[row->previous].next = row->next;
     out->rows[row->next].previous = row->previous;
 }
 
-static void chain_last(struct beats_out *out, uint32_t number)
+static void chain_last(struct heartbeats_out *out, uint32_t number)
 {
-    struct beats_out_row *row = &out->rows[number];
+    struct heartbeats_out_row *row = &out->rows[number];
     ASSERT(number > 0);
     row->previous = out->rows[0].previous;
     row->next = 0;
@@ -57,28 +57,28 @@ static void chain_last(struct beats_out *out, uint32_t number)
 }
 
 /* Move an unlinked row to the free list. */
-static void free_row(struct beats_out *out, uint32_t number)
+static void free_row(struct heartbeats_out *out, uint32_t number)
 {
-    bool was_there = kv_map_delete(&out->numbers, key_of(&out->rows[number].led.log));
+    bool was_there = kv_map_delete(&out->row_index, key_of(&out->rows[number].led.log));
     ASSERT(was_there);
-    out->rows[number] = (struct beats_out_row){.next = out->free_first};
+    out->rows[number] = (struct heartbeats_out_row){.next = out->free_first};
     out->free_first = number;
 }
 
 /* Restart the list, so that it is resent in full and older responses are ignored. */
-static void renew(struct beats_out *out)
+static void restart_list(struct heartbeats_out *out)
 {
     ASSERT(out->version_sent <= out->version);
     out->version_first = ++out->version;
     out->version_sent = out->version_first;
-    out->followed = 0;
+    out->acked_version = 0;
     out->covered = 0;
     out->whole_first = UINT64_MAX;
     out->confirmed_ns = 0;
-    out->answered_turn = out->turn;
+    out->acked_sequence = out->sequence;
     uint32_t number = out->rows ? out->rows[0].next : 0;
     while (number != 0) {
-        struct beats_out_row *row = &out->rows[number];
+        struct heartbeats_out_row *row = &out->rows[number];
         uint32_t next = row->next;
         if (row->is_led) {
             row->version = ++out->version;
@@ -93,38 +93,38 @@ static void renew(struct beats_out *out)
 }
 
 /* Ensure capacity for one more row. */
-static enum pyr_err grow(struct beats_out *out, struct pyr_error *reterr)
+static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
 {
-    ASSERT(out->row_count <= out->row_room);
-    if (out->free_first != 0 || out->row_count < out->row_room) {
+    ASSERT(out->row_count <= out->row_capacity);
+    if (out->free_first != 0 || out->row_count < out->row_capacity) {
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        renew(out); /* Reclaim removals that an unresponsive peer never acknowledged. */
+        restart_list(out); /* Reclaim removals that an unresponsive peer never acknowledged. */
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "a shard cannot lead more than %d logs",
                        SHARD_PARTITIONS_MAX);
     }
-    uint32_t room = out->row_room == 0 ? ROWS_FIRST : 2 * out->row_room;
-    struct beats_out_row *rows =
-        io_alloc(out->io, room * sizeof *rows, _Alignof(struct beats_out_row));
+    uint32_t capacity = out->row_capacity == 0 ? ROWS_FIRST : 2 * out->row_capacity;
+    struct heartbeats_out_row *rows =
+        io_alloc(out->io, capacity * sizeof *rows, _Alignof(struct heartbeats_out_row));
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the heartbeats of %u logs",
-                       room);
+                       capacity);
     }
     if (out->rows) {
         memcpy(rows, out->rows, out->row_count * sizeof *rows);
         io_free(out->io, out->rows);
     }
     out->rows = rows;
-    out->row_room = room;
+    out->row_capacity = capacity;
     out->row_count = out->row_count == 0 ? 1 : out->row_count;
     return PYR_OK;
 }
 
-static enum pyr_err add_row(struct beats_out *out,
+static enum pyr_err add_row(struct heartbeats_out *out,
                             const struct log_id *log,
                             uint32_t *ret_number,
                             struct pyr_error *reterr)
@@ -136,7 +136,7 @@ static enum pyr_err add_row(struct beats_out *out,
     uint32_t number = out->free_first != 0 ? out->free_first : out->row_count;
     uint8_t value[sizeof number];
     put_le32(value, number);
-    err = kv_map_put(&out->numbers, key_of(log), (struct bytes){value, sizeof value}, 0, reterr);
+    err = kv_map_put(&out->row_index, key_of(log), (struct bytes){value, sizeof value}, 0, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -145,16 +145,16 @@ static enum pyr_err add_row(struct beats_out *out,
     } else {
         out->row_count++;
     }
-    out->rows[number] = (struct beats_out_row){.led.log = *log, .version = out->version_first};
+    out->rows[number] = (struct heartbeats_out_row){.led.log = *log, .version = out->version_first};
     chain_last(out, number);
     *ret_number = number;
     return PYR_OK;
 }
 
 /* Move a changed row to the tail with a new version, unless its current version is still unsent. */
-static void touch(struct beats_out *out, uint32_t number)
+static void touch(struct heartbeats_out *out, uint32_t number)
 {
-    struct beats_out_row *row = &out->rows[number];
+    struct heartbeats_out_row *row = &out->rows[number];
     ASSERT(row->version <= out->version);
     if (row->version <= out->version_sent) {
         unchain(out, number);
@@ -163,32 +163,32 @@ static void touch(struct beats_out *out, uint32_t number)
     }
 }
 
-void beats_out_init(struct beats_out *out, struct io *io, uint64_t run)
+void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id)
 {
-    uint64_t first = (run >> 2) + 1;
-    *out = (struct beats_out){.io = io,
-                              .run = run,
-                              .turn_first = first,
-                              .turn = first,
-                              .version_first = first,
-                              .version = first,
-                              .version_sent = first,
-                              .whole_first = UINT64_MAX,
-                              .answered_turn = first};
-    kv_map_init(&out->numbers, io, run, UINT64_MAX);
+    uint64_t first = (boot_id >> 2) + 1;
+    *out = (struct heartbeats_out){.io = io,
+                                   .boot_id = boot_id,
+                                   .sequence_first = first,
+                                   .sequence = first,
+                                   .version_first = first,
+                                   .version = first,
+                                   .version_sent = first,
+                                   .whole_first = UINT64_MAX,
+                                   .acked_sequence = first};
+    kv_map_init(&out->row_index, io, boot_id, UINT64_MAX);
 }
 
-void beats_out_deinit(struct beats_out *out)
+void heartbeats_out_deinit(struct heartbeats_out *out)
 {
     ASSERT(out->io);
-    kv_map_clear(&out->numbers);
+    kv_map_clear(&out->row_index);
     io_free(out->io, out->rows);
-    beats_out_init(out, out->io, out->run);
+    heartbeats_out_init(out, out->io, out->boot_id);
 }
 
-enum pyr_err beats_out_lead(struct beats_out *out,
-                            const struct beat_led *led,
-                            struct pyr_error *reterr)
+enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
+                                 const struct heartbeat_led *led,
+                                 struct pyr_error *reterr)
 {
     ASSERT(led->committed >= 0);
     ASSERT(led->epoch > 0);
@@ -199,7 +199,7 @@ enum pyr_err beats_out_lead(struct beats_out *out,
             return err;
         }
     }
-    struct beats_out_row *row = &out->rows[number];
+    struct heartbeats_out_row *row = &out->rows[number];
     bool is_new = !row->is_led || row->led.epoch != led->epoch;
     if (!is_new && row->led.committed == led->committed) {
         return PYR_OK;
@@ -212,7 +212,7 @@ enum pyr_err beats_out_lead(struct beats_out *out,
     return PYR_OK;
 }
 
-void beats_out_leave(struct beats_out *out, const struct log_id *log)
+void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
 {
     uint32_t number = find(out, log);
     if (number == 0 || !out->rows[number].is_led) {
@@ -229,7 +229,7 @@ void beats_out_leave(struct beats_out *out, const struct log_id *log)
 }
 
 /* Return the first row newer than @version. */
-static uint32_t first_behind(const struct beats_out *out, uint64_t version)
+static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
     if (version == 0) {
@@ -243,53 +243,53 @@ static uint32_t first_behind(const struct beats_out *out, uint64_t version)
     return number;
 }
 
-void beats_out_beat(struct beats_out *out,
-                    uint64_t now_ns,
-                    struct beat_led *leds,
-                    struct log_id *unleds,
-                    uint32_t count_max,
-                    struct beat *ret_beat)
+void heartbeats_out_build(struct heartbeats_out *out,
+                          uint64_t now_ns,
+                          struct heartbeat_led *leds,
+                          struct log_id *unleds,
+                          uint32_t count_max,
+                          struct heartbeat *ret_heartbeat)
 {
     ASSERT(count_max > 0);
-    struct beat beat = {.run = out->run,
-                        .turn = ++out->turn,
-                        .sent_ns = now_ns,
-                        .list_before = out->followed,
-                        .list_version = out->version,
-                        .is_full = out->followed == 0,
-                        .leds = leds,
-                        .unleds = unleds};
-    uint32_t number = out->rows ? first_behind(out, out->followed) : 0;
+    struct heartbeat heartbeat = {.boot_id = out->boot_id,
+                                  .sequence = ++out->sequence,
+                                  .sent_ns = now_ns,
+                                  .list_before = out->acked_version,
+                                  .list_version = out->version,
+                                  .is_full = out->acked_version == 0,
+                                  .leds = leds,
+                                  .unleds = unleds};
+    uint32_t number = out->rows ? first_after(out, out->acked_version) : 0;
     while (number != 0) {
-        const struct beats_out_row *row = &out->rows[number];
-        if (beat.led_count == count_max || beat.unled_count == count_max) {
+        const struct heartbeats_out_row *row = &out->rows[number];
+        if (heartbeat.led_count == count_max || heartbeat.unled_count == count_max) {
             /* The rest goes into the next heartbeat. */
-            beat.list_version = out->rows[row->previous].version;
+            heartbeat.list_version = out->rows[row->previous].version;
             out->whole_first = UINT64_MAX;
             break;
         }
         if (row->is_led) {
-            leds[beat.led_count++] = row->led;
+            leds[heartbeat.led_count++] = row->led;
         } else {
-            unleds[beat.unled_count++] = row->led.log;
+            unleds[heartbeat.unled_count++] = row->led.log;
         }
         number = row->next;
     }
     if (number == 0 && out->whole_first == UINT64_MAX) {
-        out->whole_first = beat.list_version;
+        out->whole_first = heartbeat.list_version;
     }
-    if (beat.list_version > out->version_sent) {
-        out->version_sent = beat.list_version;
+    if (heartbeat.list_version > out->version_sent) {
+        out->version_sent = heartbeat.list_version;
     }
-    *ret_beat = beat;
+    *ret_heartbeat = heartbeat;
 }
 
 /* Free the removed rows that the peer has acknowledged since version @before. */
-static void forget_left(struct beats_out *out, uint64_t before)
+static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
-    uint32_t number = out->unled_count > 0 ? first_behind(out, before) : 0;
-    while (number != 0 && out->rows[number].version <= out->followed) {
+    uint32_t number = out->unled_count > 0 ? first_after(out, before) : 0;
+    while (number != 0 && out->rows[number].version <= out->acked_version) {
         uint32_t next = out->rows[number].next;
         if (!out->rows[number].is_led) {
             unchain(out, number);
@@ -300,46 +300,48 @@ static void forget_left(struct beats_out *out, uint64_t before)
     }
 }
 
-bool beats_out_answer(struct beats_out *out, const struct beat_answer *answer)
+bool heartbeats_out_on_response(struct heartbeats_out *out,
+                                const struct heartbeat_response *response)
 {
-    ASSERT(answer->exceptions || answer->exception_count == 0);
-    if (answer->turn <= out->answered_turn || answer->turn > out->turn) { /* BEA-3 */
+    ASSERT(response->exceptions || response->exception_count == 0);
+    if (response->sequence <= out->acked_sequence ||
+        response->sequence > out->sequence) { /* BEA-3 */
         return false;
     }
-    out->answered_turn = answer->turn;
-    uint64_t before = out->followed;
-    if (answer->list_version < out->version_first || answer->list_version < before ||
-        answer->list_version > out->version_sent) {
-        renew(out);
+    out->acked_sequence = response->sequence;
+    uint64_t before = out->acked_version;
+    if (response->list_version < out->version_first || response->list_version < before ||
+        response->list_version > out->version_sent) {
+        restart_list(out);
         return true;
     }
-    out->answers++;
-    out->followed = answer->list_version;
-    out->covered = out->followed >= out->whole_first ? out->followed : out->covered;
-    out->confirmed_ns = answer->sent_ns;
-    forget_left(out, before);
-    for (uint32_t index = 0; index < answer->exception_count; index++) {
-        uint32_t number = find(out, &answer->exceptions[index].log);
+    out->responses++;
+    out->acked_version = response->list_version;
+    out->covered = out->acked_version >= out->whole_first ? out->acked_version : out->covered;
+    out->confirmed_ns = response->sent_ns;
+    free_acked_removals(out, before);
+    for (uint32_t index = 0; index < response->exception_count; index++) {
+        uint32_t number = find(out, &response->exceptions[index].log);
         if (number != 0) {
-            out->rows[number].excepted = out->answers;
+            out->rows[number].excepted = out->responses;
         }
     }
     return true;
 }
 
-uint64_t beats_out_confirmed_ns(const struct beats_out *out,
-                                const struct log_id *log,
-                                int32_t epoch)
+uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
+                                     const struct log_id *log,
+                                     int32_t epoch)
 {
-    ASSERT(out->followed <= out->version_sent);
+    ASSERT(out->acked_version <= out->version_sent);
     uint32_t number = find(out, log);
     if (number == 0) {
         return 0;
     }
-    const struct beats_out_row *row = &out->rows[number];
-    bool is_known = row->version <= out->followed || row->since <= out->covered;
+    const struct heartbeats_out_row *row = &out->rows[number];
+    bool is_known = row->version <= out->acked_version || row->since <= out->covered;
     bool is_confirmed = is_known && row->is_led && row->led.epoch == epoch &&
-                        row->excepted != out->answers; /* BEA-2 */
+                        row->excepted != out->responses; /* BEA-2 */
     return is_confirmed ? out->confirmed_ns : 0;
 }
 
@@ -348,9 +350,9 @@ uint64_t beats_out_confirmed_ns(const struct beats_out *out,
 /* Initial capacity; doubles as needed. */
 #define EXCEPTIONS_FIRST 16U
 
-static bool in_find(const struct beats_in *in,
+static bool in_find(const struct heartbeats_in *in,
                     const struct log_id *log,
-                    struct beats_in_row *ret_row)
+                    struct heartbeats_in_row *ret_row)
 {
     struct kv_view view;
     if (!kv_map_get(&in->rows, key_of(log), &view)) {
@@ -361,23 +363,23 @@ static bool in_find(const struct beats_in *in,
     return true;
 }
 
-static enum pyr_err put(struct beats_in *in,
-                        const struct beats_in_row *row,
+static enum pyr_err put(struct heartbeats_in *in,
+                        const struct heartbeats_in_row *row,
                         struct pyr_error *reterr)
 {
-    ASSERT(row->is_followed || row->place < in->exception_count);
+    ASSERT(row->is_followed || row->exception_index < in->exception_count);
     struct bytes value = {.data = (const uint8_t *)row, .count = sizeof *row};
     return kv_map_put(&in->rows, key_of(&row->led.log), value, 0, reterr);
 }
 
 /* Overwrite an existing row, which cannot fail. */
-static void put_back(struct beats_in *in, const struct beats_in_row *row)
+static void put_back(struct heartbeats_in *in, const struct heartbeats_in_row *row)
 {
     enum pyr_err err = put(in, row, NULL);
     ASSERT(err == PYR_OK);
 }
 
-static void drop(struct beats_in *in)
+static void drop_list(struct heartbeats_in *in)
 {
     kv_map_clear(&in->rows);
     in->exception_count = 0;
@@ -385,65 +387,65 @@ static void drop(struct beats_in *in)
 }
 
 /* Ensure capacity for one more exception. */
-static enum pyr_err in_grow(struct beats_in *in, struct pyr_error *reterr)
+static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
 {
-    ASSERT(in->exception_count <= in->exception_room);
-    if (in->exception_count < in->exception_room) {
+    ASSERT(in->exception_count <= in->exception_capacity);
+    if (in->exception_count < in->exception_capacity) {
         return PYR_OK;
     }
-    uint32_t room = in->exception_room == 0 ? EXCEPTIONS_FIRST : 2 * in->exception_room;
+    uint32_t capacity = in->exception_capacity == 0 ? EXCEPTIONS_FIRST : 2 * in->exception_capacity;
     struct log_id *exceptions =
-        io_alloc(in->io, room * sizeof *exceptions, _Alignof(struct log_id));
+        io_alloc(in->io, capacity * sizeof *exceptions, _Alignof(struct log_id));
     if (!exceptions) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u heartbeat exceptions",
-                       room);
+                       capacity);
     }
     if (in->exceptions) {
         memcpy(exceptions, in->exceptions, in->exception_count * sizeof *exceptions);
         io_free(in->io, in->exceptions);
     }
     in->exceptions = exceptions;
-    in->exception_room = room;
+    in->exception_capacity = capacity;
     return PYR_OK;
 }
 
-static void end_exception(struct beats_in *in, struct beats_in_row *row)
+static void end_exception(struct heartbeats_in *in, struct heartbeats_in_row *row)
 {
     ASSERT(!row->is_followed);
-    ASSERT(log_id_equal(&in->exceptions[row->place], &row->led.log));
+    ASSERT(log_id_equal(&in->exceptions[row->exception_index], &row->led.log));
 
     struct log_id last = in->exceptions[--in->exception_count];
-    if (row->place < in->exception_count) {
-        struct beats_in_row moved;
+    if (row->exception_index < in->exception_count) {
+        struct heartbeats_in_row moved;
         bool is_there = in_find(in, &last, &moved);
         ASSERT(is_there);
-        moved.place = row->place;
-        in->exceptions[moved.place] = last;
+        moved.exception_index = row->exception_index;
+        in->exceptions[moved.exception_index] = last;
         put_back(in, &moved);
     }
     row->is_followed = true;
-    row->place = 0;
+    row->exception_index = 0;
 }
 
-static enum pyr_err begin_exception(struct beats_in *in,
-                                    struct beats_in_row *row,
+static enum pyr_err begin_exception(struct heartbeats_in *in,
+                                    struct heartbeats_in_row *row,
                                     struct pyr_error *reterr)
 {
     ASSERT(row->is_followed);
     enum pyr_err err = in_grow(in, reterr);
     if (err == PYR_OK) {
         row->is_followed = false;
-        row->place = in->exception_count++;
-        in->exceptions[row->place] = row->led.log;
+        row->exception_index = in->exception_count++;
+        in->exceptions[row->exception_index] = row->led.log;
     }
     return err;
 }
 
-static enum pyr_err take_led(struct beats_in *in,
-                             const struct beat_led *led,
-                             struct pyr_error *reterr)
+static enum pyr_err upsert_row(struct heartbeats_in *in,
+                               const struct heartbeat_led *led,
+                               struct pyr_error *reterr)
 {
-    struct beats_in_row row = {.is_followed = true};
+    struct heartbeats_in_row row = {.is_followed = true};
     bool is_there = in_find(in, &led->log, &row);
     bool is_other = !is_there || row.led.epoch != led->epoch;
     if (!is_there && in->rows.count >= SHARD_PARTITIONS_MAX) {
@@ -459,9 +461,9 @@ static enum pyr_err take_led(struct beats_in *in,
     return err == PYR_OK ? put(in, &row, reterr) : err;
 }
 
-static void take_unled(struct beats_in *in, const struct log_id *log)
+static void remove_row(struct heartbeats_in *in, const struct log_id *log)
 {
-    struct beats_in_row row;
+    struct heartbeats_in_row row;
     if (in_find(in, log, &row)) {
         if (!row.is_followed) {
             end_exception(in, &row);
@@ -471,121 +473,123 @@ static void take_unled(struct beats_in *in, const struct log_id *log)
     }
 }
 
-void beats_in_init(struct beats_in *in, struct io *io)
+void heartbeats_in_init(struct heartbeats_in *in, struct io *io)
 {
-    *in = (struct beats_in){.io = io};
+    *in = (struct heartbeats_in){.io = io};
     kv_map_init(&in->rows, io, 0, UINT64_MAX); /* No hash seed is needed: log ids are random. */
 }
 
-void beats_in_deinit(struct beats_in *in)
+void heartbeats_in_deinit(struct heartbeats_in *in)
 {
-    drop(in);
+    drop_list(in);
     io_free(in->io, in->exceptions);
-    beats_in_init(in, in->io);
+    heartbeats_in_init(in, in->io);
 }
 
-enum pyr_err beats_in_take(struct beats_in *in,
-                           const struct beat *beat,
-                           uint64_t now_ns,
-                           bool *ret_is_new,
-                           struct pyr_error *reterr)
+enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
+                                 const struct heartbeat *heartbeat,
+                                 uint64_t now_ns,
+                                 bool *ret_is_new,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(beat->leds || beat->led_count == 0);
-    ASSERT(beat->unleds || beat->unled_count == 0);
+    ASSERT(heartbeat->leds || heartbeat->led_count == 0);
+    ASSERT(heartbeat->unleds || heartbeat->unled_count == 0);
 
-    if (beat->run != in->run) {
-        drop(in);
-        in->run = beat->run;
-        in->turn = 0;
+    if (heartbeat->boot_id != in->boot_id) {
+        drop_list(in);
+        in->boot_id = heartbeat->boot_id;
+        in->sequence = 0;
     }
-    *ret_is_new = beat->turn > in->turn;
+    *ret_is_new = heartbeat->sequence > in->sequence;
     if (!*ret_is_new) { /* BEA-3 */
         return PYR_OK;
     }
-    in->turn = beat->turn;
+    in->sequence = heartbeat->sequence;
     in->heard_ns = now_ns;
-    bool fits = beat->is_full || (in->version != 0 && beat->list_before <= in->version);
-    if (!fits || beat->list_version <= in->version) {
+    bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
+    if (!fits || heartbeat->list_version <= in->version) {
         return PYR_OK; /* The response reports the current version, and the peer resumes from it. */
     }
-    if (beat->is_full) {
-        drop(in);
+    if (heartbeat->is_full) {
+        drop_list(in);
     }
     enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < beat->unled_count; index++) {
-        take_unled(in, &beat->unleds[index]);
+    for (uint32_t index = 0; index < heartbeat->unled_count; index++) {
+        remove_row(in, &heartbeat->unleds[index]);
     }
-    for (uint32_t index = 0; index < beat->led_count && err == PYR_OK; index++) {
-        err = take_led(in, &beat->leds[index], reterr);
+    for (uint32_t index = 0; index < heartbeat->led_count && err == PYR_OK; index++) {
+        err = upsert_row(in, &heartbeat->leds[index], reterr);
     }
     if (err != PYR_OK) {
-        drop(in);
+        drop_list(in);
         return err;
     }
-    in->version = beat->list_version; /* BEA-1 */
+    in->version = heartbeat->list_version; /* BEA-1 */
     return PYR_OK;
 }
 
-void beats_in_follow(struct beats_in *in,
-                     const struct log_id *log,
-                     int32_t epoch,
-                     bool is_followed,
-                     int32_t promise)
+void heartbeats_in_follow(struct heartbeats_in *in,
+                          const struct log_id *log,
+                          int32_t epoch,
+                          bool is_followed,
+                          int32_t promise)
 {
-    struct beats_in_row row;
+    struct heartbeats_in_row row;
     if (!in_find(in, log, &row) || row.led.epoch != epoch) {
         return;
     }
     if (is_followed && !row.is_followed) {
         end_exception(in, &row);
     } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
-        drop(in); /* Out of memory: confirm nothing until the full list is resent. */
+        drop_list(in); /* Out of memory: confirm nothing until the full list is resent. */
         return;
     }
     row.promise = promise;
     put_back(in, &row);
 }
 
-struct beat_led beats_in_exception(const struct beats_in *in, uint32_t index)
+struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index)
 {
     ASSERT(index < in->exception_count);
-    struct beats_in_row row;
+    struct heartbeats_in_row row;
     bool is_there = in_find(in, &in->exceptions[index], &row);
     ASSERT(is_there);
     return row.led;
 }
 
-void beats_in_answer(const struct beats_in *in,
-                     const struct beat *beat,
-                     struct beat_exception *exceptions,
-                     uint32_t count_max,
-                     struct beat_answer *ret_answer)
+void heartbeats_in_build_response(const struct heartbeats_in *in,
+                                  const struct heartbeat *heartbeat,
+                                  struct heartbeat_exception *exceptions,
+                                  uint32_t count_max,
+                                  struct heartbeat_response *ret_response)
 {
-    struct beat_answer answer = {.turn = beat->turn, .sent_ns = beat->sent_ns};
+    struct heartbeat_response response = {.sequence = heartbeat->sequence,
+                                          .sent_ns = heartbeat->sent_ns};
     if (in->exception_count <= count_max) {
-        answer.list_version = in->version;
-        answer.exception_count = in->exception_count;
-        answer.exceptions = exceptions;
+        response.list_version = in->version;
+        response.exception_count = in->exception_count;
+        response.exceptions = exceptions;
     }
-    for (uint32_t index = 0; index < answer.exception_count; index++) {
-        struct beats_in_row row;
+    for (uint32_t index = 0; index < response.exception_count; index++) {
+        struct heartbeats_in_row row;
         bool is_there = in_find(in, &in->exceptions[index], &row);
         ASSERT(is_there);
-        exceptions[index] = (struct beat_exception){.log = row.led.log, .promise = row.promise};
+        exceptions[index] =
+            (struct heartbeat_exception){.log = row.led.log, .promise = row.promise};
     }
-    *ret_answer = answer;
+    *ret_response = response;
 }
 
-bool beats_in_heard(const struct beats_in *in,
-                    const struct log_id *log,
-                    struct beats_heard *ret_heard)
+bool heartbeats_in_heard(const struct heartbeats_in *in,
+                         const struct log_id *log,
+                         struct heartbeats_heard *ret_heard)
 {
-    struct beats_in_row row;
+    struct heartbeats_in_row row;
     if (!in_find(in, log, &row)) {
         return false;
     }
-    *ret_heard = (struct beats_heard){.epoch = row.led.epoch,
-                                      .committed = row.led.committed,
-                                      .heard_ns = in->heard_ns};
+    *ret_heard = (struct heartbeats_heard){.epoch = row.led.epoch,
+                                           .committed = row.led.committed,
+                                           .heard_ns = in->heard_ns};
     return true;
 }

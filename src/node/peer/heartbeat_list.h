@@ -21,9 +21,9 @@
  * has the row at its current epoch and the row is not an exception. A new row is an exception until
  * the receiving replica follows that leader.
  *
- * Replicas are not notified of unchanged heartbeats. A follower calls beats_in_heard at its
+ * Replicas are not notified of unchanged heartbeats. A follower calls heartbeats_in_heard at its
  * deadline and before granting a PREVOTE or VOTE; skipping that call would violate the lease. A
- * leader calls beats_out_confirmed_ns at its deadline and before a lease read.
+ * leader calls heartbeats_out_confirmed_ns at its deadline and before a lease read.
  *
  * Invariants:
  *   BEA-1  After a heartbeat is applied, the receiver's rows equal the sender's at the version it
@@ -43,44 +43,44 @@
 /* -- Messages; the caller owns the arrays -- */
 
 /* A log that the sender leads. */
-struct beat_led {
+struct heartbeat_led {
     struct log_id log;
     int32_t epoch;
     int64_t committed;
 };
 
-struct beat {
-    uint64_t run;  /* The sender's random boot id. */
-    uint64_t turn; /* Sequence number. */
+struct heartbeat {
+    uint64_t boot_id;  /* The sender's random boot id. */
+    uint64_t sequence; /* Sequence number. */
     uint64_t sent_ns;
     uint64_t list_version; /* List version after these changes. */
     uint64_t list_before;  /* List version that the changes apply to. */
     bool is_full;          /* Replaces the receiver's whole list. */
     uint32_t led_count;
     uint32_t unled_count;
-    const struct beat_led *leds; /* Added or changed rows. */
-    const struct log_id *unleds; /* Logs that the sender no longer leads. */
+    const struct heartbeat_led *leds; /* Added or changed rows. */
+    const struct log_id *unleds;      /* Logs that the sender no longer leads. */
 };
 
 /* A log for which the receiver does not follow the listed leader. */
-struct beat_exception {
+struct heartbeat_exception {
     struct log_id log;
     int32_t promise; /* If above the listed epoch, the leader must step down. */
 };
 
-struct beat_answer {
-    uint64_t turn;    /* Echoed from the heartbeat. */
-    uint64_t sent_ns; /* Echoed from the heartbeat. */
+struct heartbeat_response {
+    uint64_t sequence; /* Echoed from the heartbeat. */
+    uint64_t sent_ns;  /* Echoed from the heartbeat. */
     uint64_t list_version;
     uint32_t exception_count;
-    const struct beat_exception *exceptions;
+    const struct heartbeat_exception *exceptions;
 };
 
 /* -- Sender: one per peer shard -- */
 
 /* A log in the list; the fields are private. */
-struct beats_out_row {
-    struct beat_led led;
+struct heartbeats_out_row {
+    struct heartbeat_led led;
     uint64_t version;  /* Version of the last change; rows are linked in this order. */
     uint64_t since;    /* Version at which the epoch last changed. */
     uint64_t excepted; /* Number of the last response that listed it as an exception. */
@@ -90,137 +90,138 @@ struct beats_out_row {
 };
 
 /* Fields are private. */
-struct beats_out {
+struct heartbeats_out {
     struct io *io;
-    uint64_t run;
-    uint64_t turn_first; /* Sequence numbers of this run start above this. */
-    uint64_t turn;
+    uint64_t boot_id;
+    uint64_t sequence_first; /* Sequence numbers of this run start above this. */
+    uint64_t sequence;
     uint64_t version_first;
     uint64_t version;
-    uint64_t version_sent; /* Highest version sent. */
-    uint64_t followed;     /* Version that the peer acknowledged; 0 if none. */
-    uint64_t covered;      /* The peer has all epoch changes up to this version. */
+    uint64_t version_sent;  /* Highest version sent. */
+    uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
+    uint64_t covered;       /* The peer has all epoch changes up to this version. */
     /* First version sent since the last truncated heartbeat; UINT64_MAX if none. */
     uint64_t whole_first;
-    uint64_t answers;
-    uint64_t answered_turn;
-    uint64_t confirmed_ns;      /* Send time of the last acknowledged heartbeat. */
-    struct kv_map numbers;      /* Maps a log id to its row index. */
-    struct beats_out_row *rows; /* Row 0 is the list's sentinel. */
-    uint32_t row_count;         /* Includes free rows and the sentinel. */
-    uint32_t row_room;
+    uint64_t responses;
+    uint64_t acked_sequence;
+    uint64_t confirmed_ns;           /* Send time of the last acknowledged heartbeat. */
+    struct kv_map row_index;         /* Maps a log id to its row index. */
+    struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
+    uint32_t row_count;              /* Includes free rows and the sentinel. */
+    uint32_t row_capacity;
     uint32_t free_first; /* Head of the free list; 0 if empty. */
     uint32_t unled_count;
 };
 
-/** Initialize @out with an empty list. @run is the random boot id. Does not allocate. */
-void beats_out_init(struct beats_out *out, struct io *io, uint64_t run);
+/** Initialize @out with an empty list. @boot_id is the random boot id. Does not allocate. */
+void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boot_id);
 
 /** Free the memory of @out. */
-void beats_out_deinit(struct beats_out *out);
+void heartbeats_out_deinit(struct heartbeats_out *out);
 
 /** Add or update the row for a log that this shard leads. Call on becoming leader and when the high
  * watermark moves; it is cheap if nothing changed. Fails with PYR_ERR_NO_MEMORY, or
  * PYR_ERR_TOO_LARGE at SHARD_PARTITIONS_MAX rows. */
-MUST_CHECK enum pyr_err beats_out_lead(struct beats_out *out,
-                                       const struct beat_led *led,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
+                                            const struct heartbeat_led *led,
+                                            struct pyr_error *reterr);
 
 /** Remove @log, because this shard no longer leads it or the peer no longer replicates it. */
-void beats_out_leave(struct beats_out *out, const struct log_id *log);
+void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log);
 
-/** Build the next heartbeat. @ret_beat points into @leds and @unleds, which hold @count_max entries
+/** Build the next heartbeat. @ret_heartbeat points into @leds and @unleds, which hold @count_max entries
  * each. Rows that do not fit go into the next heartbeat. */
-void beats_out_beat(struct beats_out *out,
-                    uint64_t now_ns,
-                    struct beat_led *leds,
-                    struct log_id *unleds,
-                    uint32_t count_max,
-                    struct beat *ret_beat);
+void heartbeats_out_build(struct heartbeats_out *out,
+                          uint64_t now_ns,
+                          struct heartbeat_led *leds,
+                          struct log_id *unleds,
+                          uint32_t count_max,
+                          struct heartbeat *ret_heartbeat);
 
-/** Process @answer and return false if it is stale. Otherwise the caller must notify the leaders
+/** Process @response and return false if it is stale. Otherwise the caller must notify the leaders
  * listed as exceptions. */
-bool beats_out_answer(struct beats_out *out, const struct beat_answer *answer);
+bool heartbeats_out_on_response(struct heartbeats_out *out,
+                                const struct heartbeat_response *response);
 
 /** Return the send time of the last heartbeat for which the peer confirmed following @log in
  * @epoch, or 0. */
-uint64_t beats_out_confirmed_ns(const struct beats_out *out,
-                                const struct log_id *log,
-                                int32_t epoch);
+uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
+                                     const struct log_id *log,
+                                     int32_t epoch);
 
 /* -- Receiver: one per peer shard -- */
 
 /* A log of the peer's list; the fields are private. */
-struct beats_in_row {
-    struct beat_led led;
+struct heartbeats_in_row {
+    struct heartbeat_led led;
     int32_t promise; /* The local replica's promised epoch, if it does not follow. */
     bool is_followed;
-    uint32_t place; /* Index in the exceptions array. */
+    uint32_t exception_index; /* Index in the exceptions array. */
 };
 
 /* Fields are private. */
-struct beats_in {
+struct heartbeats_in {
     struct io *io;
-    uint64_t run; /* The peer's boot id. */
-    uint64_t turn;
+    uint64_t boot_id; /* The peer's boot id. */
+    uint64_t sequence;
     uint64_t version;
     uint64_t heard_ns;
-    struct kv_map rows; /* Maps a log id to its struct beats_in_row. */
+    struct kv_map rows; /* Maps a log id to its struct heartbeats_in_row. */
     struct log_id *exceptions;
     uint32_t exception_count;
-    uint32_t exception_room;
+    uint32_t exception_capacity;
 };
 
 /* The latest heartbeat information about a log's leader. */
-struct beats_heard {
+struct heartbeats_heard {
     int32_t epoch;
     int64_t committed;
     uint64_t heard_ns; /* When the last heartbeat arrived. */
 };
 
 /** Initialize @in with no list. Does not allocate. */
-void beats_in_init(struct beats_in *in, struct io *io);
+void heartbeats_in_init(struct heartbeats_in *in, struct io *io);
 
 /** Free the memory of @in. */
-void beats_in_deinit(struct beats_in *in);
+void heartbeats_in_deinit(struct heartbeats_in *in);
 
 /**
- * Apply @beat, received at @now_ns. *@ret_is_new is false for a late or duplicate heartbeat, which
+ * Apply @heartbeat, received at @now_ns. *@ret_is_new is false for a late or duplicate heartbeat, which
  * gets no response. Otherwise the caller must notify the replica of each added row and report the
- * result with beats_in_follow.
+ * result with heartbeats_in_follow.
  *
  * On PYR_ERR_NO_MEMORY or PYR_ERR_TOO_LARGE the list is dropped, and the peer resends it in full.
  */
-MUST_CHECK enum pyr_err beats_in_take(struct beats_in *in,
-                                      const struct beat *beat,
-                                      uint64_t now_ns,
-                                      bool *ret_is_new,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
+                                            const struct heartbeat *heartbeat,
+                                            uint64_t now_ns,
+                                            bool *ret_is_new,
+                                            struct pyr_error *reterr);
 
 /** Record whether the local replica of @log follows the leader of @epoch, and its durable promised
  * epoch. Call for new rows, for exceptions, and before granting a higher epoch. Unknown rows are
  * ignored. */
-void beats_in_follow(struct beats_in *in,
-                     const struct log_id *log,
-                     int32_t epoch,
-                     bool is_followed,
-                     int32_t promise);
+void heartbeats_in_follow(struct heartbeats_in *in,
+                          const struct log_id *log,
+                          int32_t epoch,
+                          bool is_followed,
+                          int32_t promise);
 
 /** Return exception @index, to be retried on each heartbeat. Iterate from last to first, because
- * beats_in_follow may remove the current one. */
-struct beat_led beats_in_exception(const struct beats_in *in, uint32_t index);
+ * heartbeats_in_follow may remove the current one. */
+struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
-/** Build the response to @beat. If there are more than @count_max exceptions, it confirms
+/** Build the response to @heartbeat. If there are more than @count_max exceptions, it confirms
  * nothing. */
-void beats_in_answer(const struct beats_in *in,
-                     const struct beat *beat,
-                     struct beat_exception *exceptions,
-                     uint32_t count_max,
-                     struct beat_answer *ret_answer);
+void heartbeats_in_build_response(const struct heartbeats_in *in,
+                                  const struct heartbeat *heartbeat,
+                                  struct heartbeat_exception *exceptions,
+                                  uint32_t count_max,
+                                  struct heartbeat_response *ret_response);
 
 /** Look up the leader information for @log. Return false if the peer does not lead it. */
-bool beats_in_heard(const struct beats_in *in,
-                    const struct log_id *log,
-                    struct beats_heard *ret_heard);
+bool heartbeats_in_heard(const struct heartbeats_in *in,
+                         const struct log_id *log,
+                         struct heartbeats_heard *ret_heard);
 
 #endif /* PEER_HEARTBEAT_LIST_H */

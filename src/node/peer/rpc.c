@@ -9,53 +9,53 @@
 
 /* -- Sending -- */
 
-static enum station_priority priority_of(enum replica_message_kind kind)
+static enum broker_priority priority_of(enum consensus_message_kind kind)
 {
-    ASSERT(kind != REPLICA_MESSAGE_NONE);
+    ASSERT(kind != CONSENSUS_MESSAGE_NONE);
 
     switch (kind) {
-    case REPLICA_APPEND:
-    case REPLICA_HEAD:
-    case REPLICA_MEND:
-    case REPLICA_MEND_ANSWER:
-    case REPLICA_HAND_OVER: /* Must follow the appends that catch the successor up. */
-        return STATION_PRIORITY_DATA;
-    case REPLICA_APPEND_ANSWER:
-    case REPLICA_TAIL:
-    case REPLICA_TAIL_ANSWER:
-    case REPLICA_PREVOTE: /* All logs may pre-vote at once, which must not delay heartbeats. */
-    case REPLICA_PREVOTE_ANSWER:
-        return STATION_PRIORITY_ACK;
-    case REPLICA_VOTE:
-    case REPLICA_VOTE_ANSWER:
-    case REPLICA_MESSAGE_NONE:
-    case REPLICA_MESSAGE_KINDS:
+    case CONSENSUS_APPEND:
+    case CONSENSUS_INSTALL_SNAPSHOT:
+    case CONSENSUS_REPAIR:
+    case CONSENSUS_REPAIR_RESPONSE:
+    case CONSENSUS_TIMEOUT_NOW: /* Must follow the appends that catch the successor up. */
+        return BROKER_PRIORITY_DATA;
+    case CONSENSUS_APPEND_RESPONSE:
+    case CONSENSUS_GET_LOG_END:
+    case CONSENSUS_GET_LOG_END_RESPONSE:
+    case CONSENSUS_PREVOTE: /* All logs may pre-vote at once, which must not delay heartbeats. */
+    case CONSENSUS_PREVOTE_RESPONSE:
+        return BROKER_PRIORITY_ACK;
+    case CONSENSUS_VOTE:
+    case CONSENSUS_VOTE_RESPONSE:
+    case CONSENSUS_MESSAGE_NONE:
+    case CONSENSUS_MESSAGE_KINDS:
         break;
     }
-    return STATION_PRIORITY_LIVE;
+    return BROKER_PRIORITY_LIVE;
 }
 
-void letter_send(void *ctx, const struct quorum_member *to, const struct member_letter *letter)
+void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg)
 {
-    struct resident *resident = ctx;
-    struct wire_message message = {.shard = resident->key};
+    struct hosted_partition *hosted = ctx;
+    struct wire_message message = {.shard = hosted->key};
 
-    letter_to_wire(letter, &message);
-    station_send(resident->station, to->node, priority_of(letter->message.kind), &message);
+    peer_msg_to_wire(msg, &message);
+    broker_send(hosted->broker, to->node, priority_of(msg->message.kind), &message);
 }
 
 /* -- Receiving -- */
 
-/* Pass @letter to the replica. PYR_ERR_BUSY means that the cache is full. */
-static enum pyr_err letter_deliver(struct resident *resident, const struct member_letter *letter)
+/* Pass @msg to the replica. PYR_ERR_BUSY means that the cache is full. */
+static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct peer_msg *msg)
 {
     struct pyr_error error;
-    enum pyr_err err = member_receive(resident->member, letter, &error);
-    ASSERT(resident->member);
+    enum pyr_err err = replica_receive(hosted->replica, msg, &error);
+    ASSERT(hosted->replica);
 
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
-        station_tell(resident->station, "peer_message_rejected", "node %d, log '%s': %s",
-                     letter->envelope.from.node.value, resident->partition->name, error.message);
+        broker_log(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
+                   msg->envelope.from.node.value, hosted->partition->name, error.message);
     }
     return err;
 }
@@ -63,80 +63,79 @@ static enum pyr_err letter_deliver(struct resident *resident, const struct membe
 /* -- Deferred messages -- */
 
 /* Queue @frame until there is cache space, and take ownership of it. */
-static void letter_hold(struct resident *resident, const struct station_frame *frame)
+static void defer_msg(struct hosted_partition *hosted, const struct broker_frame *frame)
 {
-    struct station *station = resident->station;
-    struct letter_held *held = NULL;
-    if (resident->held_count < LETTERS_HELD_MAX) {
-        held = io_alloc(station->io, sizeof *held, _Alignof(struct letter_held));
+    struct broker_shard *broker = hosted->broker;
+    struct deferred_msg *held = NULL;
+    if (hosted->deferred_count < MSGS_HELD_MAX) {
+        held = io_alloc(broker->io, sizeof *held, _Alignof(struct deferred_msg));
     }
     if (!held) {
-        station->world.frame_release(station->world.ctx, frame->handle);
+        broker->env.frame_release(broker->env.ctx, frame->handle);
         return;
     }
     held->frame = *frame;
-    if (resident->held_last) {
-        resident->held_last->next = held;
+    if (hosted->deferred_last) {
+        hosted->deferred_last->next = held;
     } else {
-        resident->held_first = held;
+        hosted->deferred_first = held;
     }
-    resident->held_last = held;
-    resident->held_count++;
-    resident_wake(resident);
+    hosted->deferred_last = held;
+    hosted->deferred_count++;
+    hosted_wake(hosted);
 }
 
-static void held_pop(struct resident *resident)
+static void release_first_deferred(struct hosted_partition *hosted)
 {
-    struct station *station = resident->station;
-    struct letter_held *held = resident->held_first;
-    ASSERT(resident->held_count > 0);
+    struct broker_shard *broker = hosted->broker;
+    struct deferred_msg *held = hosted->deferred_first;
+    ASSERT(hosted->deferred_count > 0);
 
-    resident->held_first = held->next;
-    resident->held_last = held->next ? resident->held_last : NULL;
-    resident->held_count--;
-    station->world.frame_release(station->world.ctx, held->frame.handle); /* NOD-1 */
-    io_free(station->io, held);
+    hosted->deferred_first = held->next;
+    hosted->deferred_last = held->next ? hosted->deferred_last : NULL;
+    hosted->deferred_count--;
+    broker->env.frame_release(broker->env.ctx, held->frame.handle); /* NOD-1 */
+    io_free(broker->io, held);
 }
 
-void letters_go_on(struct resident *resident)
+void rpc_retry_deferred(struct hosted_partition *hosted)
 {
-    while (resident->held_first) {
+    while (hosted->deferred_first) {
         struct wire_message message;
-        struct member_letter letter;
-        bool is_read = station_decode(resident->station, &resident->held_first->frame, &message) &&
-                       letter_from_wire(&message, &letter);
+        struct peer_msg msg;
+        bool is_read = broker_decode(hosted->broker, &hosted->deferred_first->frame, &message) &&
+                       peer_msg_from_wire(&message, &msg);
         ASSERT(is_read); /* It was decoded successfully before. */
-        if (letter_deliver(resident, &letter) == PYR_ERR_BUSY) {
+        if (msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
             return;
         }
-        held_pop(resident);
+        release_first_deferred(hosted);
     }
 }
 
-void letters_drop(struct resident *resident)
+void rpc_drop_deferred(struct hosted_partition *hosted)
 {
-    ASSERT(!resident->held_first == !resident->held_last);
+    ASSERT(!hosted->deferred_first == !hosted->deferred_last);
 
-    while (resident->held_first) {
-        held_pop(resident);
+    while (hosted->deferred_first) {
+        release_first_deferred(hosted);
     }
 }
 
-void letter_take(struct station *station,
+void rpc_receive(struct broker_shard *broker,
                  const struct wire_message *message,
-                 const struct station_frame *frame)
+                 const struct broker_frame *frame)
 {
-    struct member_letter letter;
-    struct resident *resident = NULL;
+    struct peer_msg msg;
+    struct hosted_partition *hosted = NULL;
 
-    if (letter_from_wire(message, &letter)) {
-        resident = resident_find(station, &letter.envelope.log);
+    if (peer_msg_from_wire(message, &msg)) {
+        hosted = hosted_find(broker, &msg.envelope.log);
     }
-    bool waits =
-        resident && (resident->held_first || letter_deliver(resident, &letter) == PYR_ERR_BUSY);
+    bool waits = hosted && (hosted->deferred_first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {
-        letter_hold(resident, frame);
+        defer_msg(hosted, frame);
         return;
     }
-    station->world.frame_release(station->world.ctx, frame->handle); /* NOD-1 */
+    broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
 }

@@ -14,83 +14,86 @@
 #include "record/batch.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
-#define MENDED_NS UINT64_C(2000000000)
+#define REPAIR_WAIT_NS UINT64_C(2000000000)
 
-enum { MENDED_LOOKS = 20 };
+enum { REPAIR_RETRIES = 20 };
 
 /* -- Responses -- */
 
-static void fetch_answer(struct resident *resident, struct request *request, struct bytes batches)
+static void fetch_respond(struct hosted_partition *hosted,
+                          struct request *request,
+                          struct bytes batches)
 {
     ASSERT(request->kind == WIRE_FETCH);
     ASSERT(!request->as.fetch.read);
 
-    const struct partition *partition = resident->partition;
-    struct wire_message answer = {
-        .kind = WIRE_FETCH_ANSWER,
+    const struct partition *partition = hosted->partition;
+    struct wire_message response = {
+        .kind = WIRE_FETCH_RESPONSE,
         .payload = batches,
-        .as.fetch_answer = {.offset_start = partition->offset_start,
-                            .offset_committed = partition->offset_committed,
-                            .offset_end = partition->offset_end}};
-    request_answer(resident->station, request, &answer);
+        .as.fetch_response = {.offset_start = partition->offset_start,
+                              .offset_committed = partition->offset_committed,
+                              .offset_end = partition->offset_end}};
+    request_respond(hosted->broker, request, &response);
 }
 
 /* Return whether the consumer's position has diverged from this log, which can happen after a
  * forced reconfiguration lost records. */
-static bool is_parted(const struct resident *resident, const struct request *request)
+static bool has_diverged(const struct hosted_partition *hosted, const struct request *request)
 {
-    const struct wire_fetch *asked = &request->as.fetch.asked;
-    int64_t committed = resident->partition->offset_committed;
+    const struct wire_fetch *args = &request->as.fetch.args;
+    int64_t committed = hosted->partition->offset_committed;
     ASSERT(request->kind == WIRE_FETCH);
 
-    if (asked->epoch <= 0 || asked->offset < resident->partition->offset_start ||
+    if (args->epoch <= 0 || args->offset < hosted->partition->offset_start ||
         MUTANT(reader_by_offset_alone)) {
         return false;
     }
-    const struct epoch_table *epochs = &member_replica(resident->member)->epochs;
-    if (asked->offset > committed) {
+    const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
+    if (args->offset > committed) {
         /* At the leader and quorum levels, this replica has everything that any consumer can have
          * read. */
-        return asked->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > asked->epoch;
+        return args->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > args->epoch;
     }
-    int32_t epoch = epochs_before(epochs, asked->offset);
-    return epoch != EPOCH_NONE && epoch != asked->epoch;
+    int32_t epoch = epochs_before(epochs, args->offset);
+    return epoch != EPOCH_NONE && epoch != args->epoch;
 }
 
 /* Fail @request with @error, including the log's offsets in the response. */
-static void fetch_refuse(struct resident *resident,
-                         struct request *request,
-                         const struct pyr_error *error)
+static void fetch_fail(struct hosted_partition *hosted,
+                       struct request *request,
+                       const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
     ASSERT(!request->as.fetch.read);
 
-    const struct partition *partition = resident->partition;
-    struct wire_message answer = {
-        .kind = WIRE_FETCH_ANSWER,
-        .as.fetch_answer = {.error = error->code,
-                            .message = {(const uint8_t *)error->message, strlen(error->message)},
-                            .leader = resident_leader(resident),
-                            .offset_start = partition->offset_start,
-                            .offset_committed = partition->offset_committed,
-                            .offset_end = partition->offset_end}};
-    if (error->code == PYR_ERR_OUT_OF_RANGE && is_parted(resident, request)) {
-        struct quorum_position fork =
-            epochs_end_of(&member_replica(resident->member)->epochs, request->as.fetch.asked.epoch);
-        answer.as.fetch_answer.is_parted = true;
-        answer.as.fetch_answer.fork = (struct wire_position){.epoch = fork.epoch, .end = fork.end};
+    const struct partition *partition = hosted->partition;
+    struct wire_message response = {
+        .kind = WIRE_FETCH_RESPONSE,
+        .as.fetch_response = {.error = error->code,
+                              .message = {(const uint8_t *)error->message, strlen(error->message)},
+                              .leader = hosted_leader(hosted),
+                              .offset_start = partition->offset_start,
+                              .offset_committed = partition->offset_committed,
+                              .offset_end = partition->offset_end}};
+    if (error->code == PYR_ERR_OUT_OF_RANGE && has_diverged(hosted, request)) {
+        struct quorum_position fork = epochs_end_of(&replica_consensus(hosted->replica)->epochs,
+                                                    request->as.fetch.args.epoch);
+        response.as.fetch_response.has_diverged = true;
+        response.as.fetch_response.divergence =
+            (struct wire_position){.epoch = fork.epoch, .end = fork.end};
     }
-    request_answer(resident->station, request, &answer);
+    request_respond(hosted->broker, request, &response);
 }
 
-static void question_end(struct resident *resident, struct request *request)
+static void quorum_read_finish(struct hosted_partition *hosted, struct request *request)
 {
     ASSERT(request->kind == WIRE_FETCH);
 
-    struct member_read *read = request->as.fetch.read;
+    struct replica_read *read = request->as.fetch.read;
     if (read) {
-        member_read_end(resident->member, read);
-        io_free(resident->station->io, read);
+        replica_read_end(hosted->replica, read);
+        io_free(hosted->broker->io, read);
         request->as.fetch.read = NULL;
     }
 }
@@ -98,18 +101,18 @@ static void question_end(struct resident *resident, struct request *request)
 /* -- Consistency levels -- */
 
 /* Start or advance the quorum read. Returns PYR_ERR_BUSY while responses are outstanding. */
-static enum pyr_err question_ask(struct resident *resident,
-                                 struct request *request,
-                                 struct pyr_error *reterr)
+static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
+                                     struct request *request,
+                                     struct pyr_error *reterr)
 {
-    ASSERT(request->as.fetch.asked.level == WIRE_LEVEL_QUORUM);
+    ASSERT(request->as.fetch.args.level == WIRE_LEVEL_QUORUM);
 
-    struct io *io = resident->station->io;
-    struct member_read *read = request->as.fetch.read;
+    struct io *io = hosted->broker->io;
+    struct replica_read *read = request->as.fetch.read;
     if (!read) {
-        read = io_alloc(io, sizeof *read, _Alignof(struct member_read));
+        read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
         enum pyr_err err =
-            read ? member_read_begin(resident->member, read, reterr)
+            read ? replica_read_start(hosted->replica, read, reterr)
                  : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
         if (err != PYR_OK) {
             io_free(io, read);
@@ -117,27 +120,27 @@ static enum pyr_err question_ask(struct resident *resident,
         }
         request->as.fetch.read = read;
     }
-    if (member_read_step(resident->member, read) != READS_DONE) {
+    if (replica_read_step(hosted->replica, read) != QUORUM_READ_DONE) {
         return PYR_ERR_BUSY;
     }
-    question_end(resident, request);
+    quorum_read_finish(hosted, request);
     return PYR_OK;
 }
 
 /* Return whether this leader has committed everything acknowledged before @request arrived. */
-static bool is_newest(struct resident *resident, const struct request *request)
+static bool is_newest(struct hosted_partition *hosted, const struct request *request)
 {
-    const struct partition *partition = resident->partition;
-    ASSERT(request->as.fetch.asked.level == WIRE_LEVEL_LEADER);
+    const struct partition *partition = hosted->partition;
+    ASSERT(request->as.fetch.args.level == WIRE_LEVEL_LEADER);
 
-    bool is_committed = partition->offset_committed >= request->as.fetch.held_end ||
+    bool is_committed = partition->offset_committed >= request->as.fetch.relaxed_ack_end ||
                         partition->offset_committed == partition->offset_end;
-    return is_committed && (member_lease_holds(resident->member) ||
-                            member_barrier_holds(resident->member, request->since_ns));
+    return is_committed && (replica_lease_holds(hosted->replica) ||
+                            replica_barrier_holds(hosted->replica, request->since_ns));
 }
 
 /* Return PYR_OK if the consistency level of @request is satisfied, or PYR_ERR_BUSY to wait. */
-static enum pyr_err level_check(struct resident *resident,
+static enum pyr_err level_check(struct hosted_partition *hosted,
                                 struct request *request,
                                 struct pyr_error *reterr)
 {
@@ -147,57 +150,57 @@ static enum pyr_err level_check(struct resident *resident,
         return PYR_OK;
     }
     int32_t epoch = 0;
-    switch (request->as.fetch.asked.level) {
+    switch (request->as.fetch.args.level) {
     case WIRE_LEVEL_LOCAL:
         return PYR_OK;
     case WIRE_LEVEL_LEADER:
-        if (!member_leads(resident->member, &epoch)) {
+        if (!replica_leads(hosted->replica, &epoch)) {
             return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                           resident->partition->name);
+                           hosted->partition->name);
         }
-        return is_newest(resident, request) ? PYR_OK : PYR_ERR_BUSY;
+        return is_newest(hosted, request) ? PYR_OK : PYR_ERR_BUSY;
     case WIRE_LEVEL_QUORUM:
-        return question_ask(resident, request, reterr);
+        return quorum_read_poll(hosted, request, reterr);
     default:
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
-                       request->as.fetch.asked.level);
+                       request->as.fetch.args.level);
     }
 }
 
 /* -- Reading -- */
 
 /* Park @request until the corrupt range is repaired. Return false if it has waited too long. */
-static bool fetch_mended(struct resident *resident, struct request *request)
+static bool wait_for_repair(struct hosted_partition *hosted, struct request *request)
 {
-    uint64_t now_ns = resident->station->now_ns;
+    uint64_t now_ns = hosted->broker->now_ns;
     ASSERT(request->kind == WIRE_FETCH);
 
-    if (request->as.fetch.mended_ns == 0) {
-        request->as.fetch.mended_ns = now_ns + MENDED_NS;
+    if (request->as.fetch.repair_deadline_ns == 0) {
+        request->as.fetch.repair_deadline_ns = now_ns + REPAIR_WAIT_NS;
     }
-    if (now_ns >= request->as.fetch.mended_ns) {
+    if (now_ns >= request->as.fetch.repair_deadline_ns) {
         return false;
     }
-    partition_damaged(resident->partition, request->as.fetch.asked.offset);
-    queue_push(&resident->fetching, request);
-    resident_rest(resident, now_ns + MENDED_NS / MENDED_LOOKS);
+    partition_report_damage(hosted->partition, request->as.fetch.args.offset);
+    queue_push(&hosted->fetching, request);
+    hosted_wake_at(hosted, now_ns + REPAIR_WAIT_NS / REPAIR_RETRIES);
     return true;
 }
 
-static void fetch_read(struct resident *resident, const struct log_read *read)
+static void on_segment_read(struct hosted_partition *hosted, const struct log_read *read)
 {
     ASSERT(read->ctx);
     ASSERT(!read->is_search);
 
     struct request *request = read->ctx;
     if (read->err == PYR_ERR_BUSY) { /* The segment was removed or rewritten; retry. */
-        queue_push(&resident->fetching, request);
-        resident_wake(resident);
+        queue_push(&hosted->fetching, request);
+        hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
-        fetch_answer(resident, request, read->reader.run.data);
-    } else if (read->err != PYR_ERR_CORRUPT || !fetch_mended(resident, request)) {
-        fetch_refuse(resident, request, &read->error);
+        fetch_respond(hosted, request, read->reader.run.data);
+    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, request)) {
+        fetch_fail(hosted, request, &read->error);
     }
 }
 
@@ -205,19 +208,19 @@ static size_t fetch_bytes_max(const struct request *request)
 {
     ASSERT(request->kind == WIRE_FETCH);
 
-    size_t wanted = request->as.fetch.asked.bytes_max;
+    size_t wanted = request->as.fetch.args.bytes_max;
     size_t most = FETCH_BYTES_MAX;
     return wanted < most ? wanted : most;
 }
 
 /* Respond from the cached @view. Return false to wait for bytes_min. */
-static bool fetch_cached(struct resident *resident,
+static bool fetch_cached(struct hosted_partition *hosted,
                          struct request *request,
                          const struct partition_view *view,
                          bool is_late)
 {
     bool is_all = view->offset_next == view->offset_end;
-    bool is_little = is_all && view->data.count < request->as.fetch.asked.bytes_min;
+    bool is_little = is_all && view->data.count < request->as.fetch.args.bytes_min;
     ASSERT(view->kind == PARTITION_VIEW_CACHE);
 
     if (is_little && !is_late) {
@@ -227,63 +230,63 @@ static bool fetch_cached(struct resident *resident,
     if (batches.count > fetch_bytes_max(request)) {
         (void)batches_limit(&batches, fetch_bytes_max(request));
     }
-    fetch_answer(resident, request, batches);
+    fetch_respond(hosted, request, batches);
     return true;
 }
 
-static void fetch_segment(struct resident *resident,
+static void fetch_segment(struct hosted_partition *hosted,
                           struct request *request,
                           const struct partition_view *view)
 {
     struct pyr_error error;
     const struct log_read read = {.ctx = request,
                                   .view = view->segment,
-                                  .want = {.offset = request->as.fetch.asked.offset,
+                                  .want = {.offset = request->as.fetch.args.offset,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch_bytes_max(request)}};
     ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
-    if (resident_read(resident, &read, fetch_read, &error) != PYR_OK) {
-        fetch_refuse(resident, request, &error);
+    if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
+        fetch_fail(hosted, request, &error);
     }
 }
 
 /* Get a view at the requested offset. Returns PYR_ERR_BUSY until the consistency level is
  * satisfied. */
-static enum pyr_err fetch_view(struct resident *resident,
+static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct request *request,
                                struct partition_view *ret_view,
                                struct pyr_error *reterr)
 {
-    struct cache_place place = {0};
-    enum pyr_err err = level_check(resident, request, reterr);
+    struct cache_cursor place = {0};
+    enum pyr_err err = level_check(hosted, request, reterr);
     ASSERT(request->kind == WIRE_FETCH);
 
     if (err != PYR_OK) {
         return err;
     }
-    if (is_parted(resident, request)) {
+    if (has_diverged(hosted, request)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log diverged: records read before offset %" PRId64
                        " were lost with their disks and have been replaced by other records",
-                       request->as.fetch.asked.offset);
+                       request->as.fetch.args.offset);
     }
     if (!request->as.fetch.is_allowed) {
         request->as.fetch.is_allowed = true;
-        request->deadline_ns = request_until_ns(request, request->as.fetch.asked.wait_ms);
+        request->deadline_ns = request_until_ns(request, request->as.fetch.args.wait_ms);
     }
-    return partition_view_take(resident->partition, request->as.fetch.asked.offset, &place,
-                               ret_view, reterr);
+    return partition_view_acquire(hosted->partition, request->as.fetch.args.offset, &place,
+                                  ret_view, reterr);
 }
 
 /* Respond to @request or start its segment read. Return false if it must wait. */
-static bool fetch_try(struct resident *resident, struct request *request)
+static bool fetch_try(struct hosted_partition *hosted, struct request *request)
 {
     struct pyr_error error = {0};
     struct partition_view view = {0};
 
-    enum pyr_err err = fetch_view(resident, request, &view, &error);
-    bool is_late = request->deadline_ns <= resident->station->now_ns;
+    enum pyr_err err = fetch_view(hosted, request, &view, &error);
+    bool is_late = request->deadline_ns <= hosted->broker->now_ns;
     if (err == PYR_ERR_BUSY && !is_late) {
         return false;
     }
@@ -292,8 +295,8 @@ static bool fetch_try(struct resident *resident, struct request *request)
             (void)err_set(&error, PYR_ERR_TIMEOUT,
                           "timed out waiting for a quorum to confirm the read");
         }
-        question_end(resident, request);
-        fetch_refuse(resident, request, &error);
+        quorum_read_finish(hosted, request);
+        fetch_fail(hosted, request, &error);
         return true;
     }
     bool is_done = true;
@@ -301,15 +304,15 @@ static bool fetch_try(struct resident *resident, struct request *request)
     case PARTITION_VIEW_NONE:
         is_done = is_late;
         if (is_late) {
-            fetch_answer(resident, request, (struct bytes){0});
+            fetch_respond(hosted, request, (struct bytes){0});
         }
         break;
     case PARTITION_VIEW_CACHE:
-        is_done = fetch_cached(resident, request, &view, is_late);
-        partition_view_release(resident->partition, &view);
+        is_done = fetch_cached(hosted, request, &view, is_late);
+        partition_view_release(hosted->partition, &view);
         break;
     case PARTITION_VIEW_SEGMENT:
-        fetch_segment(resident, request, &view);
+        fetch_segment(hosted, request, &view);
         break;
     }
     return is_done;
@@ -317,63 +320,63 @@ static bool fetch_try(struct resident *resident, struct request *request)
 
 /* Park @request. Return true if it needs polling because its consistency level is not yet
  * satisfied; otherwise a commit or timer wakes it. */
-static bool fetch_wait(struct resident *resident, struct request *request)
+static bool fetch_wait(struct hosted_partition *hosted, struct request *request)
 {
-    ASSERT(request->deadline_ns > resident->station->now_ns);
+    ASSERT(request->deadline_ns > hosted->broker->now_ns);
 
-    queue_push(&resident->fetching, request);
+    queue_push(&hosted->fetching, request);
     if (request->as.fetch.is_allowed) {
-        resident_rest(resident, request->deadline_ns);
+        hosted_wake_at(hosted, request->deadline_ns);
     }
     return !request->as.fetch.is_allowed;
 }
 
-void fetch_begin(struct resident *resident, struct request *request)
+void fetch_start(struct hosted_partition *hosted, struct request *request)
 {
     ASSERT(request->kind == WIRE_FETCH);
 
     request->deadline_ns =
-        request_until_ns(request, request->as.fetch.asked.wait_ms) + FETCH_LEVEL_NS;
-    request->as.fetch.held_end = member_held_end(resident->member);
-    if (fetch_try(resident, request)) {
+        request_until_ns(request, request->as.fetch.args.wait_ms) + FETCH_READ_INDEX_NS;
+    request->as.fetch.relaxed_ack_end = replica_relaxed_ack_end(hosted->replica);
+    if (fetch_try(hosted, request)) {
         return;
     }
-    if (station_is_crowded(resident->station)) {
+    if (broker_is_overloaded(hosted->broker)) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message =
                                             "too many long-poll requests are waiting on this node"};
-        question_end(resident, request);
-        fetch_refuse(resident, request, &error);
+        quorum_read_finish(hosted, request);
+        fetch_fail(hosted, request, &error);
         return;
     }
-    if (fetch_wait(resident, request)) {
-        resident_wake(resident);
+    if (fetch_wait(hosted, request)) {
+        hosted_wake(hosted);
     }
 }
 
-bool fetch_look(struct resident *resident)
+bool fetch_poll(struct hosted_partition *hosted)
 {
-    bool is_asking = false;
-    ASSERT(resident->member);
+    bool needs_poll = false;
+    ASSERT(hosted->replica);
 
-    struct request_queue waiting = resident->fetching;
-    resident->fetching = (struct request_queue){0};
+    struct request_queue waiting = hosted->fetching;
+    hosted->fetching = (struct request_queue){0};
     while (waiting.first) {
         struct request *request = queue_pop(&waiting);
-        if (!fetch_try(resident, request)) {
-            is_asking = fetch_wait(resident, request) || is_asking;
+        if (!fetch_try(hosted, request)) {
+            needs_poll = fetch_wait(hosted, request) || needs_poll;
         }
     }
-    return is_asking;
+    return needs_poll;
 }
 
-void fetch_drop(struct resident *resident, const struct pyr_error *error)
+void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
 
-    while (resident->fetching.first) {
-        struct request *request = queue_pop(&resident->fetching);
-        question_end(resident, request);
-        fetch_refuse(resident, request, error);
+    while (hosted->fetching.first) {
+        struct request *request = queue_pop(&hosted->fetching);
+        quorum_read_finish(hosted, request);
+        fetch_fail(hosted, request, error);
     }
 }

@@ -21,22 +21,22 @@
 /* A group whose record is being committed. */
 struct group_save {
     struct group *group;
-    struct member_answer answer;
+    struct replica_response response;
 };
 
 struct groups {
-    struct resident *resident;
+    struct hosted_partition *hosted;
     struct groups *next; /* Next group host on this shard. */
     struct offsets *offsets;
     struct coordinator *coordinator;
-    struct feed feed;
-    bool has_failed;           /* The log could not be applied, so all requests fail. */
-    int32_t epoch;             /* Leader epoch of the running coordinator; 0 if none. */
-    uint64_t since_ns;         /* When leadership was first observed. */
-    uint64_t chore_ns;         /* Next check for expired groups. */
-    uint64_t rest_ns;          /* Commits are paused until then, so that a group can be deleted. */
-    uint64_t due_ns;           /* Earliest deadline. */
-    struct request_queue held; /* Requests waiting to be processed or retried. */
+    struct applier applier;
+    bool has_failed;    /* The log could not be applied, so all requests fail. */
+    int32_t epoch;      /* Leader epoch of the running coordinator; 0 if none. */
+    uint64_t since_ns;  /* When leadership was first observed. */
+    uint64_t expiry_ns; /* Next check for expired groups. */
+    uint64_t pause_ns;  /* Commits are paused until then, so that a group can be deleted. */
+    uint64_t due_ns;    /* Earliest deadline. */
+    struct request_queue queued;     /* Requests waiting to be processed or retried. */
     struct request_queue waiting;    /* Requests waiting for other group members. */
     uint64_t waiting_ns;             /* Earliest deadline among those requests. */
     struct request_queue committing; /* Requests whose records are appended but not committed. */
@@ -45,9 +45,9 @@ struct groups {
     struct group *unsaved; /* A group whose record must be appended again. */
 };
 
-/** Create the group host if @resident is a partition of `__offsets`. Fails with
+/** Create the group host if @hosted_partition is a partition of `__offsets`. Fails with
  * PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err groups_open(struct resident *resident, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
 /** Free @groups, which may be NULL. It must have no pending requests. */
 void groups_close(struct groups *groups);
@@ -56,13 +56,13 @@ void groups_close(struct groups *groups);
 void groups_drop(struct groups *groups, const struct pyr_error *error);
 
 /** Run pending work. Return whether @groups must be polled again soon. */
-bool groups_look(struct groups *groups);
+bool groups_poll(struct groups *groups);
 
 /** Park @request until the other members arrive or it times out. */
 void groups_wait(struct groups *groups, struct request *request);
 
 /** Wake the partitions whose group deadlines have passed. */
-void groups_wake(struct station *station);
+void groups_wake(struct broker_shard *broker);
 
 /* -- groups.c -- */
 
@@ -71,18 +71,18 @@ const struct log_id *group_log(const struct wire_message *message);
 
 /** Build the response to a group request of @kind from @error or, if that is PYR_OK, from
  * @verdict. */
-struct wire_message group_refusal(enum wire_kind kind,
-                                  enum wire_verdict verdict,
-                                  const struct pyr_error *error,
-                                  struct node_id leader);
+struct wire_message group_make_response(enum wire_kind kind,
+                                        enum wire_verdict verdict,
+                                        const struct pyr_error *error,
+                                        struct node_id leader);
 
-/** Queue a group request on @resident. */
-void group_begin(struct resident *resident, struct request *request);
+/** Queue a group request on @hosted_partition. */
+void group_enqueue(struct hosted_partition *hosted, struct request *request);
 
 /** Process a queued group request. Return false if it must be retried. */
-bool group_take(struct groups *groups, struct request *request);
+bool group_process(struct groups *groups, struct request *request);
 
 /** Respond to @request with its result. */
-void group_answer(struct groups *groups, struct request *request);
+void group_respond(struct groups *groups, struct request *request);
 
 #endif /* SERVICE_GROUP_HOST_H */

@@ -26,9 +26,9 @@ const struct log_id *group_log(const struct wire_message *message)
     case WIRE_GROUP_LEAVE:
     case WIRE_GROUP_DESCRIBE:
     case WIRE_GROUP_DELETE:
-        return &message->as.group_call.log;
+        return &message->as.group_request.log;
     default:
-        ASSERT(message->kind < WIRE_GROUP_JOIN || message->kind > WIRE_GROUP_DELETE_ANSWER);
+        ASSERT(message->kind < WIRE_GROUP_JOIN || message->kind > WIRE_GROUP_DELETE_RESPONSE);
         return NULL;
     }
 }
@@ -63,14 +63,14 @@ static const char *verdict_text(enum wire_verdict verdict)
     return NULL;
 }
 
-struct wire_message group_refusal(enum wire_kind kind,
-                                  enum wire_verdict verdict,
-                                  const struct pyr_error *error,
-                                  struct node_id leader)
+struct wire_message group_make_response(enum wire_kind kind,
+                                        enum wire_verdict verdict,
+                                        const struct pyr_error *error,
+                                        struct node_id leader)
 {
 #define OUTCOME(row) \
     ((struct row){.error = err, .message = text, .leader = leader, .verdict = (uint8_t)verdict})
-    struct wire_message answer = {.kind = (enum wire_kind)((int)kind + 1)};
+    struct wire_message response = {.kind = (enum wire_kind)((int)kind + 1)};
     const char *why = verdict_text(verdict);
     enum pyr_err err = why ? PYR_ERR_CONDITION : PYR_OK;
     struct bytes text = why ? string_bytes(why) : (struct bytes){0};
@@ -81,73 +81,73 @@ struct wire_message group_refusal(enum wire_kind kind,
     switch ((uint32_t)kind) {
     case WIRE_OFFSETS_COMMIT:
     case WIRE_OFFSETS_FETCH:
-        answer.as.offsets_answer = OUTCOME(wire_offsets_answer);
+        response.as.offsets_response = OUTCOME(wire_offsets_response);
         break;
     case WIRE_GROUP_JOIN:
-        answer.as.group_join_answer = OUTCOME(wire_group_join_answer);
+        response.as.group_join_response = OUTCOME(wire_group_join_response);
         break;
     case WIRE_GROUP_SYNC:
-        answer.as.group_sync_answer = OUTCOME(wire_group_sync_answer);
+        response.as.group_sync_response = OUTCOME(wire_group_sync_response);
         break;
     case WIRE_GROUP_LIST:
-        answer.as.group_list_answer =
-            (struct wire_group_list_answer){.error = err, .message = text, .leader = leader};
+        response.as.group_list_response =
+            (struct wire_group_list_response){.error = err, .message = text, .leader = leader};
         break;
     case WIRE_GROUP_DESCRIBE:
-        answer.as.group_describe_answer = OUTCOME(wire_group_describe_answer);
+        response.as.group_describe_response = OUTCOME(wire_group_describe_response);
         break;
     default:
         ASSERT(kind >= WIRE_GROUP_HEARTBEAT && kind <= WIRE_GROUP_DELETE);
-        answer.as.group_answer = OUTCOME(wire_group_answer);
+        response.as.group_response = OUTCOME(wire_group_response);
         break;
     }
-    return answer;
+    return response;
 #undef OUTCOME
 }
 
-void group_begin(struct resident *resident, struct request *request)
+void group_enqueue(struct hosted_partition *hosted, struct request *request)
 {
-    struct groups *groups = resident->groups;
+    struct groups *groups = hosted->groups;
     struct pyr_error error;
     ASSERT(request->kind >= WIRE_OFFSETS_COMMIT);
 
     if (!groups) {
         (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
-                      resident->partition->name);
-        request_refuse(resident->station, request, &error, (struct node_id){0});
+                      hosted->partition->name);
+        request_fail(hosted->broker, request, &error, (struct node_id){0});
         return;
     }
-    request->deadline_ns = request->since_ns + GROUP_ANSWER_NS;
-    queue_push(&groups->held, request);
-    resident_wake(resident);
+    request->deadline_ns = request->since_ns + GROUP_RESPONSE_NS;
+    queue_push(&groups->queued, request);
+    hosted_wake(hosted);
 }
 
 /* -- Join and sync responses -- */
 
-static void joined_fill(const struct groups *groups,
-                        const struct wire_group_join *join,
-                        struct wire_group_join_answer *body)
+static void fill_join_response(const struct groups *groups,
+                               const struct wire_group_join *join,
+                               struct wire_group_join_response *body)
 {
     const struct group *group = coordinator_find(groups->coordinator, join->group);
     struct wire_group_member *members =
-        (struct wire_group_member *)(void *)groups->resident->station->rows;
+        (struct wire_group_member *)(void *)groups->hosted->broker->rows;
     ASSERT(group);
 
-    const struct group_view view = group_look(group);
+    const struct group_view view = group_get_description(group);
     body->generation = view.generation;
     body->protocol = view.protocol;
-    body->chief = view.chief;
-    body->is_shared = view.state == GROUP_STATE_STABLE;
-    if (bytes_equal(view.chief, join->member)) {
+    body->group_leader = view.leader;
+    body->has_assignment = view.state == GROUP_STATE_STABLE;
+    if (bytes_equal(view.leader, join->member)) {
         group_members(group, members);
         body->members = members;
         body->member_count = view.member_count;
     }
 }
 
-static void synced_fill(const struct groups *groups,
-                        const struct wire_group_sync *sync,
-                        struct wire_group_sync_answer *body)
+static void fill_sync_response(const struct groups *groups,
+                               const struct wire_group_sync *sync,
+                               struct wire_group_sync_response *body)
 {
     const struct group *group = coordinator_find(groups->coordinator, sync->group);
     struct wire_group_member member = {0};
@@ -158,24 +158,25 @@ static void synced_fill(const struct groups *groups,
     body->assignment = member.assignment;
 }
 
-void group_answer(struct groups *groups, struct request *request)
+void group_respond(struct groups *groups, struct request *request)
 {
-    struct station *station = groups->resident->station;
+    struct broker_shard *broker = groups->hosted->broker;
     enum wire_verdict verdict = request->as.group.wait.verdict;
     const struct pyr_error none = {0};
-    struct wire_message answer = group_refusal(request->kind, verdict, &none, (struct node_id){0});
-    struct wire_message asked;
+    struct wire_message response =
+        group_make_response(request->kind, verdict, &none, (struct node_id){0});
+    struct wire_message args;
     bool is_member = request->kind == WIRE_GROUP_JOIN || request->kind == WIRE_GROUP_SYNC;
     if (is_member && verdict == WIRE_VERDICT_DONE) {
-        bool is_read = station_decode(station, &request->frame, &asked);
+        bool is_read = broker_decode(broker, &request->frame, &args);
         ASSERT(is_read); /* It was decoded successfully before. */
         if (request->kind == WIRE_GROUP_JOIN) {
-            joined_fill(groups, &asked.as.group_join, &answer.as.group_join_answer);
+            fill_join_response(groups, &args.as.group_join, &response.as.group_join_response);
         } else {
-            synced_fill(groups, &asked.as.group_sync, &answer.as.group_sync_answer);
+            fill_sync_response(groups, &args.as.group_sync, &response.as.group_sync_response);
         }
     }
-    request_answer(station, request, &answer);
+    request_respond(broker, request, &response);
 }
 
 /* -- Offsets -- */
@@ -189,57 +190,56 @@ static bool append_for(struct groups *groups,
     ASSERT(request->as.group.wait.verdict == WIRE_VERDICT_DONE);
 
     if (batch->batch.count == 0) {
-        group_answer(groups, request);
+        group_respond(groups, request);
         return true;
     }
-    enum pyr_err err = resident_append(groups->resident, batch->batch, batch->expected_end,
-                                       &request->as.group.answer, &error);
+    enum pyr_err err = hosted_append(groups->hosted, batch->batch, batch->expected_end,
+                                     &request->as.group.response, &error);
     if (err == PYR_OK) {
         queue_push(&groups->committing, request);
     } else if (err != PYR_ERR_BUSY) {
-        request_refuse(groups->resident->station, request, &error,
-                       resident_leader(groups->resident));
+        request_fail(groups->hosted->broker, request, &error, hosted_leader(groups->hosted));
     }
     return err != PYR_ERR_BUSY;
 }
 
 /* Store the offsets of a validated commit. Return false to retry. */
-static bool offsets_keep(struct groups *groups,
-                         struct request *request,
-                         const struct wire_offsets *asked)
+static bool store_offsets(struct groups *groups,
+                          struct request *request,
+                          const struct wire_offsets *args)
 {
-    struct station *station = groups->resident->station;
-    struct group_offset *rows = (struct group_offset *)(void *)station->rows;
+    struct broker_shard *broker = groups->hosted->broker;
+    struct group_offset *rows = (struct group_offset *)(void *)broker->rows;
     size_t bytes = OFFSETS_BATCH_HEAD_BYTES;
-    ASSERT(asked->offset_count * sizeof *rows <= STATION_ROWS_BYTES);
+    ASSERT(args->offset_count * sizeof *rows <= BROKER_ROWS_BYTES);
 
-    for (uint32_t index = 0; index < asked->offset_count; index++) {
-        const struct wire_group_offset *row = &asked->offsets[index];
+    for (uint32_t index = 0; index < args->offset_count; index++) {
+        const struct wire_group_offset *row = &args->offsets[index];
         rows[index] = (struct group_offset){.partition = (int32_t)row->partition,
                                             .offset = row->offset,
                                             .metadata = row->metadata};
         memcpy(rows[index].topic.value, row->topic.value, TOPIC_ID_BYTES);
-        bytes += OFFSETS_ROW_HEAD_BYTES + asked->group.count + row->metadata.count;
+        bytes += OFFSETS_ROW_HEAD_BYTES + args->group.count + row->metadata.count;
     }
-    const struct group_commit commit = {.group = asked->group,
+    const struct group_commit commit = {.group = args->group,
                                         .rows = rows,
-                                        .row_count = asked->offset_count,
-                                        .now_ms = partition_now_ms(groups->resident->partition)};
+                                        .row_count = args->offset_count,
+                                        .now_ms = partition_now_ms(groups->hosted->partition)};
     struct offsets_batch batch = {0};
     struct pyr_error error;
-    uint8_t *memory = io_alloc_raw(station->io, bytes, 1);
+    uint8_t *memory = io_alloc_raw(broker->io, bytes, 1);
     enum pyr_err err = memory
                            ? offsets_commit(groups->offsets, &commit,
                                             (struct bytes_mut){memory, bytes}, &batch, &error)
                            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory committing offsets");
-    bool is_taken = true;
+    bool is_handled = true;
     if (err == PYR_OK) {
-        is_taken = append_for(groups, request, &batch);
+        is_handled = append_for(groups, request, &batch);
     } else {
-        request_refuse(station, request, &error, (struct node_id){0});
+        request_fail(broker, request, &error, (struct node_id){0});
     }
-    io_free(station->io, memory);
-    return is_taken;
+    io_free(broker->io, memory);
+    return is_handled;
 }
 
 static void offset_put(struct wire_group_offset *rows,
@@ -256,38 +256,39 @@ static void offset_put(struct wire_group_offset *rows,
 }
 
 /* Respond with the requested offsets (GRP-6). */
-static void offsets_tell(struct groups *groups,
-                         struct request *request,
-                         const struct wire_offsets *asked)
+static void handle_offsets_fetch(struct groups *groups,
+                                 struct request *request,
+                                 const struct wire_offsets *args)
 {
-    struct station *station = groups->resident->station;
-    struct wire_group_offset *rows = (struct wire_group_offset *)(void *)station->rows;
+    struct broker_shard *broker = groups->hosted->broker;
+    struct wire_group_offset *rows = (struct wire_group_offset *)(void *)broker->rows;
     uint32_t count = 0;
     struct group_offset row = {.partition = -1};
-    ASSERT(WIRE_OFFSETS_MAX * sizeof *rows <= STATION_ROWS_BYTES);
+    ASSERT(WIRE_OFFSETS_MAX * sizeof *rows <= BROKER_ROWS_BYTES);
 
-    while (asked->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
-           offsets_next(groups->offsets, asked->group, &row)) {
+    while (args->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
+           offsets_next(groups->offsets, args->group, &row)) {
         offset_put(rows, &count, &row);
     }
-    for (uint32_t index = 0; index < asked->offset_count; index++) {
-        row = (struct group_offset){.partition = (int32_t)asked->offsets[index].partition};
-        memcpy(row.topic.value, asked->offsets[index].topic.value, TOPIC_ID_BYTES);
-        row.offset = offsets_find(groups->offsets, asked->group, &row) ? row.offset : -1;
+    for (uint32_t index = 0; index < args->offset_count; index++) {
+        row = (struct group_offset){.partition = (int32_t)args->offsets[index].partition};
+        memcpy(row.topic.value, args->offsets[index].topic.value, TOPIC_ID_BYTES);
+        row.offset = offsets_find(groups->offsets, args->group, &row) ? row.offset : -1;
         offset_put(rows, &count, &row);
     }
-    struct wire_message answer = {.kind = WIRE_OFFSETS_FETCH_ANSWER,
-                                  .version = request->version,
-                                  .as.offsets_answer = {.offsets = rows, .offset_count = count}};
-    if (wire_head_bytes(&answer) > FRAME_FIELDS_BYTES_MAX) {
+    struct wire_message response = {
+        .kind = WIRE_OFFSETS_FETCH_RESPONSE,
+        .version = request->version,
+        .as.offsets_response = {.offsets = rows, .offset_count = count}};
+    if (wire_head_bytes(&response) > FRAME_FIELDS_BYTES_MAX) {
         const struct pyr_error large = {
             .code = PYR_ERR_TOO_LARGE,
             .message =
                 "the offset metadata is too large for one response: request fewer partitions"};
-        request_refuse(station, request, &large, (struct node_id){0});
+        request_fail(broker, request, &large, (struct node_id){0});
         return;
     }
-    request_answer(station, request, &answer);
+    request_respond(broker, request, &response);
 }
 
 /* -- Listing, describing and deleting -- */
@@ -301,7 +302,7 @@ static void group_row_fill(const struct groups *groups,
     struct group_record_head head = {0};
     *row = (struct wire_group_row){.group = name};
     if (group) {
-        const struct group_view view = group_look(group);
+        const struct group_view view = group_get_description(group);
         row->type = view.type;
         row->state = (uint8_t)view.state;
         row->members = view.member_count;
@@ -316,206 +317,207 @@ static void group_row_fill(const struct groups *groups,
 /* Respond with the groups whose names sort after @after. */
 static void groups_list(struct groups *groups, struct request *request, struct bytes after)
 {
-    struct wire_group_row *rows = (struct wire_group_row *)(void *)groups->resident->station->rows;
-    struct wire_message answer = {.kind = WIRE_GROUP_LIST_ANSWER};
-    struct wire_group_list_answer *body = &answer.as.group_list_answer;
+    struct wire_group_row *rows = (struct wire_group_row *)(void *)groups->hosted->broker->rows;
+    struct wire_message response = {.kind = WIRE_GROUP_LIST_RESPONSE};
+    struct wire_group_list_response *body = &response.as.group_list_response;
     struct bytes name = after;
-    ASSERT(WIRE_GROUPS_MAX * sizeof *rows <= STATION_ROWS_BYTES);
+    ASSERT(WIRE_GROUPS_MAX * sizeof *rows <= BROKER_ROWS_BYTES);
 
     while (body->group_count < WIRE_GROUPS_MAX && offsets_group_next(groups->offsets, &name)) {
         group_row_fill(groups, name, &rows[body->group_count++]);
     }
     body->groups = rows;
     body->has_more = body->group_count == WIRE_GROUPS_MAX;
-    request_answer(groups->resident->station, request, &answer);
+    request_respond(groups->hosted->broker, request, &response);
 }
 
 static void group_describe(struct groups *groups, struct request *request, struct bytes name)
 {
     struct wire_group_member *members =
-        (struct wire_group_member *)(void *)groups->resident->station->rows;
+        (struct wire_group_member *)(void *)groups->hosted->broker->rows;
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct group_offset row = {.partition = -1};
     struct group_record_head head = {0};
     struct bytes record;
-    struct wire_message answer = {.kind = WIRE_GROUP_DESCRIBE_ANSWER};
-    struct wire_group_describe_answer *body = &answer.as.group_describe_answer;
-    ASSERT(GROUP_MEMBERS_MAX * sizeof *members <= STATION_ROWS_BYTES);
+    struct wire_message response = {.kind = WIRE_GROUP_DESCRIBE_RESPONSE};
+    struct wire_group_describe_response *body = &response.as.group_describe_response;
+    ASSERT(GROUP_MEMBERS_MAX * sizeof *members <= BROKER_ROWS_BYTES);
 
     if (group) {
-        const struct group_view view = group_look(group);
+        const struct group_view view = group_get_description(group);
         group_members(group, members);
-        *body = (struct wire_group_describe_answer){.state = (uint8_t)view.state,
-                                                    .generation = view.generation,
-                                                    .type = view.type,
-                                                    .protocol = view.protocol,
-                                                    .chief = view.chief,
-                                                    .members = members,
-                                                    .member_count = view.member_count};
+        *body = (struct wire_group_describe_response){.state = (uint8_t)view.state,
+                                                      .generation = view.generation,
+                                                      .type = view.type,
+                                                      .protocol = view.protocol,
+                                                      .group_leader = view.leader,
+                                                      .members = members,
+                                                      .member_count = view.member_count};
     } else if (offsets_members(groups->offsets, name, &record) &&
                group_record_head(record, &head, NULL) == PYR_OK) {
         *body =
-            (struct wire_group_describe_answer){.generation = head.generation, .type = head.type};
+            (struct wire_group_describe_response){.generation = head.generation, .type = head.type};
     } else if (!offsets_next(groups->offsets, name, &row)) {
         request->as.group.wait.verdict = WIRE_VERDICT_NO_GROUP;
-        group_answer(groups, request);
+        group_respond(groups, request);
         return;
     }
-    request_answer(groups->resident->station, request, &answer);
+    request_respond(groups->hosted->broker, request, &response);
 }
 
 /* Delete the group @name. Return false to retry. */
 static bool group_delete(struct groups *groups, struct request *request, struct bytes name)
 {
-    struct resident *resident = groups->resident;
-    struct io *io = resident->station->io;
+    struct hosted_partition *hosted = groups->hosted;
+    struct io *io = hosted->broker->io;
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct group_wait *wait = &request->as.group.wait;
     ASSERT(request->kind == WIRE_GROUP_DELETE);
 
-    if (group && group_look(group).member_count == 0) {
+    if (group && group_get_description(group).member_count == 0) {
         return false; /* The last member just left, and the record is being written. */
     }
     if (group) {
         wait->verdict = WIRE_VERDICT_HAS_MEMBERS;
-        group_answer(groups, request);
+        group_respond(groups, request);
         return true;
     }
     struct pyr_error error;
     struct offsets_batch batch = {0};
     uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
     enum pyr_err err =
-        memory ? offsets_forget(groups->offsets, name, partition_now_ms(resident->partition),
-                                (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, &error)
+        memory ? offsets_delete_group(groups->offsets, name, partition_now_ms(hosted->partition),
+                                      (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
+                                      &error)
                : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
-    bool is_taken = true;
+    bool is_handled = true;
     wait->verdict = batch.batch.count > 0 ? WIRE_VERDICT_DONE : WIRE_VERDICT_NO_GROUP;
     if (err != PYR_OK) {
-        request_refuse(resident->station, request, &error, (struct node_id){0});
+        request_fail(hosted->broker, request, &error, (struct node_id){0});
     } else if (batch.batch.count == 0) {
-        group_answer(groups, request);
+        group_respond(groups, request);
     } else {
-        is_taken = append_for(groups, request, &batch);
+        is_handled = append_for(groups, request, &batch);
     }
     io_free(io, memory);
-    return is_taken;
+    return is_handled;
 }
 
 /* -- Dispatch; handlers return false to be retried -- */
 
 /* Load group @name into the coordinator if it has a record. */
-static void group_recall(struct groups *groups, struct bytes name)
+static void load_group(struct groups *groups, struct bytes name)
 {
     struct bytes record;
     struct pyr_error error;
     ASSERT(groups->epoch != 0);
 
     if (offsets_members(groups->offsets, name, &record) &&
-        coordinator_load(groups->coordinator, name, record, groups->resident->station->now_ns,
+        coordinator_load(groups->coordinator, name, record, groups->hosted->broker->now_ns,
                          &error) != PYR_OK) {
-        station_tell(groups->resident->station, "group_lost", "%s", error.message);
+        broker_log(groups->hosted->broker, "group_lost", "%s", error.message);
     }
 }
 
-static bool join_take(struct groups *groups,
-                      struct request *request,
-                      const struct wire_group_join *join)
+static bool handle_join(struct groups *groups,
+                        struct request *request,
+                        const struct wire_group_join *join)
 {
     struct group_wait *wait = &request->as.group.wait;
-    uint64_t now_ns = groups->resident->station->now_ns;
-    const struct group_joining joining = {.who = {.group = join->group,
-                                                  .member = join->member,
-                                                  .instance = join->instance,
-                                                  .now_ns = now_ns},
-                                          .is_new = join->is_new,
-                                          .client = join->client,
-                                          .session_ms = join->session_ms,
-                                          .rebalance_ms = join->rebalance_ms,
-                                          .type = join->type,
-                                          .protocols = join->protocols,
-                                          .protocol_count = join->protocol_count};
+    uint64_t now_ns = groups->hosted->broker->now_ns;
+    const struct group_join_request joining = {.caller = {.group = join->group,
+                                                          .member = join->member,
+                                                          .instance = join->instance,
+                                                          .now_ns = now_ns},
+                                               .is_new = join->is_new,
+                                               .client = join->client,
+                                               .session_ms = join->session_ms,
+                                               .rebalance_ms = join->rebalance_ms,
+                                               .type = join->type,
+                                               .protocols = join->protocols,
+                                               .protocol_count = join->protocol_count};
     ASSERT(request->kind == WIRE_GROUP_JOIN);
 
     if (join->is_new && offsets_is_full(groups->offsets)) {
         wait->verdict = WIRE_VERDICT_FULL;
         return true;
     }
-    group_recall(groups, join->group); /* GRP-3 */
+    load_group(groups, join->group); /* GRP-3 */
     return coordinator_join(groups->coordinator, &joining, wait);
 }
 
-static bool call_take(struct groups *groups,
-                      struct request *request,
-                      const struct wire_group_call *call)
+static bool handle_heartbeat_or_leave(struct groups *groups,
+                                      struct request *request,
+                                      const struct wire_group_request *call)
 {
     struct group_wait *wait = &request->as.group.wait;
-    const struct group_caller who = {.group = call->group,
-                                     .member = call->member,
-                                     .instance = call->instance,
-                                     .generation = call->generation,
-                                     .now_ns = groups->resident->station->now_ns};
+    const struct group_caller caller = {.group = call->group,
+                                        .member = call->member,
+                                        .instance = call->instance,
+                                        .generation = call->generation,
+                                        .now_ns = groups->hosted->broker->now_ns};
     ASSERT(request->kind == WIRE_GROUP_HEARTBEAT || request->kind == WIRE_GROUP_LEAVE);
 
     return request->kind == WIRE_GROUP_LEAVE
-               ? coordinator_leave(groups->coordinator, &who, wait)
-               : coordinator_heartbeat(groups->coordinator, &who, wait);
+               ? coordinator_leave(groups->coordinator, &caller, wait)
+               : coordinator_heartbeat(groups->coordinator, &caller, wait);
 }
 
-static bool member_take(struct groups *groups,
-                        struct request *request,
-                        const struct wire_message *message)
+static bool handle_member_request(struct groups *groups,
+                                  struct request *request,
+                                  const struct wire_message *message)
 {
-    uint64_t now_ns = groups->resident->station->now_ns;
+    uint64_t now_ns = groups->hosted->broker->now_ns;
     struct group_wait *wait = &request->as.group.wait;
     uint32_t wait_ms = 0;
-    bool is_taken = false;
+    bool is_handled = false;
     ASSERT(request->kind == message->kind);
 
     if (message->kind == WIRE_GROUP_JOIN) {
         wait_ms = message->as.group_join.wait_ms;
-        is_taken = join_take(groups, request, &message->as.group_join);
+        is_handled = handle_join(groups, request, &message->as.group_join);
     } else if (message->kind == WIRE_GROUP_SYNC) {
         const struct wire_group_sync *sync = &message->as.group_sync;
-        const struct group_caller who = {.group = sync->group,
-                                         .member = sync->member,
-                                         .instance = sync->instance,
-                                         .generation = sync->generation,
-                                         .now_ns = now_ns};
+        const struct group_caller caller = {.group = sync->group,
+                                            .member = sync->member,
+                                            .instance = sync->instance,
+                                            .generation = sync->generation,
+                                            .now_ns = now_ns};
         wait_ms = sync->wait_ms;
-        is_taken =
-            coordinator_sync(groups->coordinator, &who, sync->shares, sync->share_count, wait);
+        is_handled =
+            coordinator_sync(groups->coordinator, &caller, sync->shares, sync->share_count, wait);
     } else {
-        is_taken = call_take(groups, request, &message->as.group_call);
+        is_handled = handle_heartbeat_or_leave(groups, request, &message->as.group_request);
     }
-    if (is_taken && wait->verdict == WIRE_VERDICT_WAIT) {
-        bool may_wait = !station_is_crowded(groups->resident->station);
+    if (is_handled && wait->verdict == WIRE_VERDICT_WAIT) {
+        bool may_wait = !broker_is_overloaded(groups->hosted->broker);
         request->deadline_ns = request_until_ns(request, may_wait ? wait_ms : 0);
         groups_wait(groups, request);
-    } else if (is_taken) {
-        group_answer(groups, request);
+    } else if (is_handled) {
+        group_respond(groups, request);
     }
-    return is_taken;
+    return is_handled;
 }
 
-static bool commit_take(struct groups *groups,
-                        struct request *request,
-                        const struct wire_offsets *asked)
+static bool handle_offsets_commit(struct groups *groups,
+                                  struct request *request,
+                                  const struct wire_offsets *args)
 {
-    const struct group_caller who = {.group = asked->group,
-                                     .member = asked->member,
-                                     .instance = asked->instance,
-                                     .generation = asked->generation,
-                                     .now_ns = groups->resident->station->now_ns};
+    const struct group_caller caller = {.group = args->group,
+                                        .member = args->member,
+                                        .instance = args->instance,
+                                        .generation = args->generation,
+                                        .now_ns = groups->hosted->broker->now_ns};
     ASSERT(request->kind == WIRE_OFFSETS_COMMIT);
 
-    if (!coordinator_commit(groups->coordinator, &who, &request->as.group.wait)) {
+    if (!coordinator_validate_commit(groups->coordinator, &caller, &request->as.group.wait)) {
         return false;
     }
     if (request->as.group.wait.verdict != WIRE_VERDICT_DONE) {
-        group_answer(groups, request);
+        group_respond(groups, request);
         return true;
     }
-    return offsets_keep(groups, request, asked);
+    return store_offsets(groups, request, args);
 }
 
 static struct bytes group_named(const struct wire_message *message)
@@ -530,16 +532,16 @@ static struct bytes group_named(const struct wire_message *message)
         return message->as.group_sync.group;
     default:
         ASSERT(message->kind >= WIRE_GROUP_HEARTBEAT);
-        return message->as.group_call.group;
+        return message->as.group_request.group;
     }
 }
 
-bool group_take(struct groups *groups, struct request *request)
+bool group_process(struct groups *groups, struct request *request)
 {
-    struct station *station = groups->resident->station;
+    struct broker_shard *broker = groups->hosted->broker;
     struct wire_message message;
     struct pyr_error error;
-    bool is_read = station_decode(station, &request->frame, &message);
+    bool is_read = broker_decode(broker, &request->frame, &message);
     ASSERT(is_read); /* It was decoded successfully before. */
 
     if (message.kind == WIRE_GROUP_LIST) {
@@ -548,14 +550,14 @@ bool group_take(struct groups *groups, struct request *request)
     }
     struct bytes name = group_named(&message);
     if (offsets_group_check(name, &error) != PYR_OK) {
-        request_refuse(station, request, &error, (struct node_id){0});
+        request_fail(broker, request, &error, (struct node_id){0});
         return true;
     }
     switch ((uint32_t)message.kind) {
     case WIRE_OFFSETS_COMMIT:
-        return commit_take(groups, request, &message.as.offsets);
+        return handle_offsets_commit(groups, request, &message.as.offsets);
     case WIRE_OFFSETS_FETCH:
-        offsets_tell(groups, request, &message.as.offsets);
+        handle_offsets_fetch(groups, request, &message.as.offsets);
         return true;
     case WIRE_GROUP_DESCRIBE:
         group_describe(groups, request, name);
@@ -563,6 +565,6 @@ bool group_take(struct groups *groups, struct request *request)
     case WIRE_GROUP_DELETE:
         return group_delete(groups, request, name);
     default:
-        return member_take(groups, request, &message);
+        return handle_member_request(groups, request, &message);
     }
 }

@@ -14,26 +14,29 @@
 
 enum { FIND_START = 0, FIND_END = 1, FIND_TIME = 2 };
 
-static void find_answer(struct resident *resident, struct request *request, int64_t offset)
+static void respond_with_offset(struct hosted_partition *hosted,
+                                struct request *request,
+                                int64_t offset)
 {
     ASSERT(request->kind == WIRE_FIND_OFFSET);
 
-    struct wire_message answer = {.kind = WIRE_FIND_OFFSET_ANSWER,
-                                  .as.find_offset_answer = {.offset = offset, .timestamp_ms = -1}};
-    request_answer(resident->station, request, &answer);
+    struct wire_message response = {
+        .kind = WIRE_FIND_OFFSET_RESPONSE,
+        .as.find_offset_response = {.offset = offset, .timestamp_ms = -1}};
+    request_respond(hosted->broker, request, &response);
 }
 
 /* Search the cache from @offset. Respond with the high watermark if no batch matches. */
-static void find_cached(struct resident *resident, struct request *request, int64_t offset)
+static void find_cached(struct hosted_partition *hosted, struct request *request, int64_t offset)
 {
-    struct partition *partition = resident->partition;
-    struct cache_place place = {0};
+    struct partition *partition = hosted->partition;
+    struct cache_cursor place = {0};
     struct partition_view view = {0};
     int64_t timestamp_ms = request->as.find.timestamp_ms;
     int64_t found = -1;
     offset = offset > partition->offset_start ? offset : partition->offset_start;
     while (found < 0 && offset < partition->offset_committed &&
-           partition_view_take(partition, offset, &place, &view, NULL) == PYR_OK &&
+           partition_view_acquire(partition, offset, &place, &view, NULL) == PYR_OK &&
            view.kind == PARTITION_VIEW_CACHE) {
         struct bytes rest = view.data;
         struct batch_header header;
@@ -46,31 +49,31 @@ static void find_cached(struct resident *resident, struct request *request, int6
         partition_view_release(partition, &view);
     }
     partition_view_release(partition, &view); /* The loop may have ended holding a segment view. */
-    find_answer(resident, request, found >= 0 ? found : offset);
+    respond_with_offset(hosted, request, found >= 0 ? found : offset);
 }
 
-static void find_read(struct resident *resident, const struct log_read *read)
+static void on_segment_search(struct hosted_partition *hosted, const struct log_read *read)
 {
     ASSERT(read->is_search);
 
     struct request *request = read->ctx;
     if (read->err == PYR_OK) {
-        find_answer(resident, request, read->offset_found);
+        respond_with_offset(hosted, request, read->offset_found);
         return;
     }
     bool has_none = read->err == PYR_ERR_OUT_OF_RANGE || read->err == PYR_ERR_BUSY;
     if (has_none) {
-        find_cached(resident, request, read->want.offset_end);
+        find_cached(hosted, request, read->want.offset_end);
         return;
     }
-    request_refuse(resident->station, request, &read->error, resident_leader(resident));
+    request_fail(hosted->broker, request, &read->error, hosted_leader(hosted));
 }
 
-static void find_time(struct resident *resident, struct request *request)
+static void find_time(struct hosted_partition *hosted, struct request *request)
 {
     ASSERT(request->as.find.at == FIND_TIME);
 
-    struct partition *partition = resident->partition;
+    struct partition *partition = hosted->partition;
     struct pyr_error error;
     struct log_read read = {.ctx = request,
                             .want.offset_end = partition->offset_written,
@@ -79,36 +82,36 @@ static void find_time(struct resident *resident, struct request *request)
     enum pyr_err err =
         segment_log_view_time(partition->segments, read.timestamp_ms, &read.view, &error);
     if (err == PYR_ERR_NOT_FOUND) {
-        find_cached(resident, request, partition->offset_written);
+        find_cached(hosted, request, partition->offset_written);
         return;
     }
     if (err == PYR_OK) {
-        err = resident_read(resident, &read, find_read, &error);
+        err = hosted_read(hosted, &read, on_segment_search, &error);
     }
     if (err != PYR_OK) {
-        request_refuse(resident->station, request, &error, resident_leader(resident));
+        request_fail(hosted->broker, request, &error, hosted_leader(hosted));
     }
 }
 
-void find_begin(struct resident *resident, struct request *request)
+void list_offsets_start(struct hosted_partition *hosted, struct request *request)
 {
     ASSERT(request->kind == WIRE_FIND_OFFSET);
 
     struct pyr_error error;
     switch (request->as.find.at) {
     case FIND_START:
-        find_answer(resident, request, resident->partition->offset_start);
+        respond_with_offset(hosted, request, hosted->partition->offset_start);
         return;
     case FIND_END:
-        find_answer(resident, request, resident->partition->offset_committed);
+        respond_with_offset(hosted, request, hosted->partition->offset_committed);
         return;
     case FIND_TIME:
-        find_time(resident, request);
+        find_time(hosted, request);
         return;
     default:
         (void)err_set(&error, PYR_ERR_INVALID,
                       "invalid offset selector %u: expected 0 (start), 1 (end) or 2 (time)",
                       request->as.find.at);
-        request_refuse(resident->station, request, &error, (struct node_id){0});
+        request_fail(hosted->broker, request, &error, (struct node_id){0});
     }
 }

@@ -17,43 +17,47 @@
 
 /* -- Responses -- */
 
-static void answer_send(struct station *station, uint64_t connection, struct wire_message *answer)
+static void send_response(struct broker_shard *broker,
+                          uint64_t connection,
+                          struct wire_message *response)
 {
-    ASSERT(answer->kind != WIRE_NO_KIND);
-    ASSERT(!wire_is_peer(answer->kind));
+    ASSERT(response->kind != WIRE_NO_KIND);
+    ASSERT(!wire_is_peer(response->kind));
 
-    struct station_room room;
-    size_t head = wire_head_bytes(answer);
-    if (!station->world.room_take(station->world.ctx, head + answer->payload.count, &room)) {
+    struct send_buffer buffer;
+    size_t head = wire_head_bytes(response);
+    if (!broker->env.buffer_acquire(broker->env.ctx, head + response->payload.count, &buffer)) {
         return; /* The client will time out and retry. */
     }
     struct pyr_error error;
-    enum pyr_err err = wire_encode(answer, room.bytes, &head, &error);
+    enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);
     ASSERT(err == PYR_OK); /* Responses are built within the protocol limits. */
-    if (answer->payload.count > 0) {
-        memcpy(room.bytes.data + head, answer->payload.data, answer->payload.count);
+    if (response->payload.count > 0) {
+        memcpy(buffer.bytes.data + head, response->payload.data, response->payload.count);
     }
-    room.bytes.count = head + answer->payload.count;
-    station->world.client_send(station->world.ctx, connection, &room);
+    buffer.bytes.count = head + response->payload.count;
+    broker->env.client_send(broker->env.ctx, connection, &buffer);
 }
 
-void client_greet(struct station *station, uint64_t connection, const struct wire_message *message)
+void handle_client_hello(struct broker_shard *broker,
+                         uint64_t connection,
+                         const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_CLIENT_HELLO || message->kind == WIRE_PING);
 
-    struct wire_message answer = {.kind = (enum wire_kind)((int)message->kind + 1),
-                                  .version = message->version,
-                                  .correlation = message->correlation};
+    struct wire_message response = {.kind = (enum wire_kind)((int)message->kind + 1),
+                                    .version = message->version,
+                                    .correlation = message->correlation};
     if (message->kind == WIRE_PING) {
-        answer.as.ping = message->as.ping;
-        answer_send(station, connection, &answer);
+        response.as.ping = message->as.ping;
+        send_response(broker, connection, &response);
         return;
     }
     const struct wire_client_hello *hello = &message->as.client_hello;
-    struct wire_client_hello_answer *body = &answer.as.client_hello_answer;
-    const struct station_node *node = station->node;
+    struct wire_client_hello_response *body = &response.as.client_hello_response;
+    const struct broker_node *node = broker->node;
     body->node = node->self.node;
-    body->version = wire_version_common(hello->version_least, hello->version_most);
+    body->version = wire_version_common(hello->version_min, hello->version_max);
     if (body->version == 0) {
         body->error = PYR_ERR_VERSION;
         body->message = string_bytes("the client and this node have no protocol version in common");
@@ -61,102 +65,104 @@ void client_greet(struct station *station, uint64_t connection, const struct wir
     if (node->identity->state == IDENTITY_FORMED) {
         memcpy(body->cluster.value, node->identity->cluster.value, CLUSTER_ID_BYTES);
     }
-    answer_send(station, connection, &answer);
+    send_response(broker, connection, &response);
 }
 
 /* Build the error response to a request of @kind, with @leader as a retry hint. */
-static struct wire_message refusal_of(enum wire_kind kind,
-                                      const struct pyr_error *error,
-                                      struct node_id leader)
+static struct wire_message error_response(enum wire_kind kind,
+                                          const struct pyr_error *error,
+                                          struct node_id leader)
 {
     ASSERT(error->code != PYR_OK);
 
     struct bytes text = {(const uint8_t *)error->message, strlen(error->message)};
-    struct wire_message answer = {.kind = (enum wire_kind)((int)kind + 1)};
+    struct wire_message response = {.kind = (enum wire_kind)((int)kind + 1)};
     switch ((uint32_t)kind) {
     case WIRE_PRODUCE:
-        answer.as.produce_answer = (struct wire_produce_answer){.error = error->code,
-                                                                .message = text,
-                                                                .offset = -1,
-                                                                .offset_end = -1,
-                                                                .leader = leader};
+        response.as.produce_response = (struct wire_produce_response){.error = error->code,
+                                                                      .message = text,
+                                                                      .offset = -1,
+                                                                      .offset_end = -1,
+                                                                      .leader = leader};
         break;
     case WIRE_FETCH:
-        answer.as.fetch_answer = (struct wire_fetch_answer){.error = error->code,
-                                                            .message = text,
-                                                            .leader = leader,
-                                                            .offset_start = -1};
+        response.as.fetch_response = (struct wire_fetch_response){.error = error->code,
+                                                                  .message = text,
+                                                                  .leader = leader,
+                                                                  .offset_start = -1};
         break;
     case WIRE_FIND_OFFSET:
-        answer.as.find_offset_answer = (struct wire_find_offset_answer){.error = error->code,
-                                                                        .message = text,
-                                                                        .leader = leader,
-                                                                        .offset = -1};
+        response.as.find_offset_response = (struct wire_find_offset_response){.error = error->code,
+                                                                              .message = text,
+                                                                              .leader = leader,
+                                                                              .offset = -1};
         break;
     case WIRE_RAISE_TOKEN:
     case WIRE_LEADER_MOVE:
-    case WIRE_VOTERS_BURY:
+    case WIRE_FORCE_RECONFIGURE:
     case WIRE_LOG_TRIM:
-        answer.as.log_answer =
-            (struct wire_log_answer){.error = error->code, .message = text, .leader = leader};
+        response.as.log_response =
+            (struct wire_log_response){.error = error->code, .message = text, .leader = leader};
         break;
     case WIRE_PRODUCER_ID:
-        answer.as.producer_id_answer =
-            (struct wire_producer_id_answer){.error = error->code, .message = text, .producer = -1};
+        response.as.producer_id_response = (struct wire_producer_id_response){.error = error->code,
+                                                                              .message = text,
+                                                                              .producer = -1};
         break;
     case WIRE_METADATA:
-        answer.as.metadata_answer =
-            (struct wire_metadata_answer){.error = error->code, .message = text};
+        response.as.metadata_response =
+            (struct wire_metadata_response){.error = error->code, .message = text};
         break;
     case WIRE_NODE_STATUS:
-        answer.as.node_status_answer =
-            (struct wire_node_status_answer){.error = error->code, .message = text};
+        response.as.node_status_response =
+            (struct wire_node_status_response){.error = error->code, .message = text};
         break;
     default:
         if (kind > WIRE_TOPIC_ALTER && kind < WIRE_PARTITION_MOVE) {
-            return group_refusal(kind, WIRE_VERDICT_DONE, error, leader);
+            return group_make_response(kind, WIRE_VERDICT_DONE, error, leader);
         }
         ASSERT(kind >= WIRE_TOPIC_CREATE);
-        answer.as.topic_answer =
-            (struct wire_topic_answer){.error = error->code, .message = text, .controller = leader};
+        response.as.topic_response = (struct wire_topic_response){.error = error->code,
+                                                                  .message = text,
+                                                                  .controller = leader};
         break;
     }
-    return answer;
+    return response;
 }
 
 /* -- Requests -- */
 
-struct request *request_take(struct station *station,
-                             uint64_t connection,
-                             const struct station_frame *frame,
-                             const struct wire_message *message)
+struct request *request_create(struct broker_shard *broker,
+                               uint64_t connection,
+                               const struct broker_frame *frame,
+                               const struct wire_message *message)
 {
-    ASSERT(station->request_count <= REQUESTS_MAX);
+    ASSERT(broker->request_count <= REQUESTS_MAX);
 
-    struct request *request = station->free_requests;
+    struct request *request = broker->free_requests;
     if (request) {
-        station->free_requests = request->next;
-    } else if (station->request_count < REQUESTS_MAX) {
-        request = io_alloc(station->io, sizeof *request, _Alignof(struct request));
+        broker->free_requests = request->next;
+    } else if (broker->request_count < REQUESTS_MAX) {
+        request = io_alloc(broker->io, sizeof *request, _Alignof(struct request));
     }
     if (!request) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "too many pending requests on this node"};
-        struct wire_message answer = refusal_of(message->kind, &error, (struct node_id){0});
-        answer.version = message->version;
-        answer.correlation = message->correlation;
-        answer_send(station, connection, &answer);
-        station->world.frame_release(station->world.ctx, frame->handle); /* NOD-1 */
+        struct wire_message response = error_response(message->kind, &error, (struct node_id){0});
+        response.version = message->version;
+        response.correlation = message->correlation;
+        send_response(broker, connection, &response);
+        broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */
         return NULL;
     }
     *request = (struct request){.connection = connection,
                                 .correlation = message->correlation,
-                                .since_ns = station->now_ns,
+                                .since_ns = broker->now_ns,
                                 .deadline_ns = UINT64_MAX,
                                 .frame = *frame,
                                 .kind = message->kind,
                                 .version = message->version};
-    station->request_count++;
+    broker->request_count++;
     return request;
 }
 
@@ -166,42 +172,44 @@ uint64_t request_until_ns(const struct request *request, uint32_t wait_ms)
     return request->since_ns + (most_ms * NS_PER_MS);
 }
 
-bool station_is_crowded(const struct station *station)
+bool broker_is_overloaded(const struct broker_shard *broker)
 {
-    return station->request_count > REQUESTS_MAX / 2;
+    return broker->request_count > REQUESTS_MAX / 2;
 }
 
-void request_drop(struct station *station, struct request *request)
+void request_drop(struct broker_shard *broker, struct request *request)
 {
-    ASSERT(station->request_count > 0);
+    ASSERT(broker->request_count > 0);
 
-    station->world.frame_release(station->world.ctx, request->frame.handle); /* NOD-1 */
+    broker->env.frame_release(broker->env.ctx, request->frame.handle); /* NOD-1 */
     request->frame.handle = NULL;
-    station->request_count--;
-    request->next = station->free_requests;
-    station->free_requests = request;
+    broker->request_count--;
+    request->next = broker->free_requests;
+    broker->free_requests = request;
 }
 
-void request_answer(struct station *station, struct request *request, struct wire_message *answer)
+void request_respond(struct broker_shard *broker,
+                     struct request *request,
+                     struct wire_message *response)
 {
-    ASSERT((int)answer->kind == (int)request->kind + 1);
+    ASSERT((int)response->kind == (int)request->kind + 1);
 
-    answer->version = request->version;
-    answer->correlation = request->correlation;
-    station_count(station, request, answer);
-    answer_send(station, request->connection, answer);
-    request_drop(station, request);
+    response->version = request->version;
+    response->correlation = request->correlation;
+    broker_count_response(broker, request, response);
+    send_response(broker, request->connection, response);
+    request_drop(broker, request);
 }
 
-void request_refuse(struct station *station,
-                    struct request *request,
-                    const struct pyr_error *error,
-                    struct node_id leader)
+void request_fail(struct broker_shard *broker,
+                  struct request *request,
+                  const struct pyr_error *error,
+                  struct node_id leader)
 {
     ASSERT(error->code != PYR_OK);
 
-    struct wire_message answer = refusal_of(request->kind, error, leader);
-    request_answer(station, request, &answer);
+    struct wire_message response = error_response(request->kind, error, leader);
+    request_respond(broker, request, &response);
 }
 
 /* Return the log that @message addresses, or NULL. */
@@ -220,8 +228,8 @@ static const struct log_id *request_log(const struct wire_message *message)
         return &message->as.raise_token.log;
     case WIRE_LEADER_MOVE:
         return &message->as.leader_move.log;
-    case WIRE_VOTERS_BURY:
-        return &message->as.voters_bury.log;
+    case WIRE_FORCE_RECONFIGURE:
+        return &message->as.force_reconfigure.log;
     case WIRE_LOG_TRIM:
         return &message->as.log_trim.log;
     default:
@@ -229,141 +237,141 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @resident cannot serve a request of @kind, or PYR_OK. A sole voter has no peer to tell
+/* Return why @hosted_partition cannot serve a request of @kind, or PYR_OK. A sole voter has no peer to tell
  * it that the log was reassigned, so it must wait for current metadata. Meanwhile it still serves
  * offset lookups, which local readers need to start. */
-static enum pyr_err stopped_why(const struct resident *resident,
-                                enum wire_kind kind,
-                                struct pyr_error *reterr)
+static enum pyr_err check_available(const struct hosted_partition *hosted,
+                                    enum wire_kind kind,
+                                    struct pyr_error *reterr)
 {
-    const struct replica *replica = member_replica(resident->member);
+    const struct consensus *consensus = replica_consensus(hosted->replica);
 
-    if (replica->role == REPLICA_STOPPED) {
-        return member_health(resident->member, reterr);
+    if (consensus->role == CONSENSUS_STOPPED) {
+        return replica_health(hosted->replica, reterr);
     }
-    if (replica->set.member_count == 1 &&
-        resident->station->node->identity->is_adrift) { /* NOD-6 */
+    if (consensus->set.member_count == 1 &&
+        hosted->broker->node->identity->is_metadata_stale) { /* NOD-6 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s': this disk has lost cluster metadata, so the log may have moved "
                        "to another node; see 'pyralog why'",
-                       resident->partition->name);
+                       hosted->partition->name);
     }
-    if (resident_is_unconfirmed(resident) && kind != WIRE_FIND_OFFSET) { /* NOD-7 */
+    if (hosted_is_unconfirmed(hosted) && kind != WIRE_FIND_OFFSET) { /* NOD-7 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s': waiting for the controller to confirm that this node still owns "
                        "the only replica; see 'pyralog why'",
-                       resident->partition->name);
+                       hosted->partition->name);
     }
     return PYR_OK;
 }
 
-/* Fail @request and return true if @resident cannot serve it. The error is NOT_LEADER, so that the
+/* Fail @request and return true if @hosted_partition cannot serve it. The error is NOT_LEADER, so that the
  * client tries another replica. Local reads and forced reconfiguration are always allowed. */
-static bool stopped_refuse(struct resident *resident,
-                           struct request *request,
-                           const struct wire_message *message)
+static bool reject_if_unavailable(struct hosted_partition *hosted,
+                                  struct request *request,
+                                  const struct wire_message *message)
 {
     struct pyr_error error;
     ASSERT(request->kind == message->kind);
 
-    bool is_its_own = request->kind == WIRE_VOTERS_BURY ||
+    bool is_its_own = request->kind == WIRE_FORCE_RECONFIGURE ||
                       (request->kind == WIRE_FETCH && message->as.fetch.level == WIRE_LEVEL_LOCAL);
-    if (is_its_own || stopped_why(resident, request->kind, &error) == PYR_OK) {
+    if (is_its_own || check_available(hosted, request->kind, &error) == PYR_OK) {
         return false;
     }
     (void)err_recode(&error, PYR_ERR_NOT_LEADER);
-    request_refuse(resident->station, request, &error, (struct node_id){0});
+    request_fail(hosted->broker, request, &error, (struct node_id){0});
     return true;
 }
 
-static void resident_begin(struct resident *resident,
-                           struct request *request,
-                           const struct wire_message *message)
+static void dispatch_to_partition(struct hosted_partition *hosted,
+                                  struct request *request,
+                                  const struct wire_message *message)
 {
-    if (stopped_refuse(resident, request, message)) {
+    if (reject_if_unavailable(hosted, request, message)) {
         return;
     }
     switch ((uint32_t)request->kind) {
     case WIRE_PRODUCE:
-        request->as.produce.asked = message->as.produce;
+        request->as.produce.args = message->as.produce;
         request->as.produce.batch = message->payload;
-        produce_begin(resident, request);
+        produce_start(hosted, request);
         return;
     case WIRE_FETCH:
-        request->as.fetch.asked = message->as.fetch;
-        fetch_begin(resident, request);
+        request->as.fetch.args = message->as.fetch;
+        fetch_start(hosted, request);
         return;
     case WIRE_FIND_OFFSET:
         request->as.find = message->as.find_offset;
-        find_begin(resident, request);
+        list_offsets_start(hosted, request);
         return;
     case WIRE_RAISE_TOKEN:
-        request->as.produce.asked =
+        request->as.produce.args =
             (struct wire_produce){.token = message->as.raise_token.token,
                                   .timeout_ms = message->as.raise_token.timeout_ms};
-        control_begin(resident, request);
+        control_request_start(hosted, request);
         return;
     case WIRE_LOG_TRIM:
-        request->as.produce.asked =
+        request->as.produce.args =
             (struct wire_produce){.expected_end = message->as.log_trim.offset,
                                   .timeout_ms = message->as.log_trim.timeout_ms};
-        control_begin(resident, request);
+        control_request_start(hosted, request);
         return;
     case WIRE_LEADER_MOVE:
-        leader_move(resident, request, message->as.leader_move.node);
+        handle_leader_move(hosted, request, message->as.leader_move.node);
         return;
-    case WIRE_VOTERS_BURY:
-        voters_bury(resident, request, &message->as.voters_bury);
+    case WIRE_FORCE_RECONFIGURE:
+        handle_force_reconfigure(hosted, request, &message->as.force_reconfigure);
         return;
     default:
-        group_begin(resident, request);
+        group_enqueue(hosted, request);
         return;
     }
 }
 
 /* Return whether a client request would write to an internal log. A foreign or missing record would
  * permanently break its state machine on all replicas. */
-static bool is_meddling(enum wire_kind kind, const struct resident *resident)
+static bool writes_internal_log(enum wire_kind kind, const struct hosted_partition *hosted)
 {
-    ASSERT(resident->partition);
+    ASSERT(hosted->partition);
 
     return (kind == WIRE_PRODUCE || kind == WIRE_RAISE_TOKEN || kind == WIRE_LOG_TRIM) &&
-           strncmp(resident->partition->name, "__", 2) == 0;
+           strncmp(hosted->partition->name, "__", 2) == 0;
 }
 
-void request_begin(struct station *station,
-                   struct request *request,
-                   const struct wire_message *message)
+void request_dispatch(struct broker_shard *broker,
+                      struct request *request,
+                      const struct wire_message *message)
 {
     ASSERT(request->kind == message->kind);
 
     if (request->kind == WIRE_NODE_STATUS) { /* Also served during shutdown. */
-        status_answer(station, request, message->as.node_status.subject);
+        handle_node_status(broker, request, message->as.node_status.subject);
         return;
     }
     const struct log_id *log = request_log(message);
-    struct resident *resident = log ? resident_find(station, log) : NULL;
+    struct hosted_partition *hosted = log ? hosted_find(broker, log) : NULL;
     struct pyr_error error = {0};
-    if (station->is_stopping) {
+    if (broker->is_stopping) {
         (void)err_set(&error, PYR_ERR_NOT_LEADER, "the node is stopping");
-    } else if (log && !resident) {
+    } else if (log && !hosted) {
         (void)err_set(&error, PYR_ERR_NOT_FOUND, "this node has no replica of that log");
-    } else if (!log && !station->office) {
+    } else if (!log && !broker->manager) {
         (void)err_set(&error, PYR_ERR_INVALID, "%s must be sent to shard 0",
                       wire_kind_name(request->kind));
-    } else if (resident && is_meddling(request->kind, resident)) {
+    } else if (hosted && writes_internal_log(request->kind, hosted)) {
         (void)err_set(&error, PYR_ERR_INVALID,
                       "log '%s' is internal and cannot be written by clients",
-                      resident->partition->name);
+                      hosted->partition->name);
     }
     if (error.code != PYR_OK) {
-        request_refuse(station, request, &error, (struct node_id){0});
+        request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
-    if (resident) {
-        resident_begin(resident, request, message);
+    if (hosted) {
+        dispatch_to_partition(hosted, request, message);
     } else {
-        office_begin(station->office, request, message);
+        manager_handle_request(broker->manager, request, message);
     }
 }
 
@@ -392,14 +400,14 @@ struct request *queue_pop(struct request_queue *queue)
     return request;
 }
 
-void queue_refuse(struct station *station,
-                  struct request_queue *queue,
-                  const struct pyr_error *error,
-                  struct node_id leader)
+void queue_fail_all(struct broker_shard *broker,
+                    struct request_queue *queue,
+                    const struct pyr_error *error,
+                    struct node_id leader)
 {
     ASSERT(error->code != PYR_OK);
 
     while (queue->first) {
-        request_refuse(station, queue_pop(queue), error, leader);
+        request_fail(broker, queue_pop(queue), error, leader);
     }
 }

@@ -31,7 +31,7 @@ static uint64_t bucket_last(uint64_t ns)
     return (((ns >> shift) + 1) << shift) - 1;
 }
 
-static void put_times(const char *name, const struct histogram *times, struct text *text)
+static void put_histogram(const char *name, const struct histogram *times, struct text *text)
 {
     struct histogram_bucket fine;
     uint64_t last = 0;
@@ -55,11 +55,11 @@ static void put_times(const char *name, const struct histogram *times, struct te
 
 /* -- The shard -- */
 
-static void put_journal(const struct station *station, struct text *text)
+static void put_wal(const struct broker_shard *broker, struct text *text)
 {
-    const struct board_numbers *numbers = station->numbers;
+    const struct stats_counters *numbers = broker->counters;
     struct shard_counters counters;
-    shard_count(station->shard, &counters);
+    shard_count(broker->shard, &counters);
     ASSERT(numbers != NULL);
     text_format(text,
                 ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
@@ -69,166 +69,167 @@ static void put_journal(const struct station *station, struct text *text)
                 counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
                 counters.append_bytes, counters.flushes, counters.flush_bytes,
                 counters.waiting_ns / NS_PER_MS, counters.full_ns / NS_PER_MS);
-    put_times("append_ns", &numbers->journal.append_ns, text);
+    put_histogram("append_ns", &numbers->wal.append_ns, text);
     text_put(text, ",");
-    put_times("flush_ns", &numbers->journal.flush_ns, text);
+    put_histogram("flush_ns", &numbers->wal.flush_ns, text);
     text_put(text, "}");
 }
 
-static void put_requests(const struct station *station, struct text *text)
+static void put_requests(const struct broker_shard *broker, struct text *text)
 {
-    text_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", station->request_count);
-    for (int kind = 0; kind < BOARD_REQUEST_COUNT; kind++) {
-        const struct board_requests *requests = &station->numbers->requests[kind];
+    text_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", broker->request_count);
+    for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
+        const struct stats_requests *requests = &broker->counters->requests[kind];
         text_format(text,
                     "%s\"%s\":{\"done\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"records\":%" PRIu64
                     ",\"bytes\":%" PRIu64 ",",
-                    kind > 0 ? "," : "", board_request_name((enum board_request)kind),
+                    kind > 0 ? "," : "", stats_request_name((enum stats_request)kind),
                     requests->done_count, requests->failed_count, requests->records,
                     requests->bytes);
-        put_times("latency_ns", &requests->latency_ns, text);
+        put_histogram("latency_ns", &requests->latency_ns, text);
         text_put(text, "}");
     }
     text_put(text, "}");
 }
 
-static void put_peers(const struct station *station, struct text *text)
+static void put_peers(const struct broker_shard *broker, struct text *text)
 {
-    ASSERT(station->neighbour_count <= CLUSTER_SEATS_MAX);
+    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
     text_put(text, ",\"peers\":[");
-    for (uint32_t index = 0; index < station->neighbour_count; index++) {
-        const struct neighbour *neighbour = &station->neighbours[index];
-        bool was_heard = neighbour->heard_ns > 0 && neighbour->heard_ns < station->now_ns;
-        uint64_t silent_ns = was_heard ? station->now_ns - neighbour->heard_ns : 0;
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        bool was_heard = peer->heard_ns > 0 && peer->heard_ns < broker->now_ns;
+        uint64_t silent_ns = was_heard ? broker->now_ns - peer->heard_ns : 0;
         text_format(text,
                     "%s{\"node\":%" PRId32 ",\"is_live\":%s,\"silent_ms\":%" PRIu64
                     ",\"round_trip_ns\":%" PRIu64 "}",
-                    index > 0 ? "," : "", neighbour->member.node.value,
-                    beats_is_alive(neighbour) ? "true" : "false", silent_ns / NS_PER_MS,
-                    neighbour->round_trip_ns);
+                    index > 0 ? "," : "", peer->member.node.value,
+                    peer_is_alive(peer) ? "true" : "false", silent_ns / NS_PER_MS,
+                    peer->round_trip_ns);
     }
     text_put(text, "]");
 }
 
 /* -- Replicas -- */
 
-/* Return whether @resident is a learner that will become a voter. */
-static bool is_joining(const struct resident *resident)
+/* Return whether @hosted_partition is a learner that will become a voter. */
+static bool is_joining(const struct hosted_partition *hosted)
 {
-    const struct station *station = resident->station;
-    const struct office *office = station->office;
+    const struct broker_shard *broker = hosted->broker;
+    const struct metadata_manager *manager = broker->manager;
     /* It may be a permanent learner. */
     bool may_learn =
-        office && office->log == resident && station->node->seat_count > METADATA_VOTERS_MAX;
-    ASSERT(resident->member);
-    return !may_learn && member_replica(resident->member)->number == QUORUM_NO_MEMBER;
+        manager && manager->log == hosted && broker->node->seed_count > METADATA_VOTERS_MAX;
+    ASSERT(hosted->replica);
+    return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 
-static void put_resident(const struct resident *resident, struct text *text)
+static void put_partition(const struct hosted_partition *hosted, struct text *text)
 {
     static const char *const roles[] = {"follower", "candidate", "leader", "stopped"};
-    const struct partition *partition = resident->partition;
-    const struct replica *replica = member_replica(resident->member);
-    int32_t promise = replica->promise > 0 ? replica->promise : 0;
-    uint64_t since_ns = resident->station->now_ns - resident->leader_ns;
+    const struct partition *partition = hosted->partition;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    int32_t promise = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
+    uint64_t since_ns = hosted->broker->now_ns - hosted->leader_ns;
     struct pyr_error error;
     text_put(text, "{\"log\":");
     text_put_json_string(text, string_bytes(partition->name));
-    ASSERT(replica->role < sizeof roles / sizeof *roles);
+    ASSERT(consensus->role < sizeof roles / sizeof *roles);
     text_format(text,
                 ",\"role\":\"%s\",\"epoch\":%" PRId32 ",\"leader\":%" PRId32 ",\"start\":%" PRId64
                 ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64
                 ",\"failed_elections\":%" PRIu32,
-                roles[replica->role], promise, resident_leader(resident).value,
+                roles[consensus->role], promise, hosted_leader(hosted).value,
                 partition->offset_start, partition->offset_committed, partition->offset_end,
-                since_ns / NS_PER_MS, replica->failures);
-    if (partition->aside > 0) {
-        text_format(text, ",\"quarantine\":%" PRIu64, partition->aside);
+                since_ns / NS_PER_MS, consensus->failures);
+    if (partition->quarantined > 0) {
+        text_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }
-    if (is_joining(resident)) {
+    if (is_joining(hosted)) {
         text_put(text, ",\"joins\":1");
     }
-    if (replica_is_suspect(replica)) {
+    if (consensus_is_recovering(consensus)) {
         text_put(text, ",\"recovering\":1");
     }
-    if (resident_is_unconfirmed(resident)) {
+    if (hosted_is_unconfirmed(hosted)) {
         text_put(text, ",\"unconfirmed\":1");
     }
-    uint32_t unheard = replica_unheard(replica);
-    uint32_t awaited = unheard != 0 ? unheard : replica_awaited(replica);
+    uint32_t unheard = consensus_unresponsive_voters(consensus);
+    uint32_t awaited = unheard != 0 ? unheard : consensus_awaited_voters(consensus);
     if (awaited != 0) {
         text_format(text, ",\"awaits\":%" PRId32,
-                    replica->set.members[__builtin_ctz(awaited)].node.value);
+                    consensus->set.members[__builtin_ctz(awaited)].node.value);
     }
-    if (replica->set.half_count > 1) {
+    if (consensus->set.half_count > 1) {
         text_put(text, ",\"changes\":1");
     }
-    if (member_health(resident->member, &error) != PYR_OK) {
+    if (replica_health(hosted->replica, &error) != PYR_OK) {
         text_put(text, ",\"error\":");
         text_put_json_string(text, string_bytes(error.message));
     }
     text_put(text, "}");
 }
 
-/* Write the replicas from hash bucket @chain onward, until the page is full. */
-static void put_residents(struct station *station, int64_t chain, struct text *text)
+/* Write the replicas from hash bucket @bucket onward, until the page is full. */
+static void put_partitions(struct broker_shard *broker, int64_t bucket, struct text *text)
 {
     uint32_t rows = 0;
-    ASSERT(chain >= 0);
+    ASSERT(bucket >= 0);
     text_put(text, ",\"partitions\":[");
-    while (chain < RESIDENT_CHAINS && rows < STATUS_ROWS_MAX &&
+    while (bucket < HOSTED_BUCKETS && rows < STATUS_ROWS_MAX &&
            text->count < WIRE_STATUS_BYTES_MAX / 2) {
-        for (struct resident *one = station->residents[chain]; one; one = one->next) {
+        for (struct hosted_partition *one = broker->hosted_partitions[bucket]; one;
+             one = one->next) {
             text_put(text, rows++ > 0 ? "," : "");
-            put_resident(one, text);
+            put_partition(one, text);
         }
-        chain++;
+        bucket++;
     }
     text_put(text, "]");
-    if (chain < RESIDENT_CHAINS) {
-        text_format(text, ",\"next\":\"%" PRId64 "\"", chain);
+    if (bucket < HOSTED_BUCKETS) {
+        text_format(text, ",\"next\":\"%" PRId64 "\"", bucket);
     }
 }
 
-void status_answer(struct station *station, struct request *request, struct bytes subject)
+void handle_node_status(struct broker_shard *broker, struct request *request, struct bytes subject)
 {
-    static const struct parse_range chains = {0, RESIDENT_CHAINS - 1};
+    static const struct parse_range buckets = {0, HOSTED_BUCKETS - 1};
     char word[WIRE_NAME_BYTES_MAX + 1];
-    struct text text = text_of((char *)station->rows, WIRE_STATUS_BYTES_MAX);
+    struct text text = text_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
     struct pyr_error error;
-    int64_t chain = 0;
+    int64_t bucket = 0;
     ASSERT(request->kind == WIRE_NODE_STATUS);
-    string_take(subject, word, sizeof word);
-    if (subject.count > 0 && parse_number(word, chains, &chain, &error) != PYR_OK) {
-        request_refuse(station, request, &error, (struct node_id){0});
+    string_copy(subject, word, sizeof word);
+    if (subject.count > 0 && parse_number(word, buckets, &bucket, &error) != PYR_OK) {
+        request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
     text_format(&text,
                 "{\"node\":%" PRId32 ",\"shard\":%" PRIu32 ",\"shards\":%" PRIu32
                 ",\"now_ns\":%" PRIu64 ",\"wall_ms\":%" PRId64
                 ",\"is_formed\":%s,\"is_stopping\":%s",
-                station->node->self.node.value, station->index, station->node->folder->shards,
-                station->now_ns, io_now_wall_ms(station->io),
-                station->node->identity->state == IDENTITY_FORMED ? "true" : "false",
-                station->is_stopping ? "true" : "false");
-    const struct folder *folder = station->node->folder;
-    if (station->index == 0 && folder->aside + folder->quarantined > 0) {
-        text_format(&text, ",\"quarantine\":%" PRIu64, folder->aside + folder->quarantined);
+                broker->node->self.node.value, broker->index, broker->node->dir->shards,
+                broker->now_ns, io_now_wall_ms(broker->io),
+                broker->node->identity->state == IDENTITY_FORMED ? "true" : "false",
+                broker->is_stopping ? "true" : "false");
+    const struct dir *dir = broker->node->dir;
+    if (broker->index == 0 && dir->quarantined_before + dir->quarantined > 0) {
+        text_format(&text, ",\"quarantine\":%" PRIu64, dir->quarantined_before + dir->quarantined);
     }
-    if (station->numbers) {
-        put_journal(station, &text);
-        put_requests(station, &text);
+    if (broker->counters) {
+        put_wal(broker, &text);
+        put_requests(broker, &text);
     }
-    put_peers(station, &text);
-    put_residents(station, chain, &text);
+    put_peers(broker, &text);
+    put_partitions(broker, bucket, &text);
     text_put(&text, "}");
-    if (text.is_cut) {
+    if (text.is_truncated) {
         (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");
-        request_refuse(station, request, &error, (struct node_id){0});
+        request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
-    struct wire_message answer = {
-        .kind = WIRE_NODE_STATUS_ANSWER,
-        .as.node_status_answer = {.json = {(const uint8_t *)text.data, text.count}}};
-    request_answer(station, request, &answer);
+    struct wire_message response = {
+        .kind = WIRE_NODE_STATUS_RESPONSE,
+        .as.node_status_response = {.json = {(const uint8_t *)text.data, text.count}}};
+    request_respond(broker, request, &response);
 }

@@ -11,7 +11,7 @@ ASSERT_STATIC(ARENA_UNITS_MAX *ARENA_UNIT_BYTES == CACHE_ARENA_BYTES_MAX, "units
 ASSERT_STATIC(1 << (ARENA_LISTS - 2) == ARENA_UNITS_MAX, "a list for each number of units");
 ASSERT_STATIC(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made of units");
 
-#define LIST_WHOLE (ARENA_LISTS - 1)
+#define LIST_UNSPLITTABLE (ARENA_LISTS - 1)
 
 /* A range of units inside a free block. */
 struct spot {
@@ -41,7 +41,7 @@ static uint32_t block_index(const struct arena_block *block)
 /* An unsplittable block counts as one unit. */
 static uint32_t block_units(const struct arena_block *block)
 {
-    return block->arena->is_whole ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
+    return block->arena->is_unsplittable ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
 }
 
 static uint32_t units_mask(uint32_t index, uint32_t units)
@@ -74,7 +74,7 @@ static uint32_t units_list(uint32_t units)
 
 static uint32_t block_list(const struct arena_block *block)
 {
-    return block->arena->is_whole ? LIST_WHOLE : units_list(block_units(block));
+    return block->arena->is_unsplittable ? LIST_UNSPLITTABLE : units_list(block_units(block));
 }
 
 static void free_push(struct arenas *arenas, struct arena_block *block)
@@ -115,7 +115,7 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
 /* -- Splitting and merging -- */
 
 /* Split the free block down to the range @spot. The other halves stay free. */
-static struct arena_block *spot_cut(struct arenas *arenas, const struct spot *spot)
+static struct arena_block *split_block(struct arenas *arenas, const struct spot *spot)
 {
     struct arena_block *block = spot->block;
     ASSERT(block->is_free);
@@ -190,12 +190,12 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
 }
 
 /* Find @units touched units, preferring the smallest and then the most recently freed block. */
-static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
+static struct spot find_touched(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
     struct spot spot = {0};
-    for (uint32_t list = units_list(units); !spot.block && list < LIST_WHOLE; list++) {
+    for (uint32_t list = units_list(units); !spot.block && list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
         while (block && !block_find_touched(block, units, &spot)) {
             block = block->next;
@@ -205,11 +205,11 @@ static struct spot spot_touched(const struct arenas *arenas, uint32_t units)
 }
 
 /* Find @units free units, touched or not. */
-static struct spot spot_any(const struct arenas *arenas, uint32_t units)
+static struct spot find_any(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
-    for (uint32_t list = units_list(units); list < LIST_WHOLE; list++) {
+    for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
         if (block) {
             return (struct spot){block, block_index(block), units};
@@ -219,12 +219,15 @@ static struct spot spot_any(const struct arenas *arenas, uint32_t units)
 }
 
 /* Find the smallest unsplittable block of between @bytes_min and @bytes_max. */
-static struct spot spot_whole(const struct arenas *arenas, size_t bytes_min, size_t bytes_max)
+static struct spot find_unsplittable(const struct arenas *arenas,
+                                     size_t bytes_min,
+                                     size_t bytes_max)
 {
     ASSERT(bytes_min <= bytes_max);
 
     struct arena_block *found = NULL;
-    for (struct arena_block *block = arenas->free_first[LIST_WHOLE]; block; block = block->next) {
+    for (struct arena_block *block = arenas->free_first[LIST_UNSPLITTABLE]; block;
+         block = block->next) {
         bool fits = block->bytes >= bytes_min && block->bytes <= bytes_max;
         if (fits && (!found || block->bytes < found->bytes)) {
             found = block;
@@ -233,7 +236,7 @@ static struct spot spot_whole(const struct arenas *arenas, size_t bytes_min, siz
     return (struct spot){found, 0, 1};
 }
 
-struct arena_block *arena_take(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted)
+struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted)
 {
     ASSERT(bytes_min > 0);
     ASSERT(bytes_min <= bytes_wanted);
@@ -241,25 +244,25 @@ struct arena_block *arena_take(struct arenas *arenas, size_t bytes_min, size_t b
     struct spot spot = {0};
     uint32_t most = units_within(arenas, bytes_wanted);
     for (uint32_t units = most; !spot.block && units * ARENA_UNIT_BYTES >= bytes_min; units /= 2) {
-        spot = spot_touched(arenas, units);
+        spot = find_touched(arenas, units);
     }
     if (!spot.block) {
-        spot = spot_whole(arenas, bytes_min, bytes_wanted);
+        spot = find_unsplittable(arenas, bytes_min, bytes_wanted);
     }
     for (uint32_t units = most; !spot.block && units * ARENA_UNIT_BYTES >= bytes_min; units /= 2) {
-        spot = spot_any(arenas, units);
+        spot = find_any(arenas, units);
     }
     if (!spot.block) {
         return NULL;
     }
-    struct arena_block *block = spot_cut(arenas, &spot);
+    struct arena_block *block = split_block(arenas, &spot);
     arenas->bytes_used += block->bytes;
     ASSERT(block->bytes >= bytes_min && block->bytes <= bytes_wanted);
     ASSERT(arenas->bytes_used <= arenas->bytes);
     return block;
 }
 
-void arena_give(struct arenas *arenas, struct arena_block *block, size_t bytes_touched)
+void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_touched)
 {
     ASSERT(!block->is_free);
     ASSERT(bytes_touched <= block->bytes);
@@ -267,7 +270,7 @@ void arena_give(struct arenas *arenas, struct arena_block *block, size_t bytes_t
 
     arenas->bytes_used -= block->bytes;
     uint32_t units = (uint32_t)((bytes_touched + ARENA_UNIT_BYTES - 1) / ARENA_UNIT_BYTES);
-    if (units > 0 && !block->arena->is_whole) {
+    if (units > 0 && !block->arena->is_unsplittable) {
         block->arena->touched |= units_mask(block_index(block), units);
     }
     block_release(arenas, block);
@@ -291,10 +294,10 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
         return false;
     }
     arena->bytes = bytes;
-    arena->is_whole = bytes != arenas->arena_bytes;
+    arena->is_unsplittable = bytes != arenas->arena_bytes;
     /* The caller touches an unsplittable block at once. */
-    arena->touched = arena->is_whole ? 1 : 0;
-    size_t units = arena->is_whole ? 1 : bytes / ARENA_UNIT_BYTES;
+    arena->touched = arena->is_unsplittable ? 1 : 0;
+    size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {
         arena->blocks[index] =
             (struct arena_block){.arena = arena, .data = arena->data + index * ARENA_UNIT_BYTES};
@@ -320,9 +323,9 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
 
 /* Return the next entirely free arena to release, or NULL: unsplittable ones first, then the
  * oldest. */
-static struct arena_block *whole_last(const struct arenas *arenas)
+static struct arena_block *next_to_release(const struct arenas *arenas)
 {
-    struct arena_block *last = arenas->free_first[LIST_WHOLE];
+    struct arena_block *last = arenas->free_first[LIST_UNSPLITTABLE];
     if (!last && arenas->arena_bytes > 0) {
         uint32_t units = (uint32_t)(arenas->arena_bytes / ARENA_UNIT_BYTES);
         last = arenas->free_first[units_list(units)];
@@ -336,10 +339,10 @@ static struct arena_block *whole_last(const struct arenas *arenas)
 
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
 {
-    struct arena_block *last = whole_last(arenas);
+    struct arena_block *last = next_to_release(arenas);
     while (last && arena_free_bytes(arenas) > bytes_kept) {
         arena_drop(arenas, last);
-        last = whole_last(arenas);
+        last = next_to_release(arenas);
     }
     ASSERT(!last || arena_free_bytes(arenas) <= bytes_kept);
 }
@@ -359,7 +362,7 @@ void arena_deinit(struct arenas *arenas)
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
     struct arena_block *block = NULL;
-    for (uint32_t list = LIST_WHOLE; !block && list-- > 0;) {
+    for (uint32_t list = LIST_UNSPLITTABLE; !block && list-- > 0;) {
         block = arenas->free_first[list];
         while (block && block_cold_bytes(block) == 0) {
             block = block->next;
@@ -368,7 +371,7 @@ static struct arena_block *cold_find(const struct arenas *arenas)
     return block;
 }
 
-struct arena_block *arena_cold_take(struct arenas *arenas)
+struct arena_block *arena_prefault_start(struct arenas *arenas)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
@@ -382,15 +385,15 @@ struct arena_block *arena_cold_take(struct arenas *arenas)
     step = step < block_units(block) ? step : block_units(block);
     uint32_t first = (uint32_t)__builtin_ctz(cold);
     struct spot spot = {block, first - first % step, step};
-    block = spot_cut(arenas, &spot);
+    block = split_block(arenas, &spot);
     ASSERT(!block->is_free); /* ARN-4 */
     return block;
 }
 
-void arena_cold_give(struct arenas *arenas, struct arena_block *block)
+void arena_prefault_finish(struct arenas *arenas, struct arena_block *block)
 {
     ASSERT(!block->is_free); /* ARN-4 */
-    ASSERT(!block->arena->is_whole);
+    ASSERT(!block->arena->is_unsplittable);
 
     block->arena->touched |= block_mask(block);
     block_release(arenas, block);

@@ -55,7 +55,7 @@ struct arena_block {
 struct arena {
     uint8_t *data;
     size_t bytes;
-    bool is_whole;                              /* Never split. */
+    bool is_unsplittable;                       /* Never split. */
     uint32_t touched;                           /* One bit per unit. */
     struct arena_block blocks[ARENA_UNITS_MAX]; /* Indexed by the block's first unit. */
 };
@@ -81,12 +81,12 @@ void arena_deinit(struct arenas *arenas);
  * Allocate a block of between @bytes_min and @bytes_wanted from the existing arenas, or return
  * NULL.
  *
- * Prefers touched memory, then larger blocks. The caller must free it with arena_give().
+ * Prefers touched memory, then larger blocks. The caller must free it with arena_free().
  */
-struct arena_block *arena_take(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted);
+struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted);
 
 /** Free @block, whose first @bytes_touched bytes were touched. */
-void arena_give(struct arenas *arenas, struct arena_block *block, size_t bytes_touched);
+void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_touched);
 
 /** Add a free arena of @bytes, which is unsplittable unless it has the standard size. Returns false
  * if out of memory. */
@@ -96,11 +96,11 @@ bool arena_grow(struct arenas *arenas, size_t bytes);
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept);
 
 /** Return a free block of at most one huge page that has untouched units, or NULL. Any thread may
- * write to it. The caller must return it with arena_cold_give(). */
-struct arena_block *arena_cold_take(struct arenas *arenas);
+ * write to it. The caller must return it with arena_prefault_finish(). */
+struct arena_block *arena_prefault_start(struct arenas *arenas);
 
 /** Return @block to the free lists, marked as touched. */
-void arena_cold_give(struct arenas *arenas, struct arena_block *block);
+void arena_prefault_finish(struct arenas *arenas, struct arena_block *block);
 
 /** Return the number of unused bytes. */
 static inline uint64_t arena_free_bytes(const struct arenas *arenas)

@@ -38,7 +38,7 @@ static size_t arena_bytes_of(uint64_t bytes_max)
     return bytes >= CACHE_CHUNK_BYTES_MAX ? bytes : 0;
 }
 
-static void room_init(struct cache *cache)
+static void chunk_pool_init(struct cache *cache)
 {
     ASSERT(cache->io);
     ASSERT(cache->bytes == 0);
@@ -46,7 +46,7 @@ static void room_init(struct cache *cache)
     arena_init(&cache->arenas, cache->io, arena_bytes_of(cache->bytes_max));
 }
 
-static void room_deinit(struct cache *cache)
+static void chunk_pool_deinit(struct cache *cache)
 {
     ASSERT(cache->bytes == 0);
     ASSERT(cache->bytes_of_logs == 0);
@@ -63,7 +63,7 @@ static void room_deinit(struct cache *cache)
 
 /* Evict until @wanted bytes fit under the limit (CCH-1) or nothing is evictable. Return how many
  * bytes fit, at most @wanted, or 0 if @needed does not fit. */
-static size_t cache_make_room(struct cache *cache, size_t needed, size_t wanted)
+static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted)
 {
     ASSERT(cache->bytes_of_logs <= cache->bytes);
     ASSERT(needed <= wanted);
@@ -72,13 +72,13 @@ static size_t cache_make_room(struct cache *cache, size_t needed, size_t wanted)
     while (can_evict && cache->bytes + wanted > cache->bytes_max) {
         can_evict = cache_evict_one(cache);
     }
-    uint64_t room = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
-    if (room >= needed) {
-        return room < wanted ? (size_t)room : wanted;
+    uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
+    if (space >= needed) {
+        return space < wanted ? (size_t)space : wanted;
     }
     /* Readers hold all remaining chunks and may be waiting for this append, so admit one batch. */
-    bool is_bare = cache->bytes_of_logs == 0 && cache->bytes <= cache->bytes_max;
-    return is_bare ? needed : 0;
+    bool has_no_log_chunks = cache->bytes_of_logs == 0 && cache->bytes <= cache->bytes_max;
+    return has_no_log_chunks ? needed : 0;
 }
 
 /* Return whether @growth more bytes keep total memory within the limit plus @free_max, releasing
@@ -116,41 +116,42 @@ static size_t block_bytes(size_t needed)
 }
 
 /* Return the largest unsplittable block worth reusing for @needed bytes. */
-static size_t whole_most(const struct cache *cache, size_t needed)
+static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
-    uint64_t room = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
-    size_t most = room < 2 * needed ? (size_t)room : 2 * needed;
+    uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
+    size_t most = space < 2 * needed ? (size_t)space : 2 * needed;
     return most > needed ? most : needed;
 }
 
 /* Allocate a block of between @needed and @wanted bytes, following the steps above. */
-static enum pyr_err block_take(struct cache *cache,
-                               size_t needed,
-                               size_t wanted,
-                               struct arena_block **ret_block)
+static enum pyr_err block_alloc(struct cache *cache,
+                                size_t needed,
+                                size_t wanted,
+                                struct arena_block **ret_block)
 {
     ASSERT(needed <= wanted);
     ASSERT(needed >= CACHE_CHUNK_BYTES_MAX);
 
     struct arenas *arenas = &cache->arenas;
     size_t halved = block_bytes(needed); /* The size of the buddy block for this batch. */
-    bool is_whole = halved > arenas->arena_bytes;
-    wanted = is_whole || wanted > halved ? wanted : halved;
+    bool is_unsplittable = halved > arenas->arena_bytes;
+    wanted = is_unsplittable || wanted > halved ? wanted : halved;
     size_t fits = 0;
     size_t growth = 0;
     bool may_grow = false;
     do {
-        fits = cache_make_room(cache, needed, wanted);
+        fits = cache_make_space(cache, needed, wanted);
         if (fits == 0) {
             return PYR_ERR_BUSY;
         }
-        *ret_block = arena_take(arenas, needed, is_whole ? whole_most(cache, needed) : fits);
+        *ret_block = arena_alloc(arenas, needed,
+                                 is_unsplittable ? unsplittable_reuse_max(cache, needed) : fits);
         if (*ret_block) {
             return PYR_OK;
         }
-        is_whole = is_whole || halved > fits;
-        growth = is_whole ? needed : arenas->arena_bytes;
-        may_grow = cache_may_grow(cache, growth, is_whole ? CACHE_FREE_BYTES_MAX : growth);
+        is_unsplittable = is_unsplittable || halved > fits;
+        growth = is_unsplittable ? needed : arenas->arena_bytes;
+        may_grow = cache_may_grow(cache, growth, is_unsplittable ? CACHE_FREE_BYTES_MAX : growth);
     } while (!may_grow && cache_evict_one(cache));
     if (!may_grow && !cache_may_grow(cache, growth, CACHE_FREE_BYTES_MAX)) {
         if (!cache_may_grow_once(cache)) {
@@ -161,7 +162,7 @@ static enum pyr_err block_take(struct cache *cache,
     if (!arena_grow(arenas, growth)) {
         return PYR_ERR_NO_MEMORY;
     }
-    *ret_block = arena_take(arenas, needed, fits);
+    *ret_block = arena_alloc(arenas, needed, fits);
     ASSERT(*ret_block);
     return PYR_OK;
 }
@@ -185,7 +186,7 @@ static enum pyr_err chunk_create_large(struct cache *cache,
     }
     struct arena_block *block = NULL;
     size_t least = needed > CACHE_CHUNK_BYTES_MAX ? needed : CACHE_CHUNK_BYTES_MAX;
-    enum pyr_err err = block_take(cache, least, wanted, &block);
+    enum pyr_err err = block_alloc(cache, least, wanted, &block);
     if (err != PYR_OK) {
         chunk->next = cache->spare_first;
         cache->spare_first = chunk;
@@ -210,7 +211,7 @@ static enum pyr_err chunk_create_small(struct cache *cache,
     size_t fits = 0;
     bool may_grow = false;
     do {
-        fits = cache_make_room(cache, needed, wanted);
+        fits = cache_make_space(cache, needed, wanted);
         if (fits == 0) {
             return PYR_ERR_BUSY;
         }
@@ -236,19 +237,19 @@ static enum pyr_err chunk_create_small(struct cache *cache,
 
 /*
  * Allocate a zeroed chunk descriptor with between @needed and @wanted bytes of data. The caller
- * must add its size to cache->bytes and free it with room_give().
+ * must add its size to cache->bytes and free it with chunk_free().
  *
  * Returns PYR_ERR_BUSY if unflushed data or readers hold too much memory, or PYR_ERR_NO_MEMORY.
  */
-static enum pyr_err room_take(struct cache *cache,
-                              size_t needed,
-                              size_t wanted,
-                              struct cache_chunk **ret_chunk)
+static enum pyr_err chunk_alloc(struct cache *cache,
+                                size_t needed,
+                                size_t wanted,
+                                struct cache_chunk **ret_chunk)
 {
     ASSERT(needed <= wanted);
 
     bool may_be_small = needed < CACHE_CHUNK_BYTES_MAX && wanted >= CACHE_CHUNK_BYTES_MAX;
-    if (may_be_small && cache_make_room(cache, needed, wanted) < CACHE_CHUNK_BYTES_MAX) {
+    if (may_be_small && cache_make_space(cache, needed, wanted) < CACHE_CHUNK_BYTES_MAX) {
         wanted = needed;
     }
     return wanted < CACHE_CHUNK_BYTES_MAX ? chunk_create_small(cache, needed, wanted, ret_chunk)
@@ -256,7 +257,7 @@ static enum pyr_err room_take(struct cache *cache,
 }
 
 /* Free the unreferenced @chunk and subtract its size from the cache. */
-static void room_give(struct cache_chunk *chunk)
+static void chunk_free(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
     ASSERT(!chunk->log);
@@ -271,7 +272,7 @@ static void room_give(struct cache_chunk *chunk)
         return;
     }
     bool was_cut = chunk->bytes_touched > chunk->bytes_used;
-    arena_give(&cache->arenas, chunk->block, was_cut ? chunk->bytes_touched : chunk->bytes_used);
+    arena_free(&cache->arenas, chunk->block, was_cut ? chunk->bytes_touched : chunk->bytes_used);
     arena_trim(&cache->arenas, CACHE_FREE_BYTES_MAX);
     chunk->block = NULL;
     chunk->next = cache->spare_first;
@@ -280,14 +281,14 @@ static void room_give(struct cache_chunk *chunk)
 
 /* -- Prefaulting -- */
 
-struct arena_block *cache_warm_begin(struct cache *cache)
+struct arena_block *cache_prefault_start(struct cache *cache)
 {
     ASSERT(cache->next_bytes <= cache->arenas.arena_bytes);
 
     if (cache->next_bytes == 0) {
         return NULL;
     }
-    struct arena_block *block = arena_cold_take(&cache->arenas);
+    struct arena_block *block = arena_prefault_start(&cache->arenas);
     if (block) {
         return block;
     }
@@ -300,14 +301,14 @@ struct arena_block *cache_warm_begin(struct cache *cache)
         cache->next_bytes = 0; /* Memory is short: stop until the next chunk is allocated. */
         return NULL;
     }
-    return arena_cold_take(&cache->arenas);
+    return arena_prefault_start(&cache->arenas);
 }
 
-void cache_warm_end(struct cache *cache, struct arena_block *block)
+void cache_prefault_finish(struct cache *cache, struct arena_block *block)
 {
     ASSERT(cache->arenas.arena_bytes > 0);
 
-    arena_cold_give(&cache->arenas, block);
+    arena_prefault_finish(&cache->arenas, block);
     arena_trim(&cache->arenas, CACHE_FREE_BYTES_MAX);
 }
 
@@ -325,7 +326,7 @@ void cache_chunk_release(struct cache_chunk *chunk)
     ASSERT(before > 0);
 
     if (before == 1) {
-        room_give(chunk);
+        chunk_free(chunk);
     }
 }
 
@@ -370,7 +371,7 @@ static void evictable_update(struct cache_chunk *chunk)
 }
 
 /* Release the log's reference to @chunk, which is already unlinked. */
-static void log_let_go(struct cache_log *log, struct cache_chunk *chunk)
+static void log_release_chunk(struct cache_log *log, struct cache_chunk *chunk)
 {
     ASSERT(log->bytes >= chunk->bytes_max);
     ASSERT(chunk->cache->bytes_of_logs >= chunk->bytes_max);
@@ -391,7 +392,7 @@ static void log_drop_first(struct cache_log *log)
     if (!log->first) {
         log->last = NULL;
     }
-    log_let_go(log, chunk);
+    log_release_chunk(log, chunk);
     if (log->first) {
         log->first->prev = NULL;
         evictable_update(log->first);
@@ -400,16 +401,16 @@ static void log_drop_first(struct cache_log *log)
 
 /* Halve the preferred chunk size, so that a log that was busy once does not keep using large
  * chunks. */
-static void log_lower_wish(struct cache_log *log)
+static void log_shrink_chunk_bytes(struct cache_log *log)
 {
     ASSERT(log->last);
     ASSERT(log->chunk_bytes >= CACHE_CHUNK_BYTES_MIN);
 
-    size_t wish = CACHE_CHUNK_BYTES_MIN;
-    while (4 * wish <= log->last->bytes_max) {
-        wish *= 2;
+    size_t preferred = CACHE_CHUNK_BYTES_MIN;
+    while (4 * preferred <= log->last->bytes_max) {
+        preferred *= 2;
     }
-    log->chunk_bytes = wish < log->chunk_bytes ? wish : log->chunk_bytes;
+    log->chunk_bytes = preferred < log->chunk_bytes ? preferred : log->chunk_bytes;
 }
 
 /* A partition's chunks are flushed in order, so the head of the eviction list is the first chunk of
@@ -425,7 +426,7 @@ bool cache_evict_one(struct cache *cache)
     ASSERT(chunk->bytes_written == chunk->bytes_used); /* CCH-2 */
 
     if (log->last == chunk && chunk->bytes_used < chunk->bytes_max / 2) {
-        log_lower_wish(log);
+        log_shrink_chunk_bytes(log);
     }
     log_drop_first(log);
     cache->evictions++;
@@ -442,32 +443,37 @@ size_t cache_chunk_needed(size_t bytes)
 
 /* Return the preferred chunk size for a batch of @bytes. Small batches never get the largest
  * chunks, where a reader would have to scan too many of them. */
-static size_t log_wish(const struct cache *cache, const struct cache_log *log, size_t bytes)
+static size_t log_preferred_chunk_bytes(const struct cache *cache,
+                                        const struct cache_log *log,
+                                        size_t bytes)
 {
     size_t share = (size_t)(cache->bytes_max / CACHE_CHUNKS_MIN);
     size_t most = cache->arenas.arena_bytes > 0 ? cache->arenas.arena_bytes : share;
     most = bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX
                                                                           : most;
-    size_t wish = log->chunk_bytes < most ? log->chunk_bytes : most;
-    return wish > CACHE_CHUNK_BYTES_MIN ? wish : CACHE_CHUNK_BYTES_MIN;
+    size_t preferred = log->chunk_bytes < most ? log->chunk_bytes : most;
+    return preferred > CACHE_CHUNK_BYTES_MIN ? preferred : CACHE_CHUNK_BYTES_MIN;
 }
 
-/* Double the preferred chunk size after allocating a chunk of @wish for a batch of @bytes. */
-static void log_grow_wish(struct cache *cache, struct cache_log *log, size_t wish, size_t bytes)
+/* Double the preferred chunk size after allocating a chunk of @preferred for a batch of @bytes. */
+static void log_grow_chunk_bytes(struct cache *cache,
+                                 struct cache_log *log,
+                                 size_t preferred,
+                                 size_t bytes)
 {
-    ASSERT(wish >= CACHE_CHUNK_BYTES_MIN);
+    ASSERT(preferred >= CACHE_CHUNK_BYTES_MIN);
     ASSERT(cache->next_bytes <= cache->arenas.arena_bytes);
 
     size_t most = CACHE_CHUNK_BYTES_MAX;
     if (bytes > CACHE_CHUNK_BYTES_MAX) {
         most = CACHE_ARENA_BYTES_MAX;
-        while (wish < bytes && wish < most) {
-            wish *= 2;
+        while (preferred < bytes && preferred < most) {
+            preferred *= 2;
         }
     }
-    size_t doubled = 2 * wish < most ? 2 * wish : most;
+    size_t doubled = 2 * preferred < most ? 2 * preferred : most;
     log->chunk_bytes = doubled > log->chunk_bytes ? doubled : log->chunk_bytes;
-    size_t next = log_wish(cache, log, bytes);
+    size_t next = log_preferred_chunk_bytes(cache, log, bytes);
     if (next >= CACHE_CHUNK_BYTES_MAX) {
         cache->next_bytes = next;
     }
@@ -484,16 +490,16 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     if (log->last && log->last->bytes_used == 0) {
         log_drop_last(log); /* CCH-7 */
     }
-    size_t wish = log_wish(cache, log, bytes);
+    size_t preferred = log_preferred_chunk_bytes(cache, log, bytes);
     size_t needed = cache_chunk_needed(bytes);
-    size_t wanted = wish;
-    if (wish < bytes) {
+    size_t wanted = preferred;
+    if (preferred < bytes) {
         wanted = needed;
-    } else if (wish < needed) {
-        needed = wish;
+    } else if (preferred < needed) {
+        needed = preferred;
     }
     struct cache_chunk *chunk = NULL;
-    enum pyr_err err = room_take(cache, needed, wanted, &chunk);
+    enum pyr_err err = chunk_alloc(cache, needed, wanted, &chunk);
     if (err != PYR_OK) {
         return err;
     }
@@ -514,14 +520,14 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
     log->bytes += chunk->bytes_max;
     cache->bytes += chunk->bytes_max;
     cache->bytes_of_logs += chunk->bytes_max;
-    log_grow_wish(cache, log, wish, bytes);
+    log_grow_chunk_bytes(cache, log, preferred, bytes);
     return PYR_OK;
 }
 
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 {
     *cache = (struct cache){.io = io, .bytes_max = bytes_max};
-    room_init(cache);
+    chunk_pool_init(cache);
 }
 
 void cache_deinit(struct cache *cache)
@@ -529,7 +535,7 @@ void cache_deinit(struct cache *cache)
     ASSERT(cache->bytes == 0);
     ASSERT(!cache->evictable_first);
 
-    room_deinit(cache);
+    chunk_pool_deinit(cache);
 }
 
 uint8_t *cache_reserve(struct cache *cache,
@@ -608,7 +614,7 @@ void cache_unreserve(struct cache *cache, struct cache_log *log)
     evictable_update(chunk);
 }
 
-void cache_written(struct cache *cache, struct cache_log *log, size_t bytes)
+void cache_mark_written(struct cache *cache, struct cache_log *log, size_t bytes)
 {
     ASSERT(bytes <= log->bytes_unwritten);
     ASSERT(bytes <= cache->bytes_unwritten);
@@ -627,7 +633,7 @@ void cache_written(struct cache *cache, struct cache_log *log, size_t bytes)
 }
 
 /* Truncate @chunk, which must be the last of its log. */
-static void chunk_cut(struct cache_chunk *chunk, size_t bytes_used, int64_t offset_end)
+static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t offset_end)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
 
@@ -653,7 +659,7 @@ static void chunk_cut(struct cache_chunk *chunk, size_t bytes_used, int64_t offs
 static void log_drop_last(struct cache_log *log)
 {
     struct cache_chunk *chunk = log->last;
-    chunk_cut(chunk, 0, chunk->offset_first);
+    chunk_truncate(chunk, 0, chunk->offset_first);
     if (log->first == chunk) {
         log_drop_first(log);
         return;
@@ -661,42 +667,46 @@ static void log_drop_last(struct cache_log *log)
     ASSERT(chunk->prev->next == chunk);
     log->last = chunk->prev;
     log->last->next = NULL;
-    log_let_go(log, chunk);
+    log_release_chunk(log, chunk);
 }
 
-/* Advance @place to the last index entry at or below @offset, unless it is already past it. */
-static void place_jump(const struct cache_chunk *chunk, int64_t offset, struct cache_place *place)
+/* Advance @cursor to the last index entry at or below @offset, unless it is already past it. */
+static void cursor_seek_index(const struct cache_chunk *chunk,
+                              int64_t offset,
+                              struct cache_cursor *cursor)
 {
-    ASSERT(place->serial == chunk->serial);
+    ASSERT(cursor->serial == chunk->serial);
     ASSERT(chunk->mark_count <= CACHE_MARKS_MAX);
 
     uint32_t index = chunk->mark_count;
     while (index > 0 && chunk->offset_first + chunk->marks[index - 1].records > offset) {
         index--;
     }
-    if (index > 0 && chunk->marks[index - 1].position > place->position) {
-        place->position = chunk->marks[index - 1].position;
-        place->offset = chunk->offset_first + chunk->marks[index - 1].records;
+    if (index > 0 && chunk->marks[index - 1].position > cursor->position) {
+        cursor->position = chunk->marks[index - 1].position;
+        cursor->offset = chunk->offset_first + chunk->marks[index - 1].records;
     }
 }
 
-/* Advance @place over the batches that end at or below @offset. */
-static void place_walk(const struct cache_chunk *chunk, int64_t offset, struct cache_place *place)
+/* Advance @cursor over the batches that end at or below @offset. */
+static void cursor_advance(const struct cache_chunk *chunk,
+                           int64_t offset,
+                           struct cache_cursor *cursor)
 {
-    ASSERT(place->serial == chunk->serial);
-    ASSERT(place->position <= chunk->bytes_used);
+    ASSERT(cursor->serial == chunk->serial);
+    ASSERT(cursor->position <= chunk->bytes_used);
 
-    place_jump(chunk, offset, place);
-    while (place->position < chunk->bytes_used) {
-        struct bytes rest = {chunk->data + place->position, chunk->bytes_used - place->position};
+    cursor_seek_index(chunk, offset, cursor);
+    while (cursor->position < chunk->bytes_used) {
+        struct bytes rest = {chunk->data + cursor->position, chunk->bytes_used - cursor->position};
         struct batch_header header;
         enum pyr_err err = batch_header_read(rest, &header, NULL);
         ASSERT(err == PYR_OK);
         if (batch_offset_end(&header) > offset) {
             break;
         }
-        place->position += header.bytes;
-        place->offset = batch_offset_end(&header);
+        cursor->position += header.bytes;
+        cursor->offset = batch_offset_end(&header);
     }
 }
 
@@ -712,9 +722,9 @@ void cache_truncate(struct cache *cache, struct cache_log *log, int64_t offset)
     if (!chunk || chunk->offset_end <= offset) {
         return;
     }
-    struct cache_place place = {.serial = chunk->serial};
-    place_walk(chunk, offset, &place);
-    chunk_cut(chunk, place.position, offset);
+    struct cache_cursor cursor = {.serial = chunk->serial};
+    cursor_advance(chunk, offset, &cursor);
+    chunk_truncate(chunk, cursor.position, offset);
 }
 
 void cache_clear(struct cache *cache, struct cache_log *log)
@@ -756,40 +766,40 @@ struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
     return chunk;
 }
 
-struct bytes cache_chunk_part(const struct cache_chunk *chunk,
-                              int64_t offset,
-                              int64_t offset_end,
-                              struct cache_place *place)
+struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
+                               int64_t offset,
+                               int64_t offset_end,
+                               struct cache_cursor *cursor)
 {
     ASSERT(chunk_holds(chunk, offset));
     ASSERT(offset < offset_end);
 
-    if (place->serial != chunk->serial || place->offset > offset) { /* CCH-5 */
-        *place = (struct cache_place){.serial = chunk->serial, .offset = chunk->offset_first};
+    if (cursor->serial != chunk->serial || cursor->offset > offset) { /* CCH-5 */
+        *cursor = (struct cache_cursor){.serial = chunk->serial, .offset = chunk->offset_first};
     }
-    place_walk(chunk, offset, place);
-    size_t first = place->position;
+    cursor_advance(chunk, offset, cursor);
+    size_t first = cursor->position;
     if (chunk->offset_end <= offset_end) {
-        place->position = chunk->bytes_used;
-        place->offset = chunk->offset_end;
+        cursor->position = chunk->bytes_used;
+        cursor->offset = chunk->offset_end;
     } else {
-        place_walk(chunk, offset_end, place);
+        cursor_advance(chunk, offset_end, cursor);
     }
-    return (struct bytes){chunk->data + first, place->position - first};
+    return (struct bytes){chunk->data + first, cursor->position - first};
 }
 
-int64_t cache_chunk_floor(const struct cache_chunk *chunk,
-                          int64_t offset,
-                          struct cache_place *place)
+int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
+                                int64_t offset,
+                                struct cache_cursor *cursor)
 {
     ASSERT(chunk_holds(chunk, offset));
-    ASSERT(place->position <= chunk->bytes_used || place->serial != chunk->serial);
+    ASSERT(cursor->position <= chunk->bytes_used || cursor->serial != chunk->serial);
 
-    if (place->serial != chunk->serial || place->offset > offset) { /* CCH-5 */
-        *place = (struct cache_place){.serial = chunk->serial, .offset = chunk->offset_first};
+    if (cursor->serial != chunk->serial || cursor->offset > offset) { /* CCH-5 */
+        *cursor = (struct cache_cursor){.serial = chunk->serial, .offset = chunk->offset_first};
     }
-    place_walk(chunk, offset, place);
-    return place->offset;
+    cursor_advance(chunk, offset, cursor);
+    return cursor->offset;
 }
 
 struct cache_chunk *cache_unwritten(struct cache_log *log)

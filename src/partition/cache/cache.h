@@ -79,7 +79,7 @@ struct cache_chunk {
 
 /* A reader's cached position at a batch boundary, which avoids rescanning the chunk. It is safe to
  * keep after the chunk is freed. A zeroed cursor is unset. */
-struct cache_place {
+struct cache_cursor {
     uint64_t serial; /* Serial number of the chunk; 0 if unset. */
     size_t position; /* Byte position in the chunk. */
     int64_t offset;  /* End offset of the preceding batch. */
@@ -140,7 +140,7 @@ void cache_commit(struct cache *cache,
 void cache_unreserve(struct cache *cache, struct cache_log *log);
 
 /** Mark the next @bytes unflushed bytes of @log as written to its segments. */
-void cache_written(struct cache *cache, struct cache_log *log, size_t bytes);
+void cache_mark_written(struct cache *cache, struct cache_log *log, size_t bytes);
 
 /** Drop the batches of @log from @offset onward. @offset must be a batch boundary. */
 void cache_truncate(struct cache *cache, struct cache_log *log, int64_t offset);
@@ -152,11 +152,11 @@ void cache_clear(struct cache *cache, struct cache_log *log);
 bool cache_evict_one(struct cache *cache);
 
 /** Return an untouched block for a job to prefault, or NULL if none is needed. May allocate an
- * arena. The caller must return it with cache_warm_end(). */
-struct arena_block *cache_warm_begin(struct cache *cache);
+ * arena. The caller must return it with cache_prefault_finish(). */
+struct arena_block *cache_prefault_start(struct cache *cache);
 
 /** Return the prefaulted @block to the cache. */
-void cache_warm_end(struct cache *cache, struct arena_block *block);
+void cache_prefault_finish(struct cache *cache, struct arena_block *block);
 
 /** Return the number of pooled bytes that no chunk uses. */
 static inline uint64_t cache_free_bytes(const struct cache *cache)
@@ -187,19 +187,19 @@ struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset);
  * Return the batches of @chunk from the one that holds @offset through the last that ends at or
  * below @offset_end. The result may be empty, and points into the chunk.
  *
- * The search starts at @place if it is valid and not past @offset. @place is left after the last
+ * The search starts at @cursor if it is valid and not past @offset. @cursor is left after the last
  * batch returned.
  */
-struct bytes cache_chunk_part(const struct cache_chunk *chunk,
-                              int64_t offset,
-                              int64_t offset_end,
-                              struct cache_place *place);
+struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
+                               int64_t offset,
+                               int64_t offset_end,
+                               struct cache_cursor *cursor);
 
-/** Return the base offset of the batch that holds @offset, which must be in @chunk. @place is used
- * as in cache_chunk_part() and left at that batch. */
-int64_t cache_chunk_floor(const struct cache_chunk *chunk,
-                          int64_t offset,
-                          struct cache_place *place);
+/** Return the base offset of the batch that holds @offset, which must be in @chunk. @cursor is used
+ * as in cache_chunk_slice() and left at that batch. */
+int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,
+                                int64_t offset,
+                                struct cache_cursor *cursor);
 
 /** Return the first chunk of @log with unflushed bytes, or NULL. Takes no reference. */
 struct cache_chunk *cache_unwritten(struct cache_log *log);

@@ -4,51 +4,52 @@
 #include "base/assert.h"
 #include "base/limits.h"
 
-void warm_init(struct warm *warm, struct io_loop *loop, struct cache *cache)
+void prefault_init(struct prefault *prefault, struct io_loop *loop, struct cache *cache)
 {
-    *warm = (struct warm){.loop = loop, .cache = cache};
+    *prefault = (struct prefault){.loop = loop, .cache = cache};
 }
 
-static void warm_run(struct io_job *job)
+static void prefault_run(struct io_job *job)
 {
-    struct warm *warm = job->ctx;
-    ASSERT(!warm->block->is_free); /* ARN-4 */
+    struct prefault *prefault = job->ctx;
+    ASSERT(!prefault->block->is_free); /* ARN-4 */
 
-    for (size_t at = 0; at < warm->block->bytes; at += BLOCK_BYTES) {
-        warm->block->data[at] = 0;
+    for (size_t at = 0; at < prefault->block->bytes; at += BLOCK_BYTES) {
+        prefault->block->data[at] = 0;
     }
 }
 
-static void warm_done(struct io_job *job)
+static void prefault_done(struct io_job *job)
 {
-    struct warm *warm = job->ctx;
-    ASSERT(warm->block);
+    struct prefault *prefault = job->ctx;
+    ASSERT(prefault->block);
 
-    cache_warm_end(warm->cache, warm->block);
-    warm->block = NULL;
+    cache_prefault_finish(prefault->cache, prefault->block);
+    prefault->block = NULL;
 }
 
-void warm_step(struct warm *warm)
+void prefault_step(struct prefault *prefault)
 {
-    ASSERT(warm->loop);
-    ASSERT(warm->cache);
+    ASSERT(prefault->loop);
+    ASSERT(prefault->cache);
 
-    if (warm->block) {
+    if (prefault->block) {
         return;
     }
-    warm->block = cache_warm_begin(warm->cache);
-    if (warm->block) {
-        warm->job = (struct io_job){.run = warm_run, .done = warm_done, .ctx = warm};
-        io_job_start(warm->loop, &warm->job);
+    prefault->block = cache_prefault_start(prefault->cache);
+    if (prefault->block) {
+        prefault->job =
+            (struct io_job){.run = prefault_run, .done = prefault_done, .ctx = prefault};
+        io_job_start(prefault->loop, &prefault->job);
     }
 }
 
-void warm_end(struct warm *warm)
+void prefault_wait(struct prefault *prefault)
 {
-    ASSERT(warm->loop || !warm->block);
+    ASSERT(prefault->loop || !prefault->block);
 
-    while (warm->block) {
-        io_loop_wait(warm->loop, IO_TIME_NEVER);
-        (void)io_loop_dispatch(warm->loop);
+    while (prefault->block) {
+        io_loop_wait(prefault->loop, IO_TIME_NEVER);
+        (void)io_loop_dispatch(prefault->loop);
     }
 }

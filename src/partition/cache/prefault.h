@@ -18,20 +18,20 @@
 #include "partition/cache/cache.h"
 
 /* Prefault job state. A zeroed struct is idle. */
-struct warm {
+struct prefault {
     struct io_loop *loop;
     struct cache *cache;
     struct io_job job;
     struct arena_block *block; /* The block being touched; NULL if no job is running. */
 };
 
-/** Initialize @warm to prefault @cache with jobs on @loop. Both must outlive it. */
-void warm_init(struct warm *warm, struct io_loop *loop, struct cache *cache);
+/** Initialize @prefault to prefault @cache with jobs on @loop. Both must outlive it. */
+void prefault_init(struct prefault *prefault, struct io_loop *loop, struct cache *cache);
 
 /** Start the next job if the cache needs more touched memory. */
-void warm_step(struct warm *warm);
+void prefault_step(struct prefault *prefault);
 
-/** Wait for the running job, if any. Accepts a zeroed @warm. */
-void warm_end(struct warm *warm);
+/** Wait for the running job, if any. Accepts a zeroed @prefault. */
+void prefault_wait(struct prefault *prefault);
 
 #endif /* CACHE_PREFAULT_H */

@@ -41,7 +41,8 @@ static bool compaction_is_worth_it(const struct partition *partition)
 static int64_t compaction_limit(const struct partition *partition)
 {
     int64_t committed = partition->offset_committed;
-    return partition->claim_durable < committed ? partition->claim_durable : committed;
+    return partition->recovery_segment_durable < committed ? partition->recovery_segment_durable
+                                                           : committed;
 }
 
 /* Return whether at least half of the log consists of droppable keyless records below @end. That
@@ -61,19 +62,19 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 
 /* Request a checkpoint if it would let more of @partition be compacted and the shard is idle. A
  * busy shard takes checkpoints anyway. */
-static void compaction_ask(struct partition *partition)
+static void compaction_request_checkpoint(struct partition *partition)
 {
-    ASSERT(partition->claim_durable <= partition->claim_written);
+    ASSERT(partition->recovery_segment_durable <= partition->recovery_segment_written);
     ASSERT(!partition->compact);
 
     struct shard *shard = partition->shard;
-    if (segment_log_end(partition->segments).segment <= partition->claim_durable) {
+    if (segment_log_end(partition->segments).segment <= partition->recovery_segment_durable) {
         return;
     }
     if (shard_is_unused(shard)) {
         shard_checkpoint_request(shard);
     } else {
-        shard->wants_look = true;
+        shard->needs_check = true;
     }
 }
 
@@ -121,7 +122,7 @@ enum pyr_err partition_purge_check(const struct partition *partition,
     ASSERT(partition->round_purged <= partition->round_durable);
 
     if (offset >= partition->purged_to || round >= partition->round_purged ||
-        MUTANT(purge_untold)) { /* CMP-1 */
+        MUTANT(purge_unreported)) { /* CMP-1 */
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -130,7 +131,7 @@ enum pyr_err partition_purge_check(const struct partition *partition,
                    partition->name, partition->purged_to, offset);
 }
 
-static void compaction_begin(struct partition *partition)
+static void compaction_start(struct partition *partition)
 {
     ASSERT(!partition->compact);
 
@@ -216,41 +217,41 @@ void compaction_stop(struct partition *partition)
 }
 
 /* Start the compactions that are due, and count the running ones. */
-static void compactions_look(struct shard *shard)
+static void compactions_start_due(struct shard *shard)
 {
     ASSERT(!shard->is_stopping);
 
     shard->compactions = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         if (at->is_replicated) {
-            bool is_wanted = at->options.is_compacted && !at->is_deleting && at->member;
-            shard->compactions += is_wanted && carry_look(at->member);
+            bool is_wanted = at->options.is_compacted && !at->is_deleting && at->replica;
+            shard->compactions += is_wanted && copy_forward_poll(at->replica);
             continue;
         }
         bool is_free = !at->compact && !at->is_deleting;
         bool is_worth_it = is_free && (compaction_is_worth_it(at) ||
                                        keyless_is_worth_it(at, at->offset_committed));
-        bool is_due =
-            at->claim_durable > at->cleaned_to || keyless_is_worth_it(at, compaction_limit(at));
+        bool is_due = at->recovery_segment_durable > at->cleaned_to ||
+                      keyless_is_worth_it(at, compaction_limit(at));
         if (is_worth_it && is_due) {
-            compaction_begin(at);
+            compaction_start(at);
         } else if (is_worth_it) {
-            compaction_ask(at);
+            compaction_request_checkpoint(at);
         }
         shard->compactions += at->compact ? 1 : 0;
     }
     ASSERT(shard->compactions <= shard->partition_count);
 }
 
-void shard_compaction_step(struct shard *shard, bool is_look_due)
+void shard_compaction_step(struct shard *shard, bool is_check_due)
 {
     ASSERT(shard->compactions <= shard->partition_count);
 
     if (shard->is_stopping) {
         return;
     }
-    if (is_look_due) {
-        compactions_look(shard);
+    if (is_check_due) {
+        compactions_start_due(shard);
     }
     for (struct partition *at = shard->compactions > 0 ? shard->partitions : NULL; at;
          at = at->next) {

@@ -18,7 +18,7 @@
  * Invariants:
  *   NTE-1  no elapsed time in the hints file exceeds the time since that log was deleted
  *
- * Threads: the shard's thread; notes_run runs on the thread pool.
+ * Threads: the shard's thread; hints_write_file runs on the thread pool.
  */
 #ifndef CLEANUP_HINTS_H
 #define CLEANUP_HINTS_H
@@ -29,18 +29,18 @@
 
 struct shard;
 
-#define NOTES_FILE_NAME     "notes"
-#define NOTES_NEW_FILE_NAME "notes.new" /* Temporary name during a write. */
+#define HINTS_FILE_NAME     "notes"
+#define HINTS_NEW_FILE_NAME "notes.new" /* Temporary name during a write. */
 
 /** Load the hints of @shard, after its deleted logs have been found. A missing or unreadable file
  * is ignored. Blocks. */
-void notes_load(struct shard *shard);
+void hints_load(struct shard *shard);
 
 /** Start writing the hints file if it is due and out of date. */
-void shard_notes_step(struct shard *shard);
+void shard_hints_step(struct shard *shard);
 
 /** Write the hints file synchronously, on close. Errors are ignored. */
-void notes_save(struct shard *shard);
+void hints_save(struct shard *shard);
 
 /**
  * Durably remove the hints file. Call before restoring a log, and before deleting one if the file
@@ -48,6 +48,6 @@ void notes_save(struct shard *shard);
  *
  * Returns PYR_ERR_BUSY while the file is being written.
  */
-MUST_CHECK enum pyr_err notes_forget(struct shard *shard, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr);
 
 #endif /* CLEANUP_HINTS_H */

@@ -16,22 +16,22 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Run the next steps of running compactions and, if @is_look_due, start new ones. */
-void shard_compaction_step(struct shard *shard, bool is_look_due);
+/** Run the next steps of running compactions and, if @is_check_due, start new ones. */
+void shard_compaction_step(struct shard *shard, bool is_check_due);
 
 /** Abort the compaction of @partition, if any. No step of it may be running. */
 void compaction_stop(struct partition *partition);
 
 /** Schedule the first scrub pass, if scrubbing is enabled. */
-void shard_scrub_begin(struct shard *shard);
+void shard_scrub_start(struct shard *shard);
 
 /** Abort the current scrub pass and free its memory. No step may be running. */
-void shard_scrub_end(struct shard *shard);
+void shard_scrub_stop(struct shard *shard);
 
 /** Take the next step of the scrub, if it is due. */
 void shard_scrub_step(struct shard *shard);
 
 /** Move the scrub past @partition, which is being removed from the shard. */
-void scrub_forget(struct partition *partition);
+void scrub_skip_log(struct partition *partition);
 
 #endif /* CLEANUP_INTERNAL_H */

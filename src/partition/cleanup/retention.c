@@ -65,34 +65,36 @@ static int64_t retention_age_ms(const struct partition *partition)
 {
     ASSERT(partition->segments);
 
-    /* A record is dated by the preceding clock record, so it may be up to CLOCK_STAMP_MS
+    /* A record is dated by the preceding clock record, so it may be up to CLOCK_RECORD_INTERVAL_MS
      * younger. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
-    bool has_room = age_ms < INT64_MAX - CLOCK_STAMP_MS && !MUTANT(expires_by_stamp_alone);
-    return age_ms > 0 && has_room ? age_ms + CLOCK_STAMP_MS : age_ms;
+    bool has_space =
+        age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
+    return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
 }
 
 /* Return whether the log has only clock records from @offset onward. */
-static bool is_stamps(const struct partition *partition, int64_t offset)
+static bool has_only_clock_records(const struct partition *partition, int64_t offset)
 {
-    ASSERT(partition->stamps_start <= partition->stamps_end);
-    ASSERT(partition->stamps_end <= partition->offset_end);
+    ASSERT(partition->clock_only_start <= partition->clock_only_end);
+    ASSERT(partition->clock_only_end <= partition->offset_end);
 
-    return partition->stamps_end == partition->offset_end && offset >= partition->stamps_start;
+    return partition->clock_only_end == partition->offset_end &&
+           offset >= partition->clock_only_start;
 }
 
 /* Return the log time at which a segment will next expire or roll by age, or INT64_MAX if none
  * will. */
-static int64_t clock_wanted_ms(const struct partition *partition)
+static int64_t next_expiry_ms(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
 
     const struct partition_options *options = &partition->options;
     int64_t wanted_ms = INT64_MAX;
-    if (options->is_replicated && !member_may_speak(partition->member)) {
+    if (options->is_replicated && !replica_can_propose(partition->replica)) {
         return INT64_MAX;
     }
-    if (is_stamps(partition, partition->offset_start) ||
+    if (has_only_clock_records(partition, partition->offset_start) ||
         partition->offset_start == partition->offset_end) {
         return INT64_MAX;
     }
@@ -106,26 +108,26 @@ static int64_t clock_wanted_ms(const struct partition *partition)
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
     /* Unflushed data triggers its own roll, or is checked after it is flushed. */
-    bool may_roll =
-        partition->offset_written == partition->offset_end && !is_stamps(partition, base);
+    bool may_roll = partition->offset_written == partition->offset_end &&
+                    !has_only_clock_records(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
 }
 
 /* Append a clock record if advancing the log's clock would expire or roll a segment. Only an idle
  * log needs this, since appends write clock records themselves. */
-static void retention_stamp(struct partition *partition)
+static void retention_advance_clock(struct partition *partition)
 {
     ASSERT(partition->segments);
     ASSERT(!partition->is_deleting);
 
-    int64_t wanted_ms = clock_wanted_ms(partition);
+    int64_t wanted_ms = next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX || cache_is_reserved(&partition->cached) ||
         !clock_is_due(partition) || clock_now_ms(partition) < wanted_ms) {
         return;
     }
-    if (clock_stamp(partition, NULL) == PYR_OK) {
+    if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
-        shard_tell_member(partition);
+        shard_wake_replica(partition);
     } /* On failure, the next check retries. */
 }
 
@@ -144,22 +146,22 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
 
 /* On the leader, propose @start as the log start offset, or as much of it as the voters allow. On
  * failure, the next check retries. */
-static void start_propose(struct partition *partition, int64_t start)
+static void propose_log_start(struct partition *partition, int64_t start)
 {
     ASSERT(partition->is_replicated);
     ASSERT(start > partition->offset_start);
 
-    int64_t limit = member_start_limit(partition->member, start);
+    int64_t limit = replica_start_limit(partition->replica, start);
     if (limit < start) {
         start = limit > 0 ? wanted_start(partition, limit) : 0;
     }
     if (start > partition->offset_start) {
-        struct member_proposal proposal;
-        (void)!member_delete_before(partition->member, start, &proposal, NULL);
+        struct replica_proposal proposal;
+        (void)!replica_delete_before(partition->replica, start, &proposal, NULL);
     }
 }
 
-static void retention_decide(struct partition *partition)
+static void retention_apply(struct partition *partition)
 {
     ASSERT(partition->segments);
 
@@ -167,13 +169,13 @@ static void retention_decide(struct partition *partition)
     if (partition->is_deleting) {
         return;
     }
-    retention_stamp(partition);
+    retention_advance_clock(partition);
     if (options->retention_ms == 0 && options->retention_bytes == 0) {
         return;
     }
     int64_t start = wanted_start(partition, partition->offset_committed);
     if (start > partition->offset_start && partition->is_replicated) {
-        start_propose(partition, start);
+        propose_log_start(partition, start);
     } else if (start > partition->offset_start) {
         enum pyr_err err = partition_delete_before(partition, start, NULL);
         ASSERT(err == PYR_OK);
@@ -182,18 +184,18 @@ static void retention_decide(struct partition *partition)
 
 /* Return when @partition next needs a retention check, or IO_TIME_NEVER if time alone changes
  * nothing. */
-static uint64_t look_due_ns(struct partition *partition, uint64_t now_ns)
+static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
 {
     ASSERT(partition->segments);
 
-    int64_t wanted_ms = partition->is_deleting ? INT64_MAX : clock_wanted_ms(partition);
+    int64_t wanted_ms = partition->is_deleting ? INT64_MAX : next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX) {
         return IO_TIME_NEVER;
     }
     int64_t now_ms = clock_now_ms(partition);
     uint64_t wait_ms = wanted_ms > now_ms ? (uint64_t)(wanted_ms - now_ms) : 0;
-    return wait_ms < RETENTION_LOOK_MAX_NS / 1000000 ? now_ns + wait_ms * 1000000
-                                                     : now_ns + RETENTION_LOOK_MAX_NS;
+    return wait_ms < RETENTION_CHECK_MAX_NS / 1000000 ? now_ns + wait_ms * 1000000
+                                                      : now_ns + RETENTION_CHECK_MAX_NS;
 }
 
 /* Prepare a job that removes the segments below the durable start offset. Returns false if there
@@ -222,9 +224,9 @@ void shard_retention_step(struct shard *shard)
     uint64_t now_ns = io_now_mono_ns(shard->io);
     bool is_due = now_ns >= shard->retention_due_ns;
     if (is_due) {
-        uint64_t left = shard->partition_count / RETENTION_LOGS_A_LOOK;
-        left = left < RETENTION_LOOKS_LEFT_MAX ? left : RETENTION_LOOKS_LEFT_MAX;
-        shard->retention_due_ns = now_ns + (1 + left) * RETENTION_LOOK_NS;
+        uint64_t left = shard->partition_count / RETENTION_LOGS_PER_INTERVAL;
+        left = left < RETENTION_SKIPS_MAX ? left : RETENTION_SKIPS_MAX;
+        shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
     }
     shard_compaction_step(shard, is_due);
     if (!is_due && !shard->has_removals) {
@@ -234,8 +236,8 @@ void shard_retention_step(struct shard *shard)
     uint64_t due_ns = IO_TIME_NEVER;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         if (is_due && !shard->is_stopping) {
-            retention_decide(at);
-            uint64_t log_due_ns = look_due_ns(at, now_ns);
+            retention_apply(at);
+            uint64_t log_due_ns = check_due_ns(at, now_ns);
             due_ns = log_due_ns < due_ns ? log_due_ns : due_ns;
         }
         struct work *work = at->has_removal && !at->is_deleting ? shard_work_free(shard) : NULL;
@@ -246,6 +248,6 @@ void shard_retention_step(struct shard *shard)
     }
     shard->has_removals = has_removals;
     if (is_due) {
-        shard_looked(shard, due_ns);
+        shard_check_done(shard, due_ns);
     }
 }

@@ -26,7 +26,7 @@ static void scrub_timer_fire(struct io_timer *timer)
     (void)timer;
 }
 
-static void scrub_due(struct shard *shard, uint64_t due_ns)
+static void scrub_schedule(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(!shard->scrub.is_running);
 
@@ -34,9 +34,9 @@ static void scrub_due(struct shard *shard, uint64_t due_ns)
     io_timer_start(shard->loop, &shard->scrub.timer, due_ns);
 }
 
-void shard_scrub_begin(struct shard *shard)
+void shard_scrub_start(struct shard *shard)
 {
-    ASSERT(!shard->scrub.is_passing);
+    ASSERT(!shard->scrub.is_in_pass);
     ASSERT(!shard->scrub.partition);
 
     struct shard_scrub *scrub = &shard->scrub;
@@ -46,11 +46,11 @@ void shard_scrub_begin(struct shard *shard)
     if (shard->options.scrub_bytes_per_s > 0) {
         uint64_t wait_ns = shard->options.scrub_interval_ns;
         wait_ns = wait_ns < SCRUB_FIRST_NS ? wait_ns : SCRUB_FIRST_NS;
-        scrub_due(shard, io_now_mono_ns(shard->io) + wait_ns);
+        scrub_schedule(shard, io_now_mono_ns(shard->io) + wait_ns);
     }
 }
 
-void shard_scrub_end(struct shard *shard)
+void shard_scrub_stop(struct shard *shard)
 {
     ASSERT(!shard->scrub.is_running);
 
@@ -67,18 +67,20 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
 
 /* -- A pass -- */
 
-/* Return the log with the smallest id above @id (or equal to it, if @is_from), or the first log if
+/* Return the log with the smallest id above @id (or equal to it, if @is_inclusive), or the first log if
  * @id is NULL. Skips logs that never held data. Returns NULL if there is none. */
-static struct partition *log_behind(struct shard *shard, const struct log_id *id, bool is_from)
+static struct partition *next_log_by_id(struct shard *shard,
+                                        const struct log_id *id,
+                                        bool is_inclusive)
 {
     ASSERT(shard->partition_count <= SHARD_PARTITIONS_MAX);
 
     struct partition *first = NULL;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         int order = id ? memcmp(at->id.value, id->value, LOG_ID_BYTES) : 1;
-        bool is_behind = order > 0 || (is_from && order == 0);
+        bool is_after = order > 0 || (is_inclusive && order == 0);
         bool is_first = !first || memcmp(at->id.value, first->id.value, LOG_ID_BYTES) < 0;
-        if (is_behind && is_first && segment_log_synced(at->segments).offset > 0) {
+        if (is_after && is_first && segment_log_synced(at->segments).offset > 0) {
             first = at;
         }
     }
@@ -86,68 +88,69 @@ static struct partition *log_behind(struct shard *shard, const struct log_id *id
 }
 
 /* Save the scrub position for the hints file. No step may be running. */
-static void place_note(struct shard *shard)
+static void save_position(struct shard *shard)
 {
     ASSERT(shard->scrub.partition);
     ASSERT(!shard->scrub.is_running);
 
-    shard->notes.place.log = shard->scrub.partition->id;
-    shard->notes.place.offset = shard->scrub.inner.offset;
-    shard->notes.has_place = true;
+    shard->hints.position.log = shard->scrub.partition->id;
+    shard->hints.position.offset = shard->scrub.inner.offset;
+    shard->hints.has_position = true;
 }
 
-static void pass_begin(struct shard *shard, uint64_t now_ns)
+static void pass_start(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(!shard->scrub.is_passing);
+    ASSERT(!shard->scrub.is_in_pass);
     ASSERT(!shard->scrub.partition);
     ASSERT(!shard->is_stopping);
 
     struct shard_scrub *scrub = &shard->scrub;
     if (segment_scrub_init(&scrub->inner, shard->io, SCRUB_STEP_BYTES) != PYR_OK) {
-        scrub_due(shard, now_ns + SCRUB_YIELD_NS);
+        scrub_schedule(shard, now_ns + SCRUB_YIELD_NS);
         return;
     }
-    scrub->is_passing = true;
+    scrub->is_in_pass = true;
     scrub->pass_due_ns = now_ns + shard->options.scrub_interval_ns;
-    const struct notes_place *place = shard->notes.has_place ? &shard->notes.place : NULL;
-    scrub->partition = log_behind(shard, place ? &place->log : NULL, true);
+    const struct scrub_position *position =
+        shard->hints.has_position ? &shard->hints.position : NULL;
+    scrub->partition = next_log_by_id(shard, position ? &position->log : NULL, true);
     if (scrub->partition) {
-        bool is_there = place && log_id_equal(&scrub->partition->id, &place->log);
-        segment_scrub_begin(&scrub->inner, scrub->partition->segments,
-                            is_there ? place->offset : 0);
-        place_note(shard);
+        bool is_there = position && log_id_equal(&scrub->partition->id, &position->log);
+        segment_scrub_start(&scrub->inner, scrub->partition->segments,
+                            is_there ? position->offset : 0);
+        save_position(shard);
     }
 }
 
 static void pass_end(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(shard->scrub.is_passing);
+    ASSERT(shard->scrub.is_in_pass);
     ASSERT(!shard->scrub.partition);
 
     struct shard_scrub *scrub = &shard->scrub;
     segment_scrub_deinit(&scrub->inner, shard->io);
-    scrub->is_passing = false;
+    scrub->is_in_pass = false;
     scrub->report.passes++;
-    shard->notes.has_place = false;
-    shard->notes.is_stale = shard->notes.may_exist;
+    shard->hints.has_position = false;
+    shard->hints.is_stale = shard->hints.may_exist;
     /* Keep passes that find nothing to read from spinning. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
-    scrub_due(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
+    scrub_schedule(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
 }
 
 /* Finish the current log and move to the next. */
 static void pass_next(struct shard *shard)
 {
     struct shard_scrub *scrub = &shard->scrub;
-    ASSERT(scrub->is_passing);
+    ASSERT(scrub->is_in_pass);
     ASSERT(scrub->partition);
     ASSERT(!scrub->is_running);
 
     scrub->partition->scrub.passes++;
-    scrub->partition = log_behind(shard, &scrub->partition->id, false);
+    scrub->partition = next_log_by_id(shard, &scrub->partition->id, false);
     if (scrub->partition) {
-        segment_scrub_begin(&scrub->inner, scrub->partition->segments, 0);
-        place_note(shard);
+        segment_scrub_start(&scrub->inner, scrub->partition->segments, 0);
+        save_position(shard);
     }
 }
 
@@ -155,14 +158,16 @@ static void pass_next(struct shard *shard)
 static bool scrub_must_yield(const struct shard *shard)
 {
     uint32_t busy = 0;
-    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         busy += shard->works[index].state != WORK_STATE_FREE;
     }
-    return 2 * busy > SHARD_WORKS_MAX || shard->is_flush_urged || shard->is_disk_full ||
+    return 2 * busy > SHARD_JOBS_MAX || shard->is_flush_requested || shard->is_disk_full ||
            shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING;
 }
 
-static void scrub_note(struct partition *partition, enum pyr_err err, const struct pyr_error *error)
+static void scrub_record_error(struct partition *partition,
+                               enum pyr_err err,
+                               const struct pyr_error *error)
 {
     ASSERT(err == PYR_ERR_CORRUPT || err == PYR_ERR_IO);
 
@@ -178,11 +183,11 @@ static void scrub_note(struct partition *partition, enum pyr_err err, const stru
     partition->scrub.errors += err == PYR_ERR_IO;
     if (partition->scrub.damage_segment < 0) {
         partition->scrub.damage_segment = scrub->inner.segment;
-        partition->scrub.damage_offset = scrub->inner.damage;
+        partition->scrub.damage_offset = scrub->inner.offset_corrupt;
     }
     partition->shard->progress++;
-    if (err == PYR_ERR_CORRUPT && scrub->inner.damage >= 0) {
-        partition_damaged(partition, scrub->inner.damage);
+    if (err == PYR_ERR_CORRUPT && scrub->inner.offset_corrupt >= 0) {
+        partition_report_damage(partition, scrub->inner.offset_corrupt);
     }
 }
 
@@ -200,23 +205,23 @@ static void scrub_apply(struct shard *shard, struct work *work)
     enum pyr_err err = segment_scrub_apply(&scrub->inner, partition->segments, &error);
     scrub->report.bytes += bytes;
     partition->scrub.bytes += bytes;
-    place_note(shard);
+    save_position(shard);
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
-        scrub_note(partition, err, &error);
+        scrub_record_error(partition, err, &error);
     }
     if (shard->is_stopping) {
         return;
     }
     /* Charge a minimum per step, because opening many small files has a cost too. */
-    uint64_t paid = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
-    uint64_t wait_ns = paid * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
+    uint64_t cost_bytes = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
+    uint64_t wait_ns = cost_bytes * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
     wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
-    scrub_due(shard, scrub->step_ns + wait_ns);
+    scrub_schedule(shard, scrub->step_ns + wait_ns);
 }
 
 void shard_scrub_step(struct shard *shard)
 {
-    ASSERT(shard->scrub.is_passing || !shard->scrub.partition);
+    ASSERT(shard->scrub.is_in_pass || !shard->scrub.partition);
     struct shard_scrub *scrub = &shard->scrub;
     bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;
     if (scrub->is_running || is_over || io_now_mono_ns(shard->io) < scrub->due_ns) {
@@ -224,13 +229,13 @@ void shard_scrub_step(struct shard *shard)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     if (scrub_must_yield(shard) || (scrub->partition && scrub->partition->is_deleting)) {
-        scrub_due(shard, now_ns + SCRUB_YIELD_NS);
+        scrub_schedule(shard, now_ns + SCRUB_YIELD_NS);
         return;
     }
-    if (!scrub->is_passing) {
-        pass_begin(shard, now_ns);
+    if (!scrub->is_in_pass) {
+        pass_start(shard, now_ns);
     }
-    if (!scrub->is_passing) {
+    if (!scrub->is_in_pass) {
         return;
     }
     while (scrub->partition &&
@@ -254,7 +259,7 @@ void shard_scrub_step(struct shard *shard)
     work_start(work, shard->loop);
 }
 
-void scrub_forget(struct partition *partition)
+void scrub_skip_log(struct partition *partition)
 {
     struct shard_scrub *scrub = &partition->shard->scrub;
     ASSERT(!partition->works[WORK_SCRUB]);

@@ -24,7 +24,7 @@ enum {
     SUFFIX_BYTES = sizeof DELETED_SUFFIX - 1,
     TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES, /* The part after the log name. */
     CRC_BYTES = 4,
-    CUT_BYTES = 200, /* Length of a shortened log name. */
+    SHORT_NAME_BYTES = 200, /* Length of a shortened log name. */
     KEY_DIGITS = 8,
 };
 
@@ -33,9 +33,10 @@ enum {
 
 /* -- Names -- */
 
-void deleted_name_put(const char *name, const struct log_id *id, char *ret_name)
+void deleted_name_format(const char *name, const struct log_id *id, char *ret_name)
 {
-    ASSERT_STATIC(CUT_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX, "it fits");
+    ASSERT_STATIC(SHORT_NAME_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX,
+                  "it fits");
     ASSERT(name[0] != '\0');
     ASSERT(ret_name);
 
@@ -48,7 +49,7 @@ void deleted_name_put(const char *name, const struct log_id *id, char *ret_name)
         return;
     }
     (void)snprintf(ret_name, DELETED_NAME_BYTES_MAX, "%.*s~%08" PRIx32 ".%s" DELETED_SUFFIX,
-                   CUT_BYTES, name, folder_shard_key(name), digits);
+                   SHORT_NAME_BYTES, name, dir_shard_key(name), digits);
 }
 
 /* Return the shard key of @name. A shortened name contains it. */
@@ -57,18 +58,18 @@ static uint32_t key_of(const char *name)
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
 
     const char *cut = strchr(name, '~');
-    return cut ? (uint32_t)strtoul(cut + 1, NULL, 16) : folder_shard_key(name);
+    return cut ? (uint32_t)strtoul(cut + 1, NULL, 16) : dir_shard_key(name);
 }
 
-static int digit_of(char letter)
+static int digit_of(char character)
 {
-    if (letter >= '0' && letter <= '9') {
-        return letter - '0';
+    if (character >= '0' && character <= '9') {
+        return character - '0';
     }
-    return letter >= 'a' && letter <= 'f' ? letter - 'a' + 10 : -1;
+    return character >= 'a' && character <= 'f' ? character - 'a' + 10 : -1;
 }
 
-bool deleted_id_get(const char *text, struct log_id *ret_id)
+bool deleted_id_parse(const char *text, struct log_id *ret_id)
 {
     struct log_id id = {{0}};
     if (strnlen(text, ID_DIGITS + 1) != ID_DIGITS) {
@@ -86,7 +87,7 @@ bool deleted_id_get(const char *text, struct log_id *ret_id)
     return true;
 }
 
-bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id)
+bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id)
 {
     size_t bytes = strlen(entry);
     if (bytes <= TAIL_BYTES || bytes - TAIL_BYTES >= LOG_NAME_BYTES_MAX ||
@@ -97,7 +98,7 @@ bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id)
     char digits[ID_DIGITS + 1] = {0};
     struct log_id id;
     memcpy(digits, dot + 1, ID_DIGITS);
-    if (*dot != '.' || !deleted_id_get(digits, &id)) {
+    if (*dot != '.' || !deleted_id_parse(digits, &id)) {
         return false;
     }
     memcpy(ret_name, entry, bytes - TAIL_BYTES);
@@ -108,23 +109,23 @@ bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id)
 
 /* -- deleted.state -- */
 
-enum pyr_err deleted_state_put(const struct partition *partition,
-                               const char *path,
-                               struct pyr_error *reterr)
+enum pyr_err deleted_state_write(const struct partition *partition,
+                                 const char *path,
+                                 struct pyr_error *reterr)
 {
     ASSERT(partition->checkpoint_target == partition->offset_end);
 
     struct io *io = partition->shard->io;
     struct log_state state;
-    checkpoint_row_fill(partition, &state);
-    size_t bytes = state_header_bytes() + state_row_bytes(&state);
+    checkpoint_entry_fill(partition, &state);
+    size_t bytes = checkpoint_header_bytes() + checkpoint_entry_bytes(&state);
     uint8_t *data = io_alloc(io, bytes + CRC_BYTES, 1);
     if (!data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the state of '%s'", path);
     }
-    state_header_put(data, 1);
-    size_t used =
-        state_header_bytes() + checkpoint_row_put(partition, &state, data + state_header_bytes());
+    checkpoint_header_encode(data, 1);
+    size_t used = checkpoint_header_bytes() +
+                  checkpoint_entry_write(partition, &state, data + checkpoint_header_bytes());
     ASSERT(used == bytes);
     put_le32(data + bytes, checksum_crc32c(0, (struct bytes){data, bytes}));
     struct bytes whole = {data, bytes + CRC_BYTES};
@@ -161,12 +162,12 @@ static int load(struct io *io, const char *path, struct bytes_mut *ret_body)
     return 0;
 }
 
-enum pyr_err deleted_state_get(struct io *io,
-                               const char *path,
-                               const struct log_id *id,
-                               struct bytes_mut *ret_body,
-                               struct log_state *ret_state,
-                               struct pyr_error *reterr)
+enum pyr_err deleted_state_read(struct io *io,
+                                const char *path,
+                                const struct log_id *id,
+                                struct bytes_mut *ret_body,
+                                struct log_state *ret_state,
+                                struct pyr_error *reterr)
 {
     char file[PATH_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
@@ -182,14 +183,15 @@ enum pyr_err deleted_state_get(struct io *io,
     }
     struct bytes rows = {body.data, body.count >= CRC_BYTES ? body.count - CRC_BYTES : 0};
     uint32_t count = 0;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
     struct log_state state = {0};
     enum pyr_err err = PYR_ERR_CORRUPT;
     if (rows.count > 0 && get_le32(body.data + rows.count) == checksum_crc32c(0, rows)) {
-        err = state_header_get(rows, &count, reterr);
+        err = checkpoint_header_decode(rows, &count, reterr);
     }
     if (err == PYR_OK) {
-        err = count == 1 ? state_row_get(rows, &position, &state, reterr) : PYR_ERR_CORRUPT;
+        err =
+            count == 1 ? checkpoint_entry_decode(rows, &position, &state, reterr) : PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK && !log_id_equal(&state.id, id)) {
         err = PYR_ERR_FOREIGN;
@@ -227,7 +229,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
 void deleted_remove(struct shard *shard, struct deleted *deleted)
 {
     ASSERT(shard->deleted_count > 0);
-    ASSERT(!deleted->is_clearing);
+    ASSERT(!deleted->is_removing);
 
     struct deleted **link = &shard->deleted;
     while (*link != deleted) {
@@ -304,9 +306,9 @@ static enum pyr_err name_complete(struct shard *shard,
     struct bytes_mut body = {NULL, 0};
     struct log_state state;
     char again[DELETED_NAME_BYTES_MAX];
-    enum pyr_err err = deleted_state_get(shard->io, path, id, &body, &state, reterr);
+    enum pyr_err err = deleted_state_read(shard->io, path, id, &body, &state, reterr);
     if (err == PYR_OK) {
-        deleted_name_put(state.name, id, again);
+        deleted_name_format(state.name, id, again);
         if (strcmp(again, entry) == 0) {
             memcpy(name, state.name, sizeof state.name);
         }
@@ -317,47 +319,48 @@ static enum pyr_err name_complete(struct shard *shard,
 
 /* Register the directory @entry as the deleted log @name if its metadata matches or it is empty.
  * Otherwise quarantine it. */
-static enum pyr_err deleted_look(struct shard *shard,
-                                 const char *entry,
-                                 char *name,
-                                 const struct log_id *id,
-                                 struct shard_report *report,
-                                 struct pyr_error *reterr)
+static enum pyr_err deleted_register(struct shard *shard,
+                                     const char *entry,
+                                     char *name,
+                                     const struct log_id *id,
+                                     struct shard_report *report,
+                                     struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
     struct segment_metadata metadata = {0};
     struct io_entries entries;
-    folder_path(shard->folder, entry, path);
+    dir_path(shard->dir, entry, path);
     enum pyr_err err = segment_log_identify(shard->io, path, &metadata, reterr);
-    bool is_it = err == PYR_OK && log_id_equal(&metadata.log, id);
+    bool is_match = err == PYR_OK && log_id_equal(&metadata.log, id);
     if (err == PYR_ERR_NOT_FOUND) {
         int error = io_list(shard->io, path, &entries);
         if (error != 0) {
             return err_set_errno(reterr, error, "list directory '%s'", path);
         }
-        is_it = entries.count == 0;
+        is_match = entries.count == 0;
         io_entries_free(shard->io, &entries);
     }
-    enum pyr_err name_err =
-        is_it && strchr(name, '~') ? name_complete(shard, entry, path, id, name, reterr) : PYR_OK;
+    enum pyr_err name_err = is_match && strchr(name, '~')
+                                ? name_complete(shard, entry, path, id, name, reterr)
+                                : PYR_OK;
     if (name_err != PYR_OK) {
         return name_err;
     }
-    if (is_it) {
+    if (is_match) {
         struct deleted *deleted = deleted_add(shard, name, id);
         if (!deleted) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "list the deleted logs");
         }
-        deleted->stay = metadata.stay;
+        deleted->assignment_epoch = metadata.assignment_epoch;
         return PYR_OK;
     }
-    bool is_nothing = err == PYR_OK || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT ||
-                      err == PYR_ERR_FOREIGN;
-    if (!is_nothing) {
+    bool is_unrecognized = err == PYR_OK || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT ||
+                           err == PYR_ERR_FOREIGN;
+    if (!is_unrecognized) {
         return err;
     }
     report->quarantined++;
-    return folder_quarantine(shard->folder, entry, reterr); /* FLD-3 */
+    return dir_quarantine(shard->dir, entry, reterr); /* FLD-3 */
 }
 
 enum pyr_err deleted_find(struct shard *shard,
@@ -367,19 +370,19 @@ enum pyr_err deleted_find(struct shard *shard,
     ASSERT(!shard->deleted);
 
     struct io_entries entries;
-    int error = io_list(shard->io, shard->folder->path, &entries);
+    int error = io_list(shard->io, shard->dir->path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", shard->folder->path);
+        return err_set_errno(reterr, error, "list directory '%s'", shard->dir->path);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
         const struct io_entry *entry = &entries.rows[index];
         char name[LOG_NAME_BYTES_MAX];
         struct log_id id;
-        bool is_ours = entry->kind == IO_KIND_FOLDER && deleted_name_get(entry->name, name, &id) &&
-                       key_of(name) % shard->folder->shards == shard->options.index;
+        bool is_ours = entry->kind == IO_KIND_DIR && deleted_name_parse(entry->name, name, &id) &&
+                       key_of(name) % shard->dir->shards == shard->options.index;
         if (is_ours) {
-            err = deleted_look(shard, entry->name, name, &id, report, reterr);
+            err = deleted_register(shard, entry->name, name, &id, report, reterr);
         }
     }
     io_entries_free(shard->io, &entries);
@@ -389,7 +392,7 @@ enum pyr_err deleted_find(struct shard *shard,
 /* -- Removal -- */
 
 /* Remove the regular files in @path, keeping the metadata file unless @is_inner. */
-static int clear_files(struct io *io, const char *path, bool is_inner)
+static int remove_files(struct io *io, const char *path, bool is_inner)
 {
     struct io_entries entries;
     int error = io_list(io, path, &entries);
@@ -410,7 +413,7 @@ static int clear_files(struct io *io, const char *path, bool is_inner)
 }
 
 /* Remove the file or empty directory @name in @path, if it exists. */
-static int clear_one(struct io *io, const char *path, const char *name)
+static int remove_entry(struct io *io, const char *path, const char *name)
 {
     char file[PATH_BYTES_MAX];
     int error = segment_path_join(file, path, name) ? io_remove(io, file) : ENAMETOOLONG;
@@ -418,7 +421,7 @@ static int clear_one(struct io *io, const char *path, const char *name)
 }
 
 /* Remove the directory. Runs on the thread pool. */
-static void deleted_clear_run(struct work *work)
+static void trash_remove_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
     ASSERT(clear->io);
@@ -426,40 +429,40 @@ static void deleted_clear_run(struct work *work)
 
     struct io *io = clear->io;
     char inner[PATH_BYTES_MAX];
-    int error = clear_one(io, clear->path, DELETED_STATE_FILE_NAME);
+    int error = remove_entry(io, clear->path, DELETED_STATE_FILE_NAME);
     if (error == 0) {
-        error = io_sync_folder(io, clear->path);
+        error = io_sync_dir(io, clear->path);
     }
     if (error == 0 && segment_path_join(inner, clear->path, SEGMENT_QUARANTINE_NAME)) {
-        error = clear_files(io, inner, true);
+        error = remove_files(io, inner, true);
         error = error == ENOENT ? 0 : error;
     }
     if (error == 0) {
-        error = clear_one(io, clear->path, SEGMENT_QUARANTINE_NAME);
+        error = remove_entry(io, clear->path, SEGMENT_QUARANTINE_NAME);
     }
     if (error == 0) {
-        error = clear_files(io, clear->path, false);
+        error = remove_files(io, clear->path, false);
     }
     if (error == 0) {
-        error = io_sync_folder(io, clear->path);
+        error = io_sync_dir(io, clear->path);
     }
     if (error == 0) {
-        error = clear_one(io, clear->path, SEGMENT_METADATA_FILE_NAME);
+        error = remove_entry(io, clear->path, SEGMENT_METADATA_FILE_NAME);
     }
     if (error == 0) {
         error = io_remove(io, clear->path);
     }
-    clear->error = error != 0 ? error : io_sync_folder(io, clear->parent);
+    clear->error = error != 0 ? error : io_sync_dir(io, clear->parent);
 }
 
-static void deleted_clear_apply(struct shard *shard, struct work *work)
+static void trash_remove_apply(struct shard *shard, struct work *work)
 {
     struct deleted *deleted = work->as.clear.deleted;
     ASSERT(work->state == WORK_STATE_FINISHED);
-    ASSERT(deleted->is_clearing);
+    ASSERT(deleted->is_removing);
 
     work->state = WORK_STATE_FREE;
-    deleted->is_clearing = false;
+    deleted->is_removing = false;
     if (work->as.clear.error == 0) {
         deleted_remove(shard, deleted);
         shard->progress++;
@@ -467,7 +470,7 @@ static void deleted_clear_apply(struct shard *shard, struct work *work)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
-    deleted->since_ns = now_ns + DELETED_RETRY_NS; /* The next startup also retries. */
+    deleted->since_ns = now_ns + TRASH_RETRY_NS; /* The next startup also retries. */
 }
 
 /* The timer only wakes the event loop; shard_step() does the work. */
@@ -489,7 +492,7 @@ static struct deleted *deleted_first(struct shard *shard)
 {
     struct deleted *first = NULL;
     for (struct deleted *at = shard->deleted; at; at = at->next) {
-        if (at->is_clearing) {
+        if (at->is_removing) {
             return NULL;
         }
         bool is_sooner = !first || deleted_due_ns(shard, at) < deleted_due_ns(shard, first);
@@ -498,23 +501,23 @@ static struct deleted *deleted_first(struct shard *shard)
     return first;
 }
 
-static void deleted_start(struct shard *shard, struct deleted *deleted, struct work *work)
+static void trash_remove_start(struct shard *shard, struct deleted *deleted, struct work *work)
 {
-    ASSERT(!deleted->is_clearing);
+    ASSERT(!deleted->is_removing);
     ASSERT(work->state == WORK_STATE_FREE);
 
     char name[DELETED_NAME_BYTES_MAX];
-    deleted_name_put(deleted->name, &deleted->id, name);
+    deleted_name_format(deleted->name, &deleted->id, name);
     ASSERT(deleted_is_forgotten(shard, deleted)); /* DEL-2 */
 
     work->kind = WORK_CLEAR;
-    work->run = deleted_clear_run;
-    work->apply = deleted_clear_apply;
+    work->run = trash_remove_run;
+    work->apply = trash_remove_apply;
     work->partition = NULL;
     work->as.clear =
-        (struct deleted_clear){.io = shard->io, .parent = shard->folder->path, .deleted = deleted};
-    folder_path(shard->folder, name, work->as.clear.path);
-    deleted->is_clearing = true;
+        (struct deleted_clear){.io = shard->io, .parent = shard->dir->path, .deleted = deleted};
+    dir_path(shard->dir, name, work->as.clear.path);
+    deleted->is_removing = true;
     work_start(work, shard->loop);
 }
 
@@ -532,14 +535,14 @@ void shard_deleted_step(struct shard *shard)
     bool is_forgotten = now_ns >= due_ns && deleted_is_forgotten(shard, first);
     struct work *work = is_forgotten ? shard_work_free(shard) : NULL;
     if (work) {
-        deleted_start(shard, first, work);
+        trash_remove_start(shard, first, work);
         return;
     }
     if (now_ns >= due_ns) {
         if (!is_forgotten && shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
             shard_checkpoint_request(shard);
         }
-        due_ns = now_ns + DELETED_LOOK_NS;
+        due_ns = now_ns + TRASH_POLL_NS;
     }
     shard->deleted_timer.fire = deleted_timer_fire;
     if (!shard->deleted_timer.is_started || shard->deleted_timer.deadline_ns > due_ns) {

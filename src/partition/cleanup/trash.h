@@ -20,7 +20,7 @@
  *   DEL-2  a deleted directory is removed only when neither the checkpoint nor the WAL mentions its
  *          log
  *
- * Threads: the shard's thread; deleted_clear_run runs on the thread pool.
+ * Threads: the shard's thread; trash_remove_run runs on the thread pool.
  */
 #ifndef CLEANUP_TRASH_H
 #define CLEANUP_TRASH_H
@@ -40,7 +40,7 @@ struct shard_report;
 /* One deleted log of a shard. */
 struct deleted {
     struct log_id id;
-    uint32_t stay; /* Assignment epoch, as in struct partition. */
+    uint32_t assignment_epoch; /* Assignment epoch, as in struct partition. */
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];
     uint64_t since_ns;   /* Time of deletion, or of the startup that found it. */
@@ -48,35 +48,35 @@ struct deleted {
     uint64_t checkpoint; /* Removable once this many checkpoints have completed... */
     uint64_t position;   /* ...and WAL replay starts at or after this position (DEL-2). */
     bool is_expired;     /* The grace period was ended early. */
-    bool is_clearing;
+    bool is_removing;
     struct deleted *next;
 };
 
 /** Format the directory name of the deleted log @name with @id into @ret_name, which holds
  * DELETED_NAME_BYTES_MAX bytes. */
-void deleted_name_put(const char *name, const struct log_id *id, char *ret_name);
+void deleted_name_format(const char *name, const struct log_id *id, char *ret_name);
 
 /** Parse a log id of 32 hexadecimal digits. Returns false if @text is invalid. */
-bool deleted_id_get(const char *text, struct log_id *ret_id);
+bool deleted_id_parse(const char *text, struct log_id *ret_id);
 
 /** Parse a deleted log's directory name. Returns false if @entry is not one. @ret_name may be a
  * shortened name. */
-bool deleted_name_get(const char *entry, char *ret_name, struct log_id *ret_id);
+bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id);
 
 /** Durably write deleted.state for the quiesced @partition into the directory @path. Blocks. */
-MUST_CHECK enum pyr_err deleted_state_put(const struct partition *partition,
-                                          const char *path,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err deleted_state_write(const struct partition *partition,
+                                            const char *path,
+                                            struct pyr_error *reterr);
 
 /** Read deleted.state of the log @id from the directory @path. *@ret_state points into *@ret_body,
  * which the caller must free with io_free(). Blocks. Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT,
  * PYR_ERR_FOREIGN. */
-MUST_CHECK enum pyr_err deleted_state_get(struct io *io,
-                                          const char *path,
-                                          const struct log_id *id,
-                                          struct bytes_mut *ret_body,
-                                          struct log_state *ret_state,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err deleted_state_read(struct io *io,
+                                           const char *path,
+                                           const struct log_id *id,
+                                           struct bytes_mut *ret_body,
+                                           struct log_state *ret_state,
+                                           struct pyr_error *reterr);
 
 /** Find the deleted logs of @shard, and quarantine directories whose contents do not match their
  * name. Blocks. */

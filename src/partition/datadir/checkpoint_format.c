@@ -10,7 +10,7 @@ enum {
     ROW_FIXED_BYTES = 96, /* Without the epochs, the name and the tail. */
     ROW_END_BYTES = 32,   /* The fixed-size fields after the tail. */
     ROW_FLAG_REPLICATED = 1,
-    ROW_FLAG_HASTY = 2,
+    ROW_FLAG_RELAXED = 2,
     ROW_EPOCH_BYTES = 12,
     ROW_EPOCHS_POSITION = 92,
 };
@@ -18,20 +18,20 @@ enum {
 static const uint8_t state_magic[4] = {'P', 'S', 'T', 'A'};
 static const size_t row_end_bytes[] = {0, 0, 8, 16, ROW_END_BYTES}; /* Indexed by version. */
 
-size_t state_header_bytes(void)
+size_t checkpoint_header_bytes(void)
 {
     return STATE_HEADER_BYTES;
 }
 
-size_t state_row_bytes(const struct log_state *state)
+size_t checkpoint_entry_bytes(const struct log_state *state)
 {
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
-           state->tail.count + ROW_END_BYTES + state->heard.count + state->cached_bytes;
+           state->tail.count + ROW_END_BYTES + state->peer_acks.count + state->cached_bytes;
 }
 
-void state_header_put(uint8_t *data, uint32_t count)
+void checkpoint_header_encode(uint8_t *data, uint32_t count)
 {
     memset(data, 0, STATE_HEADER_BYTES);
     memcpy(data, state_magic, sizeof state_magic);
@@ -39,15 +39,15 @@ void state_header_put(uint8_t *data, uint32_t count)
     put_le32(data + 8, count);
 }
 
-size_t state_row_put(uint8_t *data, const struct log_state *state)
+size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
 {
-    size_t bytes = state_row_bytes(state);
+    size_t bytes = checkpoint_entry_bytes(state);
     size_t name_bytes = strlen(state->name);
     ASSERT(bytes <= UINT32_MAX);
 
     put_le32(data, (uint32_t)bytes);
     memcpy(data + 4, state->id.value, LOG_ID_BYTES);
-    put_le32(data + 20, (uint32_t)state->promise);
+    put_le32(data + 20, (uint32_t)state->promised_epoch);
     put_le32(data + 24, (uint32_t)state->epoch_last);
     put_le64(data + 28, (uint64_t)state->offset_start);
     put_le64(data + 36, (uint64_t)state->offset_end);
@@ -74,21 +74,23 @@ size_t state_row_put(uint8_t *data, const struct log_state *state)
     }
     cursor += 2 + state->tail.count;
     put_le32(cursor, (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
-                         (state->is_hasty ? ROW_FLAG_HASTY : 0));
+                         (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0));
     put_le32(cursor + 4, (uint32_t)state->cached_bytes);
     put_le64(cursor + 8, (uint64_t)state->purged_to);
-    put_le32(cursor + 16, (uint32_t)state->heard.count);
-    put_le32(cursor + 20, (uint32_t)state->had.epoch);
-    put_le64(cursor + 24, (uint64_t)state->had.end);
+    put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
+    put_le32(cursor + 20, (uint32_t)state->previous_log_end.epoch);
+    put_le64(cursor + 24, (uint64_t)state->previous_log_end.end);
     cursor += ROW_END_BYTES;
-    if (state->heard.count > 0) {
-        memcpy(cursor, state->heard.data, state->heard.count);
+    if (state->peer_acks.count > 0) {
+        memcpy(cursor, state->peer_acks.data, state->peer_acks.count);
     }
-    ASSERT(cursor + state->heard.count + state->cached_bytes == data + bytes);
+    ASSERT(cursor + state->peer_acks.count + state->cached_bytes == data + bytes);
     return bytes;
 }
 
-enum pyr_err state_header_get(struct bytes body, uint32_t *ret_count, struct pyr_error *reterr)
+enum pyr_err checkpoint_header_decode(struct bytes body,
+                                      uint32_t *ret_count,
+                                      struct pyr_error *reterr)
 {
     bool is_ours =
         body.count >= STATE_HEADER_BYTES && memcmp(body.data, state_magic, sizeof state_magic) == 0;
@@ -112,7 +114,7 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     ASSERT(state->offset_start <= state->offset_end);
 
     memcpy(state->id.value, data + 4, LOG_ID_BYTES);
-    state->promise = (int32_t)get_le32(data + 20);
+    state->promised_epoch = (int32_t)get_le32(data + 20);
     state->epoch_last = (int32_t)get_le32(data + 24);
     state->offset_start = (int64_t)get_le64(data + 28);
     state->offset_end = (int64_t)get_le64(data + 36);
@@ -140,27 +142,27 @@ static bool row_end_get(struct bytes body, struct bytes end, struct log_state *s
     if (end.count < bytes) {
         return false;
     }
-    size_t heard = version < 4 ? 0 : get_le32(end.data + 16);
+    size_t peer_acks_bytes = version < 4 ? 0 : get_le32(end.data + 16);
     size_t left = end.count - bytes;
-    if (heard > left || get_le32(end.data + 4) != left - heard) {
+    if (peer_acks_bytes > left || get_le32(end.data + 4) != left - peer_acks_bytes) {
         return false;
     }
     state->is_replicated = (get_le32(end.data) & ROW_FLAG_REPLICATED) != 0;
-    state->is_hasty = (get_le32(end.data) & ROW_FLAG_HASTY) != 0;
+    state->has_relaxed_acks = (get_le32(end.data) & ROW_FLAG_RELAXED) != 0;
     state->purged_to = version == 2 ? 0 : (int64_t)get_le64(end.data + 8);
     if (version >= 4) {
-        state->had = (struct quorum_position){(int32_t)get_le32(end.data + 20),
-                                              (int64_t)get_le64(end.data + 24)};
+        state->previous_log_end = (struct quorum_position){(int32_t)get_le32(end.data + 20),
+                                                           (int64_t)get_le64(end.data + 24)};
     }
-    state->heard = (struct bytes){end.data + bytes, heard};
-    state->cached = (struct bytes){end.data + bytes + heard, left - heard};
+    state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
+    state->cached = (struct bytes){end.data + bytes + peer_acks_bytes, left - peer_acks_bytes};
     return state->purged_to >= 0;
 }
 
-enum pyr_err state_row_get(struct bytes body,
-                           size_t *position,
-                           struct log_state *ret_state,
-                           struct pyr_error *reterr)
+enum pyr_err checkpoint_entry_decode(struct bytes body,
+                                     size_t *position,
+                                     struct log_state *ret_state,
+                                     struct pyr_error *reterr)
 {
     ASSERT(*position <= body.count);
 
@@ -187,9 +189,9 @@ enum pyr_err state_row_get(struct bytes body,
         tail_bytes = get_le16(name + 2 + name_bytes);
     }
     size_t used = ROW_FIXED_BYTES + epoch_bytes + name_bytes + tail_bytes;
-    bool is_whole = has_tail && tail_bytes < BLOCK_BYTES && used <= bytes &&
+    bool is_valid = has_tail && tail_bytes < BLOCK_BYTES && used <= bytes &&
                     row_end_get(body, (struct bytes){data + used, bytes - used}, &state);
-    if (!is_whole || name_bytes == 0 || name_bytes >= LOG_NAME_BYTES_MAX) {
+    if (!is_valid || name_bytes == 0 || name_bytes >= LOG_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "checkpoint state table: invalid name or tail in the entry at byte %zu",
                        *position);
@@ -208,7 +210,7 @@ enum pyr_err state_row_get(struct bytes body,
     return PYR_OK;
 }
 
-struct segment_epoch state_epoch_get(const struct log_state *state, uint32_t index)
+struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index)
 {
     ASSERT(index < state->epoch_count);
 

@@ -56,7 +56,7 @@
 struct log_state {
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
-    int32_t promise;
+    int32_t promised_epoch;
     int32_t epoch_last;
     int64_t offset_start;
     int64_t offset_end;
@@ -68,46 +68,49 @@ struct log_state {
     int64_t cleaned_to;
     int64_t purged_to;
     const struct segment_epoch
-        *epochs; /* Borrowed when encoding. NULL after decoding; use state_epoch_get(). */
+        *epochs; /* Borrowed when encoding. NULL after decoding; use checkpoint_entry_epoch(). */
     uint32_t epoch_count;
     struct bytes tail;        /* From the last block boundary to segment_position. Borrowed. */
     struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
-    bool is_hasty; /* The replica may have acknowledged unsynced writes that a crash loses. */
+    bool
+        has_relaxed_acks; /* The replica may have acknowledged unsynced writes that a crash loses. */
     bool is_replicated;
-    uint32_t stay; /* Set only for a log being created; others store it in their directory. */
+    uint32_t
+        assignment_epoch; /* Set only for a log being created; others store it in their directory. */
     /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
-    struct bytes heard;
-    struct quorum_position had; /* Log end before a tail was lost; see partition/log/lost_tail.c. */
+    struct bytes peer_acks;
+    struct quorum_position
+        previous_log_end; /* Log end before a tail was lost; see partition/log/lost_tail.c. */
     /* When encoding: size of the batches that the caller appends to the entry. */
     size_t cached_bytes;
     struct bytes cached; /* After decoding: those batches. Borrowed. */
 };
 
 /** Return the encoded size of @state. */
-size_t state_row_bytes(const struct log_state *state);
+size_t checkpoint_entry_bytes(const struct log_state *state);
 
 /** Return the size of the body's header. */
-size_t state_header_bytes(void);
+size_t checkpoint_header_bytes(void);
 
 /** Encode the header for @count entries at @data. */
-void state_header_put(uint8_t *data, uint32_t count);
+void checkpoint_header_encode(uint8_t *data, uint32_t count);
 
-/** Encode @state at @data and return its size, state_row_bytes(). The caller must fill in the last
+/** Encode @state at @data and return its size, checkpoint_entry_bytes(). The caller must fill in the last
  * cached_bytes bytes. */
-size_t state_row_put(uint8_t *data, const struct log_state *state);
+size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state);
 
 /** Decode the header of @body. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */
-MUST_CHECK enum pyr_err state_header_get(struct bytes body,
-                                         uint32_t *ret_count,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err checkpoint_header_decode(struct bytes body,
+                                                 uint32_t *ret_count,
+                                                 struct pyr_error *reterr);
 
 /** Decode the entry at *@position and advance *@position past it. The result points into @body. */
-MUST_CHECK enum pyr_err state_row_get(struct bytes body,
-                                      size_t *position,
-                                      struct log_state *ret_state,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
+                                                size_t *position,
+                                                struct log_state *ret_state,
+                                                struct pyr_error *reterr);
 
 /** Return entry @index of the epoch table of a decoded @state. */
-struct segment_epoch state_epoch_get(const struct log_state *state, uint32_t index);
+struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index);
 
 #endif /* DATADIR_CHECKPOINT_FORMAT_H */

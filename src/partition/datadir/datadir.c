@@ -24,27 +24,24 @@
 #define LOCK_WAIT_NS     UINT64_C(1000000000)
 #define LOCK_RETRY_NS    UINT64_C(20000000)
 
-void folder_path(const struct folder *folder, const char *name, char *ret_path)
+void dir_path(const struct dir *dir, const char *name, char *ret_path)
 {
-    int written = snprintf(ret_path, PATH_BYTES_MAX, "%s/%s", folder->path, name);
+    int written = snprintf(ret_path, PATH_BYTES_MAX, "%s/%s", dir->path, name);
     ASSERT(written > 0);
     ASSERT(written < PATH_BYTES_MAX);
 }
 
-void folder_journal_path(const struct folder *folder,
-                         uint32_t journals,
-                         uint32_t index,
-                         char *ret_path)
+void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path)
 {
-    ASSERT(index < FOLDER_SHARDS_MAX);
-    ASSERT(journals > 0);
+    ASSERT(index < DIR_SHARDS_MAX);
+    ASSERT(wal_generation > 0);
 
     char name[64];
-    (void)snprintf(name, sizeof name, "wal/%" PRIu32 ".%" PRIu32, journals, index);
-    folder_path(folder, name, ret_path);
+    (void)snprintf(name, sizeof name, "wal/%" PRIu32 ".%" PRIu32, wal_generation, index);
+    dir_path(dir, name, ret_path);
 }
 
-uint32_t folder_shard_key(const char *name)
+uint32_t dir_shard_key(const char *name)
 {
     const char *dash = strrchr(name, '-');
     if (!dash || dash[1] == '\0') {
@@ -66,52 +63,52 @@ uint32_t folder_shard_key(const char *name)
     return (is_metadata ? 0 : checksum_crc32c(0, topic)) + partition;
 }
 
-uint32_t folder_shard_of(const char *name, uint32_t shards)
+uint32_t dir_shard_of(const char *name, uint32_t shards)
 {
     ASSERT(shards > 0);
 
-    return folder_shard_key(name) % shards;
+    return dir_shard_key(name) % shards;
 }
 
 /* What the directory contains before it is modified. */
-enum folder_content {
+enum dir_content {
     CONTENT_EMPTY, /* Nothing, or only what an interrupted first open left. */
     CONTENT_STORE,
     CONTENT_FOREIGN,
 };
 
-static enum pyr_err content_read(struct folder *folder,
-                                 enum folder_content *ret_content,
+static enum pyr_err content_read(struct dir *dir,
+                                 enum dir_content *ret_content,
                                  struct pyr_error *reterr)
 {
     struct io_entries entries;
-    int error = io_list(folder->io, folder->path, &entries);
+    int error = io_list(dir->io, dir->path, &entries);
     if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", folder->path);
+        return err_set_errno(reterr, error, "list directory '%s'", dir->path);
     }
 
-    enum folder_content content = CONTENT_EMPTY;
+    enum dir_content content = CONTENT_EMPTY;
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
-        if (strcmp(name, FOLDER_MARKER_NAME) == 0) {
+        if (strcmp(name, DIR_MARKER_NAME) == 0) {
             content = CONTENT_STORE;
             break;
         }
-        if (strcmp(name, FOLDER_LOCK_NAME) != 0 && strcmp(name, MARKER_NEW_NAME) != 0) {
+        if (strcmp(name, DIR_LOCK_NAME) != 0 && strcmp(name, MARKER_NEW_NAME) != 0) {
             content = CONTENT_FOREIGN;
         }
     }
-    io_entries_free(folder->io, &entries);
+    io_entries_free(dir->io, &entries);
     *ret_content = content;
     return PYR_OK;
 }
 
 /* Create the directory and sync its parent; otherwise a power failure could lose the whole
  * store. */
-static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
+static enum pyr_err dir_create(struct dir *dir, struct pyr_error *reterr)
 {
     char parent[PATH_BYTES_MAX];
-    memcpy(parent, folder->path, strlen(folder->path) + 1);
+    memcpy(parent, dir->path, strlen(dir->path) + 1);
     char *end = parent + strlen(parent);
     while (end > parent + 1 && end[-1] == '/') {
         *--end = '\0';
@@ -123,56 +120,56 @@ static enum pyr_err folder_make(struct folder *folder, struct pyr_error *reterr)
         slash[slash == parent ? 1 : 0] = '\0';
     }
 
-    int error = io_make_folder(folder->io, folder->path);
+    int error = io_create_dir(dir->io, dir->path);
     if (error == 0) {
-        error = io_sync_folder(folder->io, parent);
+        error = io_sync_dir(dir->io, parent);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "create directory '%s'", folder->path);
+        return err_set_errno(reterr, error, "create directory '%s'", dir->path);
     }
     return PYR_OK;
 }
 
 /* Check that the directory is usable, creating it unless @must_exist is set. */
-static enum pyr_err folder_find(struct folder *folder, bool must_exist, struct pyr_error *reterr)
+static enum pyr_err dir_check(struct dir *dir, bool must_exist, struct pyr_error *reterr)
 {
     struct io_stat stat;
-    int error = io_stat(folder->io, folder->path, &stat);
+    int error = io_stat(dir->io, dir->path, &stat);
     if (error == ENOENT && must_exist) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "no directory at '%s'", folder->path);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "no directory at '%s'", dir->path);
     }
     if (error == ENOENT) {
-        return folder_make(folder, reterr);
+        return dir_create(dir, reterr);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "stat '%s'", folder->path);
+        return err_set_errno(reterr, error, "stat '%s'", dir->path);
     }
-    if (stat.kind != IO_KIND_FOLDER) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", folder->path);
+    if (stat.kind != IO_KIND_DIR) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", dir->path);
     }
     if (!stat.is_own) {
         return err_set(
             reterr, PYR_ERR_FOREIGN,
             "directory '%s' belongs to another user; run as that user or choose another directory",
-            folder->path);
+            dir->path);
     }
     return PYR_OK;
 }
 
-static enum pyr_err lock_take(struct folder *folder, struct io_loop *loop, struct pyr_error *reterr)
+static enum pyr_err lock_acquire(struct dir *dir, struct io_loop *loop, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    folder_path(folder, FOLDER_LOCK_NAME, path);
-    uint64_t deadline_ns = io_now_mono_ns(folder->io) + LOCK_WAIT_NS;
+    dir_path(dir, DIR_LOCK_NAME, path);
+    uint64_t deadline_ns = io_now_mono_ns(dir->io) + LOCK_WAIT_NS;
     int64_t holder = 0;
-    int error = io_lock(folder->io, path, &holder, &folder->lock);
-    while (error == EWOULDBLOCK && io_now_mono_ns(folder->io) < deadline_ns) {
-        io_loop_wait(loop, io_now_mono_ns(folder->io) + LOCK_RETRY_NS);
-        error = io_lock(folder->io, path, &holder, &folder->lock);
+    int error = io_lock(dir->io, path, &holder, &dir->lock);
+    while (error == EWOULDBLOCK && io_now_mono_ns(dir->io) < deadline_ns) {
+        io_loop_wait(loop, io_now_mono_ns(dir->io) + LOCK_RETRY_NS);
+        error = io_lock(dir->io, path, &holder, &dir->lock);
     }
     if (error == EWOULDBLOCK) {
         return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64,
-                       folder->path, holder);
+                       dir->path, holder);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "lock '%s'", path);
@@ -180,17 +177,17 @@ static enum pyr_err lock_take(struct folder *folder, struct io_loop *loop, struc
     return PYR_OK;
 }
 
-static int marker_print(const struct folder *folder, char *text)
+static int marker_print(const struct dir *dir, char *text)
 {
-    char id[2 * FOLDER_STORAGE_ID_BYTES + 1];
-    for (size_t index = 0; index < FOLDER_STORAGE_ID_BYTES; index++) {
-        (void)snprintf(id + 2 * index, 3, "%02x", folder->storage_id[index]);
+    char id[2 * DIR_STORAGE_ID_BYTES + 1];
+    for (size_t index = 0; index < DIR_STORAGE_ID_BYTES; index++) {
+        (void)snprintf(id + 2 * index, 3, "%02x", dir->storage_id[index]);
     }
     int written = snprintf(text, MARKER_BYTES_MAX,
                            "pyralog-store %d\nstorage %s\nshards %" PRIu32 "\njournals %" PRIu32
                            "\nstate %s\ncreated-by %s\n",
-                           FORMAT_VERSION, id, folder->shards, folder->journals,
-                           folder->is_new ? STATE_NEW : STATE_READY, PYR_VERSION);
+                           FORMAT_VERSION, id, dir->shards, dir->wal_generation,
+                           dir->is_new ? STATE_NEW : STATE_READY, PYR_VERSION);
     ASSERT(written > 0);
     uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, (size_t)written});
     int check = snprintf(text + written, MARKER_BYTES_MAX - (size_t)written, "check %08x\n", crc);
@@ -200,37 +197,37 @@ static int marker_print(const struct folder *folder, char *text)
 }
 
 /* Replace the marker file atomically and durably. */
-static enum pyr_err marker_write(struct folder *folder, struct pyr_error *reterr)
+static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
     char text[MARKER_BYTES_MAX];
-    folder_path(folder, FOLDER_MARKER_NAME, path);
-    folder_path(folder, MARKER_NEW_NAME, path_new);
-    size_t bytes = (size_t)marker_print(folder, text);
+    dir_path(dir, DIR_MARKER_NAME, path);
+    dir_path(dir, MARKER_NEW_NAME, path_new);
+    size_t bytes = (size_t)marker_print(dir, text);
 
     struct io_file *file = NULL;
     size_t written = 0;
-    int error = io_open(folder->io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    int error = io_open(dir->io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error != 0) {
         return err_set_errno(reterr, error, "create '%s'", path_new);
     }
-    error = io_truncate(folder->io, file, 0);
+    error = io_truncate(dir->io, file, 0);
     while (error == 0 && written < bytes) {
         size_t count = 0;
         struct bytes span = {(const uint8_t *)text + written, bytes - written};
-        error = io_write_at(folder->io, file, span, (int64_t)written, false, &count);
+        error = io_write_at(dir->io, file, span, (int64_t)written, false, &count);
         written += count;
     }
     if (error == 0) {
-        error = io_sync(folder->io, file);
+        error = io_sync(dir->io, file);
     }
-    io_close(folder->io, file);
+    io_close(dir->io, file);
     if (error == 0) {
-        error = io_rename(folder->io, path_new, path);
+        error = io_rename(dir->io, path_new, path);
     }
     if (error == 0) {
-        error = io_sync_folder(folder->io, folder->path);
+        error = io_sync_dir(dir->io, dir->path);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "write '%s'", path);
@@ -273,10 +270,10 @@ static bool number_parse(const char *text, uint32_t *ret_number)
 static bool id_parse(const char *text, uint8_t *id)
 {
     static const char digits[] = "0123456789abcdef";
-    if (!text || strlen(text) != 2 * (size_t)FOLDER_STORAGE_ID_BYTES) {
+    if (!text || strlen(text) != 2 * (size_t)DIR_STORAGE_ID_BYTES) {
         return false;
     }
-    for (size_t index = 0; index < FOLDER_STORAGE_ID_BYTES; index++) {
+    for (size_t index = 0; index < DIR_STORAGE_ID_BYTES; index++) {
         const char *high = strchr(digits, text[2 * index]);
         const char *low = strchr(digits, text[2 * index + 1]);
         if (!high || !low) {
@@ -297,7 +294,7 @@ static bool state_parse(const char *text, bool *ret_is_new)
 }
 
 /* Return whether the last line of @text is "check <crc of what is before it>". */
-static bool marker_is_whole(const char *text, size_t bytes)
+static bool marker_checksum_matches(const char *text, size_t bytes)
 {
     const char *check = strstr(text, "\ncheck ");
     if (!check || strlen(text) != bytes) {
@@ -310,15 +307,15 @@ static bool marker_is_whole(const char *text, size_t bytes)
     return strcmp(text + covered, expected) == 0;
 }
 
-static enum pyr_err marker_parse(struct folder *folder,
+static enum pyr_err marker_parse(struct dir *dir,
                                  char *text,
                                  size_t bytes,
                                  struct pyr_error *reterr)
 {
     ASSERT(bytes < MARKER_BYTES_MAX);
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
+    ASSERT(dir->shards <= DIR_SHARDS_MAX);
 
-    bool is_whole = marker_is_whole(text, bytes);
+    bool is_intact = marker_checksum_matches(text, bytes);
     char *cursor = text;
     uint32_t version = 0;
     uint32_t shards = 0;
@@ -327,33 +324,33 @@ static enum pyr_err marker_parse(struct folder *folder,
         return err_set(reterr, PYR_ERR_VERSION,
                        "directory '%s' has format %" PRIu32
                        ", but this program supports only up to %d; use a newer version",
-                       folder->path, version, FORMAT_VERSION);
+                       dir->path, version, FORMAT_VERSION);
     }
-    bool is_good = is_whole && has_version &&
-                   id_parse(line_value(&cursor, "storage"), folder->storage_id) &&
+    bool is_good = is_intact && has_version &&
+                   id_parse(line_value(&cursor, "storage"), dir->storage_id) &&
                    number_parse(line_value(&cursor, "shards"), &shards) &&
-                   number_parse(line_value(&cursor, "journals"), &folder->journals) &&
-                   state_parse(line_value(&cursor, "state"), &folder->is_new);
+                   number_parse(line_value(&cursor, "journals"), &dir->wal_generation) &&
+                   state_parse(line_value(&cursor, "state"), &dir->is_new);
     if (!is_good || shards == 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "marker file '%s/%s' is damaged; restore it from a backup of this directory",
-                       folder->path, FOLDER_MARKER_NAME);
+                       dir->path, DIR_MARKER_NAME);
     }
-    if (shards > FOLDER_SHARDS_MAX) {
+    if (shards > DIR_SHARDS_MAX) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "directory '%s' has %" PRIu32 " shards; this program opens at most %d",
-                       folder->path, shards, FOLDER_SHARDS_MAX);
+                       dir->path, shards, DIR_SHARDS_MAX);
     }
-    folder->shards = shards;
+    dir->shards = shards;
     return PYR_OK;
 }
 
-static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
+static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    folder_path(folder, FOLDER_MARKER_NAME, path);
+    dir_path(dir, DIR_MARKER_NAME, path);
     struct io_file *file = NULL;
-    int error = io_open(folder->io, path, IO_OPEN_READ, &file);
+    int error = io_open(dir->io, path, IO_OPEN_READ, &file);
     if (error != 0) {
         return err_set_errno(reterr, error, "open '%s'", path);
     }
@@ -363,46 +360,46 @@ static enum pyr_err marker_read(struct folder *folder, struct pyr_error *reterr)
     while (error == 0 && count > 0 && bytes < sizeof text - 1) {
         struct bytes_mut span = {(uint8_t *)text + bytes, sizeof text - 1 - bytes};
         count = 0;
-        error = io_read_at(folder->io, file, span, (int64_t)bytes, &count);
+        error = io_read_at(dir->io, file, span, (int64_t)bytes, &count);
         bytes += count;
     }
-    io_close(folder->io, file);
+    io_close(dir->io, file);
     if (error == 0) {
         /* The process that wrote it may have been killed before syncing the directory (FLD-4). */
-        error = io_sync_folder(folder->io, folder->path);
+        error = io_sync_dir(dir->io, dir->path);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "read '%s'", path);
     }
-    return marker_parse(folder, text, bytes, reterr);
+    return marker_parse(dir, text, bytes, reterr);
 }
 
-enum pyr_err folder_begin(struct folder *folder, uint32_t shards, struct pyr_error *reterr)
+enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
+    ASSERT(dir->shards <= DIR_SHARDS_MAX);
 
-    uint64_t seeds[2] = {io_random_seed(folder->io), io_random_seed(folder->io)};
-    memcpy(folder->storage_id, seeds, sizeof folder->storage_id);
-    folder->shards = shards > 0 ? shards : 1;
-    folder->journals = 1;
-    folder->is_new = true;
+    uint64_t seeds[2] = {io_random_seed(dir->io), io_random_seed(dir->io)};
+    memcpy(dir->storage_id, seeds, sizeof dir->storage_id);
+    dir->shards = shards > 0 ? shards : 1;
+    dir->wal_generation = 1;
+    dir->is_new = true;
 
-    return marker_write(folder, reterr);
+    return marker_write(dir, reterr);
 }
 
 /* Create wal/. This must follow the marker file, which identifies the directory as a store. */
-static enum pyr_err journals_make(struct folder *folder, struct pyr_error *reterr)
+static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
 {
-    ASSERT(folder->is_new);
+    ASSERT(dir->is_new);
 
     char path[PATH_BYTES_MAX];
-    folder_path(folder, "wal", path);
-    int error = io_make_folder(folder->io, path);
+    dir_path(dir, "wal", path);
+    int error = io_create_dir(dir->io, path);
     if (error == EEXIST) {
         error = 0;
     }
     if (error == 0) {
-        error = io_sync_folder(folder->io, folder->path);
+        error = io_sync_dir(dir->io, dir->path);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "create directory '%s'", path);
@@ -410,109 +407,109 @@ static enum pyr_err journals_make(struct folder *folder, struct pyr_error *reter
     return PYR_OK;
 }
 
-enum pyr_err folder_open(struct io_loop *loop,
-                         const struct folder_options *options,
-                         struct folder *ret_folder,
-                         struct pyr_error *reterr)
+enum pyr_err dir_open(struct io_loop *loop,
+                      const struct dir_options *options,
+                      struct dir *ret_dir,
+                      struct pyr_error *reterr)
 {
     ASSERT(options->path);
 
-    struct folder folder = {.io = io_loop_io(loop)};
+    struct dir dir = {.io = io_loop_io(loop)};
     size_t path_bytes = strlen(options->path);
-    if (path_bytes == 0 || path_bytes > FOLDER_PATH_BYTES_MAX) {
+    if (path_bytes == 0 || path_bytes > DIR_PATH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the data directory path has %zu bytes; 1 to %d are allowed", path_bytes,
-                       FOLDER_PATH_BYTES_MAX);
+                       DIR_PATH_BYTES_MAX);
     }
-    memcpy(folder.path, options->path, path_bytes + 1);
+    memcpy(dir.path, options->path, path_bytes + 1);
 
-    enum pyr_err err = folder_find(&folder, options->must_exist, reterr);
+    enum pyr_err err = dir_check(&dir, options->must_exist, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    enum folder_content content = CONTENT_FOREIGN;
-    err = content_read(&folder, &content, reterr);
+    enum dir_content content = CONTENT_FOREIGN;
+    err = content_read(&dir, &content, reterr);
     if (err != PYR_OK) {
         return err;
     }
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "directory '%s' is not empty and is not a Pyralog store; choose another",
-                       folder.path); /* FLD-1 */
+                       dir.path); /* FLD-1 */
     }
     if (content == CONTENT_EMPTY && options->must_exist) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog store in '%s'", folder.path);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog store in '%s'", dir.path);
     }
-    err = lock_take(&folder, loop, reterr);
+    err = lock_acquire(&dir, loop, reterr);
     if (err != PYR_OK) {
         return err; /* FLD-2 */
     }
 
     /* Another process may have created the store while this one waited for the lock. */
-    err = content_read(&folder, &content, reterr);
+    err = content_read(&dir, &content, reterr);
     if (err == PYR_OK) {
-        err = content == CONTENT_STORE ? marker_read(&folder, reterr)
-                                       : folder_begin(&folder, options->shards, reterr);
+        err = content == CONTENT_STORE ? marker_read(&dir, reterr)
+                                       : dir_init_store(&dir, options->shards, reterr);
     }
-    if (err == PYR_OK && folder.is_new) {
-        err = journals_make(&folder, reterr);
+    if (err == PYR_OK && dir.is_new) {
+        err = create_wal_dir(&dir, reterr);
     }
     if (err != PYR_OK) {
-        folder_close(&folder);
+        dir_close(&dir);
         return err;
     }
     char path[PATH_BYTES_MAX];
     struct io_entries entries;
-    folder_path(&folder, FOLDER_QUARANTINE_NAME, path);
-    if (io_list(folder.io, path, &entries) == 0) {
-        folder.aside = entries.count;
-        io_entries_free(folder.io, &entries);
+    dir_path(&dir, DIR_QUARANTINE_NAME, path);
+    if (io_list(dir.io, path, &entries) == 0) {
+        dir.quarantined_before = entries.count;
+        io_entries_free(dir.io, &entries);
     }
-    *ret_folder = folder;
+    *ret_dir = dir;
     return PYR_OK;
 }
 
-void folder_close(struct folder *folder)
+void dir_close(struct dir *dir)
 {
-    if (folder->lock) {
-        io_close(folder->io, folder->lock);
+    if (dir->lock) {
+        io_close(dir->io, dir->lock);
     }
-    folder->lock = NULL;
+    dir->lock = NULL;
 }
 
-enum pyr_err folder_set_ready(struct folder *folder, struct pyr_error *reterr)
+enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr)
 {
-    if (!folder->is_new) {
+    if (!dir->is_new) {
         return PYR_OK;
     }
-    struct folder changed = *folder;
+    struct dir changed = *dir;
     changed.is_new = false;
     enum pyr_err err = marker_write(&changed, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    folder->is_new = false;
+    dir->is_new = false;
     return PYR_OK;
 }
 
-enum pyr_err folder_set_shards(struct folder *folder,
-                               uint32_t shards,
-                               uint32_t journals,
-                               struct pyr_error *reterr)
+enum pyr_err dir_set_shards(struct dir *dir,
+                            uint32_t shards,
+                            uint32_t wal_generation,
+                            struct pyr_error *reterr)
 {
-    ASSERT(folder->shards <= FOLDER_SHARDS_MAX);
+    ASSERT(dir->shards <= DIR_SHARDS_MAX);
     ASSERT(shards > 0);
-    ASSERT(journals > folder->journals);
+    ASSERT(wal_generation > dir->wal_generation);
 
-    struct folder changed = *folder;
+    struct dir changed = *dir;
     changed.shards = shards;
-    changed.journals = journals;
+    changed.wal_generation = wal_generation;
     enum pyr_err err = marker_write(&changed, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    folder->shards = shards;
-    folder->journals = journals;
+    dir->shards = shards;
+    dir->wal_generation = wal_generation;
     return PYR_OK;
 }
 
@@ -530,103 +527,102 @@ enum pyr_err folder_set_shards(struct folder *folder,
 enum { QUARANTINE_TRIES = 10000 };
 
 /* Write an unused path in quarantine/ that starts with @name to @ret_path. */
-static enum pyr_err place_find(struct folder *folder,
-                               const char *name,
-                               char *ret_path,
-                               struct pyr_error *reterr)
+static enum pyr_err find_quarantine_path(struct dir *dir,
+                                         const char *name,
+                                         char *ret_path,
+                                         struct pyr_error *reterr)
 {
     char to[PATH_BYTES_MAX];
-    folder_path(folder, FOLDER_QUARANTINE_NAME, to);
-    int error = io_make_folder(folder->io, to);
+    dir_path(dir, DIR_QUARANTINE_NAME, to);
+    int error = io_create_dir(dir->io, to);
     if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", to);
     }
     struct io_stat stat;
     for (int number = 0; number < QUARANTINE_TRIES; number++) {
         (void)snprintf(ret_path, PATH_BYTES_MAX, "%s/%s.%d", to, name, number);
-        if (io_stat(folder->io, ret_path, &stat) == ENOENT) {
+        if (io_stat(dir->io, ret_path, &stat) == ENOENT) {
             return PYR_OK;
         }
     }
     return err_set(reterr, PYR_ERR_IO, "no free name for '%s' in '%s'", name, to);
 }
 
-/* Sync both directories after moving entries from @folder to @path. */
-static int moves_sync(struct folder *folder, const char *path)
+/* Sync both directories after moving entries from @dir to @path. */
+static int moves_sync(struct dir *dir, const char *path)
 {
-    int error = io_sync_folder(folder->io, path);
-    return error != 0 ? error : io_sync_folder(folder->io, folder->path);
+    int error = io_sync_dir(dir->io, path);
+    return error != 0 ? error : io_sync_dir(dir->io, dir->path);
 }
 
-enum pyr_err folder_quarantine(struct folder *folder, const char *name, struct pyr_error *reterr)
+enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr)
 {
     char from[PATH_BYTES_MAX];
     char to[PATH_BYTES_MAX];
     char kept[PATH_BYTES_MAX];
-    folder_path(folder, name, from);
-    folder_path(folder, FOLDER_QUARANTINE_NAME, to);
-    enum pyr_err err = place_find(folder, name, kept, reterr);
+    dir_path(dir, name, from);
+    dir_path(dir, DIR_QUARANTINE_NAME, to);
+    enum pyr_err err = find_quarantine_path(dir, name, kept, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    int error = io_rename(folder->io, from, kept);
+    int error = io_rename(dir->io, from, kept);
     if (error == 0) {
-        error = moves_sync(folder, to);
+        error = moves_sync(dir, to);
     }
     if (error != 0) {
         return err_set_errno(reterr, error, "move '%s' to '%s'", from, kept);
     }
-    folder->quarantined++;
+    dir->quarantined++;
     return PYR_OK;
 }
 
-static int entry_move(struct folder *folder, const char *name, const char *path)
+static int entry_move(struct dir *dir, const char *name, const char *path)
 {
     char from[PATH_BYTES_MAX];
     char to[PATH_BYTES_MAX];
-    ASSERT(strcmp(name, FOLDER_LOCK_NAME) != 0);
+    ASSERT(strcmp(name, DIR_LOCK_NAME) != 0);
 
-    folder_path(folder, name, from);
+    dir_path(dir, name, from);
     int bytes = snprintf(to, sizeof to, "%s/%s", path, name);
-    return bytes < (int)sizeof to ? io_rename(folder->io, from, to) : ENAMETOOLONG;
+    return bytes < (int)sizeof to ? io_rename(dir->io, from, to) : ENAMETOOLONG;
 }
 
 /* Move the store into the new directory @path. The marker file goes first: without it the old
  * directory cannot be opened, since quarantine/ makes it non-empty (FLD-5). */
-static int store_move(struct folder *folder, const char *path)
+static int store_move(struct dir *dir, const char *path)
 {
     char quarantine[PATH_BYTES_MAX];
     struct io_entries entries = {0};
 
-    folder_path(folder, FOLDER_QUARANTINE_NAME, quarantine);
-    int error = io_make_folder(folder->io, path);
-    error = error != 0 ? error : moves_sync(folder, quarantine);
-    error = error != 0 ? error : entry_move(folder, FOLDER_MARKER_NAME, path);
-    error = error != 0 ? error : moves_sync(folder, path);
-    error = error != 0 ? error : io_list(folder->io, folder->path, &entries);
+    dir_path(dir, DIR_QUARANTINE_NAME, quarantine);
+    int error = io_create_dir(dir->io, path);
+    error = error != 0 ? error : moves_sync(dir, quarantine);
+    error = error != 0 ? error : entry_move(dir, DIR_MARKER_NAME, path);
+    error = error != 0 ? error : moves_sync(dir, path);
+    error = error != 0 ? error : io_list(dir->io, dir->path, &entries);
     if (error != 0) {
         return error;
     }
     for (size_t index = 0; index < entries.count && error == 0; index++) {
         const char *name = entries.rows[index].name;
-        bool stays =
-            strcmp(name, FOLDER_LOCK_NAME) == 0 || strcmp(name, FOLDER_QUARANTINE_NAME) == 0;
-        error = stays ? 0 : entry_move(folder, name, path);
+        bool stays = strcmp(name, DIR_LOCK_NAME) == 0 || strcmp(name, DIR_QUARANTINE_NAME) == 0;
+        error = stays ? 0 : entry_move(dir, name, path);
     }
-    io_entries_free(folder->io, &entries);
-    return error != 0 ? error : moves_sync(folder, path);
+    io_entries_free(dir->io, &entries);
+    return error != 0 ? error : moves_sync(dir, path);
 }
 
-enum pyr_err folder_set_aside(struct folder *folder, char *ret_path, struct pyr_error *reterr)
+enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_error *reterr)
 {
-    enum pyr_err err = place_find(folder, "store", ret_path, reterr);
+    enum pyr_err err = find_quarantine_path(dir, "store", ret_path, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    int error = store_move(folder, ret_path);
+    int error = store_move(dir, ret_path);
     if (error != 0) {
-        return err_set_errno(reterr, error, "move the store '%s' to '%s'", folder->path, ret_path);
+        return err_set_errno(reterr, error, "move the store '%s' to '%s'", dir->path, ret_path);
     }
-    folder->quarantined++;
-    return folder_begin(folder, folder->shards, reterr);
+    dir->quarantined++;
+    return dir_init_store(dir, dir->shards, reterr);
 }

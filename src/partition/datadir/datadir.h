@@ -30,25 +30,25 @@
 #include "base/limits.h"
 #include "io/io.h"
 
-#define FOLDER_STORAGE_ID_BYTES 16
-#define FOLDER_MARKER_NAME      "pyralog.store"
-#define FOLDER_LOCK_NAME        "lock"
-#define FOLDER_QUARANTINE_NAME  "quarantine"
+#define DIR_STORAGE_ID_BYTES 16
+#define DIR_MARKER_NAME      "pyralog.store"
+#define DIR_LOCK_NAME        "lock"
+#define DIR_QUARANTINE_NAME  "quarantine"
 
 /* An open data directory. */
-struct folder {
+struct dir {
     struct io *io;
     struct io_file *lock;
     char path[PATH_BYTES_MAX];
-    uint8_t storage_id[FOLDER_STORAGE_ID_BYTES];
-    uint32_t shards;      /* One WAL per shard. */
-    uint32_t journals;    /* The current WAL generation; raised when the shard count changes. */
-    bool is_new;          /* The WALs have not all been created yet, so missing ones may be. */
-    uint64_t quarantined; /* Entries quarantined since opening. */
-    uint64_t aside;       /* Entries that were already in quarantine. */
+    uint8_t storage_id[DIR_STORAGE_ID_BYTES];
+    uint32_t shards;         /* One WAL per shard. */
+    uint32_t wal_generation; /* The current WAL generation; raised when the shard count changes. */
+    bool is_new;             /* The WALs have not all been created yet, so missing ones may be. */
+    uint64_t quarantined;    /* Entries quarantined since opening. */
+    uint64_t quarantined_before; /* Entries that were already in quarantine. */
 };
 
-struct folder_options {
+struct dir_options {
     const char *path;
     bool must_exist; /* Return PYR_ERR_NOT_FOUND instead of creating a store. */
     uint32_t shards; /* For a new store; an existing one keeps its count. */
@@ -56,67 +56,60 @@ struct folder_options {
 
 /**
  * Open or create the data directory and lock it, waiting up to a second on @loop. The caller must
- * close it with folder_close(). Blocks.
+ * close it with dir_close(). Blocks.
  *
  * Errors: PYR_ERR_LOCKED (with the holder's process id), PYR_ERR_FOREIGN, PYR_ERR_VERSION,
  * PYR_ERR_CORRUPT (damaged marker file), PYR_ERR_NOT_FOUND, PYR_ERR_UNSUPPORTED (more than
- * FOLDER_SHARDS_MAX shards), PYR_ERR_IO.
+ * DIR_SHARDS_MAX shards), PYR_ERR_IO.
  */
-MUST_CHECK enum pyr_err folder_open(struct io_loop *loop,
-                                    const struct folder_options *options,
-                                    struct folder *ret_folder,
-                                    struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dir_open(struct io_loop *loop,
+                                 const struct dir_options *options,
+                                 struct dir *ret_dir,
+                                 struct pyr_error *reterr);
 
-/** Release the lock. Accepts a zeroed @folder. */
-void folder_close(struct folder *folder);
+/** Release the lock. Accepts a zeroed @dir. */
+void dir_close(struct dir *dir);
 
-/** Initialize the locked @folder, which has no marker file, as a new store with @shards shards (0
+/** Initialize the locked @dir, which has no marker file, as a new store with @shards shards (0
  * means 1) and a random storage id. Blocks. */
-MUST_CHECK enum pyr_err folder_begin(struct folder *folder,
-                                     uint32_t shards,
-                                     struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr);
 
 /** Record durably that all WALs exist. From then on a missing WAL counts as corruption. Blocks. */
-MUST_CHECK enum pyr_err folder_set_ready(struct folder *folder, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr);
 
-/** Store the shard count @shards and the WAL generation @journals durably in the marker file.
+/** Store the shard count @shards and the WAL generation @wal_generation durably in the marker file.
  * Blocks. */
-MUST_CHECK enum pyr_err folder_set_shards(struct folder *folder,
-                                          uint32_t shards,
-                                          uint32_t journals,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
+                                       uint32_t shards,
+                                       uint32_t wal_generation,
+                                       struct pyr_error *reterr);
 
-/** Write the path of @name inside @folder to @ret_path, which has PATH_BYTES_MAX bytes. */
-void folder_path(const struct folder *folder, const char *name, char *ret_path);
+/** Write the path of @name inside @dir to @ret_path, which has PATH_BYTES_MAX bytes. */
+void dir_path(const struct dir *dir, const char *name, char *ret_path);
 
-/** Write the path of the WAL of shard @index in generation @journals to @ret_path, as folder_path()
+/** Write the path of the WAL of shard @index in generation @wal_generation to @ret_path, as dir_path()
  * does. */
-void folder_journal_path(const struct folder *folder,
-                         uint32_t journals,
-                         uint32_t index,
-                         char *ret_path);
+void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
 
 /** Return the shard key of the log @name. Its shard is the key modulo the shard count. */
-uint32_t folder_shard_key(const char *name);
+uint32_t dir_shard_key(const char *name);
 
 /** Return the shard, out of @shards, that owns the directory entry @name, or 0 if @name is not a
  * log name. */
-uint32_t folder_shard_of(const char *name, uint32_t shards);
+uint32_t dir_shard_of(const char *name, uint32_t shards);
 
-/** Move the entry @name of @folder into quarantine/ under an unused name (FLD-3). Blocks. */
-MUST_CHECK enum pyr_err folder_quarantine(struct folder *folder,
-                                          const char *name,
-                                          struct pyr_error *reterr);
+/** Move the entry @name of @dir into quarantine/ under an unused name (FLD-3). Blocks. */
+MUST_CHECK enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr);
 
 /**
  * Move the entire store into a directory under quarantine/ and start an empty store with a new
- * storage id (FLD-3, FLD-5). Writes the new location to @ret_path, as folder_path() does.
+ * storage id (FLD-3, FLD-5). Writes the new location to @ret_path, as dir_path() does.
  *
  * Use this when a node's data can no longer be trusted. The old files must not be written
  * afterward. Blocks. After PYR_ERR_IO the store may be partly moved.
  */
-MUST_CHECK enum pyr_err folder_set_aside(struct folder *folder,
-                                         char *ret_path,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err dir_quarantine_store(struct dir *dir,
+                                             char *ret_path,
+                                             struct pyr_error *reterr);
 
 #endif /* DATADIR_DATADIR_H */

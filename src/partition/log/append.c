@@ -20,7 +20,7 @@
 
 enum pyr_err partition_reserve(struct partition *partition,
                                size_t bytes,
-                               struct bytes_mut *ret_room,
+                               struct bytes_mut *ret_space,
                                struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
@@ -44,9 +44,9 @@ enum pyr_err partition_reserve(struct partition *partition,
     }
 
     if (clock_is_due(partition)) {
-        err = clock_stamp(partition, reterr);
+        err = clock_append_record(partition, reterr);
         if (err != PYR_OK) {
-            shard_flush_urge(shard);
+            shard_flush_request(shard);
             return err;
         }
     }
@@ -54,16 +54,16 @@ enum pyr_err partition_reserve(struct partition *partition,
     if (err != PYR_OK) {
         return err;
     }
-    size_t room_bytes = 0;
-    uint8_t *room = cache_reserve(&shard->cache, &partition->cached, bytes, &room_bytes, &err);
-    if (!room) {
+    size_t space_bytes = 0;
+    uint8_t *space = cache_reserve(&shard->cache, &partition->cached, bytes, &space_bytes, &err);
+    if (!space) {
         partition->appends_waited++;
-        shard_flush_urge(shard);
+        shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': %s", partition->name,
                        err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"
                                            : err_text(err));
     }
-    *ret_room = (struct bytes_mut){room, room_bytes};
+    *ret_space = (struct bytes_mut){space, space_bytes};
     return PYR_OK;
 }
 
@@ -81,7 +81,9 @@ uint32_t append_commit_lag(const struct partition *partition, int64_t offset)
     return partition->is_replicated ? wal_commit_lag(offset, partition->offset_committed) : 0;
 }
 
-struct wal_need append_need(const struct partition *partition, int32_t epoch, uint64_t since_ns)
+struct wal_need append_durability(const struct partition *partition,
+                                  int32_t epoch,
+                                  uint64_t since_ns)
 {
     ASSERT(partition->options.policy <= PARTITION_POLICY_OS);
 
@@ -103,7 +105,7 @@ struct wal_need append_need(const struct partition *partition, int32_t epoch, ui
         }
         return (struct wal_need){WAL_NEED_DURABLE_BY, from_ns + options->interval_ns};
     case PARTITION_POLICY_OS:
-        if (options->hand_over_at_once) {
+        if (options->write_through) {
             return (struct wal_need){.kind = WAL_NEED_WRITTEN_NOW};
         }
         return (struct wal_need){WAL_NEED_WRITTEN_BY, from_ns + options->interval_ns};
@@ -147,11 +149,11 @@ enum pyr_err partition_append(struct partition *partition,
         .checked_bytes = BATCH_HEADER_BYTES,
         .commit_lag = append_commit_lag(partition, offset)};
     uint64_t position = 0;
-    err = wal_append(shard->wal, &entry, append_need(partition, entry.epoch, since_ns), &position,
-                     reterr);
+    err = wal_append(shard->wal, &entry, append_durability(partition, entry.epoch, since_ns),
+                     &position, reterr);
     if (err != PYR_OK) {
         partition->appends_waited += err == PYR_ERR_BUSY;
-        shard_checkpoint_urge(shard, err);
+        shard_checkpoint_on_wal_full(shard, err);
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
@@ -166,9 +168,9 @@ enum pyr_err partition_append(struct partition *partition,
     }
     partition->appends++;
     partition->appends_bytes += bytes;
-    if (partition->fold) {
+    if (partition->state) {
         header.base_offset = offset;
-        fold_append(partition->fold, (struct bytes){batch.data, bytes}, &header);
+        partition_state_append(partition->state, (struct bytes){batch.data, bytes}, &header);
     }
     partition_commit_appended(partition, offset_end);
     *ret_offset = offset;

@@ -2,7 +2,7 @@
 /*
  * Appends a leader's batches, unchanged, to a follower's log.
  *
- * partition_follow_check() validates a whole message before anything acts on it: checksums,
+ * partition_check_leader_batches() validates a whole message before anything acts on it: checksums,
  * contiguous offsets, and the declared epoch and end offset. Each appended batch must start at the
  * log end, with an epoch between the previous batch's and the promised epoch (PAR-8).
  *
@@ -20,10 +20,10 @@
 #include "record/batch.h"
 
 /* Check that the first batch of @data can be appended next. */
-static enum pyr_err follow_check(const struct partition *partition,
-                                 struct bytes data,
-                                 struct batch_header *ret_header,
-                                 struct pyr_error *reterr)
+static enum pyr_err check_next_batch(const struct partition *partition,
+                                     struct bytes data,
+                                     struct batch_header *ret_header,
+                                     struct pyr_error *reterr)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
 
@@ -47,19 +47,19 @@ static enum pyr_err follow_check(const struct partition *partition,
     return PYR_OK;
 }
 
-enum pyr_err partition_follow_check(const struct partition *partition,
-                                    struct bytes batches,
-                                    const struct partition_stretch *stretch,
-                                    struct pyr_error *reterr)
+enum pyr_err partition_check_leader_batches(const struct partition *partition,
+                                            struct bytes batches,
+                                            const struct partition_range *range,
+                                            struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(stretch->offset < stretch->offset_end);
+    ASSERT(range->offset < range->offset_end);
 
     if (MUTANT(batches_unchecked)) {
         return PYR_OK;
     }
-    int64_t offset = stretch->offset;
-    while (offset < stretch->offset_end && batches.count > 0) {
+    int64_t offset = range->offset;
+    while (offset < range->offset_end && batches.count > 0) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(batches, &header, reterr);
         if (err == PYR_OK && header.bytes <= batches.count) {
@@ -70,68 +70,67 @@ enum pyr_err partition_follow_check(const struct partition *partition,
                            "log '%s': a leader's batch at offset %" PRId64 " is damaged",
                            partition->name, offset);
         }
-        if (header.base_offset != offset || header.epoch != stretch->epoch) {
+        if (header.base_offset != offset || header.epoch != range->epoch) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "log '%s': a leader's batch of epoch %" PRId32 " at offset %" PRId64
                            " where epoch %" PRId32 " and offset %" PRId64 " were expected",
-                           partition->name, header.epoch, header.base_offset, stretch->epoch,
-                           offset);
+                           partition->name, header.epoch, header.base_offset, range->epoch, offset);
         }
         offset = batch_offset_end(&header);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
-    if (offset != stretch->offset_end || batches.count > 0) {
+    if (offset != range->offset_end || batches.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "log '%s': a leader's batches end at offset %" PRId64 " where %" PRId64
                        " was expected",
-                       partition->name, offset, stretch->offset_end);
+                       partition->name, offset, range->offset_end);
     }
     return PYR_OK;
 }
 
 /* Append the validated @batch to the cache and the WAL. */
-static enum pyr_err follow_take(struct partition *partition,
-                                struct bytes batch,
-                                const struct batch_header *header,
-                                uint64_t since_ns,
-                                struct pyr_error *reterr)
+static enum pyr_err append_batch(struct partition *partition,
+                                 struct bytes batch,
+                                 const struct batch_header *header,
+                                 uint64_t since_ns,
+                                 struct pyr_error *reterr)
 {
     ASSERT(header->base_offset == partition->offset_end);
     ASSERT(header->epoch <= partition->epoch); /* PAR-8 */
     ASSERT(header->bytes == batch.count);
 
     struct shard *shard = partition->shard;
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err =
         uncommitted_check(partition, batch.count, UNCOMMITTED_FOLLOWER_SLACK, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    uint8_t *room =
-        cache_reserve(&shard->cache, &partition->cached, batch.count, &room_bytes, &err);
-    if (!room) {
+    uint8_t *space =
+        cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
+    if (!space) {
         partition->appends_waited++;
-        shard_flush_urge(shard);
+        shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': the write cache is full", partition->name);
     }
-    memcpy(room, batch.data, batch.count);
+    memcpy(space, batch.data, batch.count);
     const struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND,
         .log = partition->id,
         .offset = header->base_offset,
         .epoch = header->epoch,
         .number = partition->entry_number + 1,
-        .parts = {{room, BATCH_HEADER_BYTES},
-                  {room + BATCH_HEADER_BYTES, batch.count - BATCH_HEADER_BYTES}},
+        .parts = {{space, BATCH_HEADER_BYTES},
+                  {space + BATCH_HEADER_BYTES, batch.count - BATCH_HEADER_BYTES}},
         .checked_bytes = BATCH_HEADER_BYTES,
         .commit_lag = append_commit_lag(partition, header->base_offset)};
     uint64_t position = 0;
-    err = wal_append(shard->wal, &entry, append_need(partition, header->epoch, since_ns), &position,
-                     reterr);
+    err = wal_append(shard->wal, &entry, append_durability(partition, header->epoch, since_ns),
+                     &position, reterr);
     if (err != PYR_OK) {
         partition_unreserve(partition);
         partition->appends_waited += err == PYR_ERR_BUSY;
-        shard_checkpoint_urge(shard, err);
+        shard_checkpoint_on_wal_full(shard, err);
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
@@ -141,7 +140,7 @@ static enum pyr_err follow_take(struct partition *partition,
     partition->position_end = position;
     partition->epoch_last = header->epoch;
     if (header->epoch == partition->epoch) {
-        uncommitted_level(partition);
+        uncommitted_release_turn(partition);
     }
     cache_commit(&shard->cache, &partition->cached, batch.count, header->base_offset, offset_end);
     if (clock_read(batch, header, &clock_ms)) {
@@ -150,18 +149,18 @@ static enum pyr_err follow_take(struct partition *partition,
     shard_pending_push(shard, partition, position, offset_end);
     partition->appends++;
     partition->appends_bytes += batch.count;
-    if (partition->fold) {
-        fold_append(partition->fold, batch, header);
+    if (partition->state) {
+        partition_state_append(partition->state, batch, header);
     }
     partition_commit_appended(partition, offset_end);
     return PYR_OK;
 }
 
-enum pyr_err partition_follow(struct partition *partition,
-                              struct bytes batches,
-                              uint64_t since_ns,
-                              size_t *ret_bytes,
-                              struct pyr_error *reterr)
+enum pyr_err partition_append_follower(struct partition *partition,
+                                       struct bytes batches,
+                                       uint64_t since_ns,
+                                       size_t *ret_bytes,
+                                       struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
     ASSERT(!cache_is_reserved(&partition->cached));
@@ -184,10 +183,10 @@ enum pyr_err partition_follow(struct partition *partition,
             return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
                            SHARD_PENDING_MAX);
         }
-        err = follow_check(partition, rest, &header, reterr);
+        err = check_next_batch(partition, rest, &header, reterr);
         if (err == PYR_OK) {
             struct bytes batch = {rest.data, header.bytes};
-            err = follow_take(partition, batch, &header, since_ns, reterr);
+            err = append_batch(partition, batch, &header, since_ns, reterr);
         }
         *ret_bytes += err == PYR_OK ? header.bytes : 0;
     }

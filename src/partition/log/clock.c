@@ -25,7 +25,7 @@
 
 /* Return whether the last segment, which ends at @end, holds just one clock record. Such a segment
  * fits entirely in partition->tail. */
-static bool is_one_stamp(const struct partition *partition, const struct segment_end *end)
+static bool is_single_clock_record(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(partition->tail_bytes < BLOCK_BYTES);
     ASSERT(end->offset >= end->segment);
@@ -51,7 +51,7 @@ static void clock_set_base(struct partition *partition, bool accepts_step)
     partition->clock_base_ms = has_none ? io_now_wall_ms(io) : partition->clock_ms;
 }
 
-void clock_begin(struct partition *partition, bool accepts_step)
+void clock_start(struct partition *partition, bool accepts_step)
 {
     ASSERT(partition->clock_ms >= 0);
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -60,10 +60,10 @@ void clock_begin(struct partition *partition, bool accepts_step)
     /* Anything not recognized as a clock record counts as data, which costs at most one extra
      * record. */
     struct segment_end end = segment_log_end(partition->segments);
-    if (partition->stamps_end == 0 && partition->clock_ms > 0 &&
-        end.offset == partition->offset_end && is_one_stamp(partition, &end)) {
-        partition->stamps_start = end.segment;
-        partition->stamps_end = end.offset;
+    if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
+        end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {
+        partition->clock_only_start = end.segment;
+        partition->clock_only_end = end.offset;
     }
 }
 
@@ -100,25 +100,25 @@ bool clock_is_due(struct partition *partition)
     const struct partition_options *options = &partition->options;
     bool has_use =
         options->retention_ms > 0 || options->segment_age_ms > 0 || partition->clock_ms > 0;
-    return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_STAMP_MS;
+    return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 
-enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr)
+enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(!cache_is_reserved(&partition->cached));
 
     struct shard *shard = partition->shard;
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
-    uint8_t *room = cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX,
-                                  &room_bytes, &err);
-    if (!room) {
+    uint8_t *space = cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX,
+                                   &space_bytes, &err);
+    if (!space) {
         return err_set(reterr, err, "log '%s': no cache space for a clock record", partition->name);
     }
 
     int64_t now_ms = clock_now_ms(partition);
     const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = now_ms};
-    size_t bytes = control_build((struct bytes_mut){room, room_bytes}, &control, now_ms).count;
+    size_t bytes = control_build((struct bytes_mut){space, space_bytes}, &control, now_ms).count;
     int64_t offset = 0;
     err = partition_append(partition, bytes, 0, &offset, reterr);
     if (err != PYR_OK) {
@@ -133,10 +133,11 @@ enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr)
 void clock_note_idle(struct partition *partition, int64_t offset)
 {
     ASSERT(offset < partition->offset_end);
-    ASSERT(partition->stamps_end <= offset);
+    ASSERT(partition->clock_only_end <= offset);
 
-    partition->stamps_start = offset == partition->stamps_end ? partition->stamps_start : offset;
-    partition->stamps_end = partition->offset_end;
+    partition->clock_only_start =
+        offset == partition->clock_only_end ? partition->clock_only_start : offset;
+    partition->clock_only_end = partition->offset_end;
 }
 
 void clock_follow(struct partition *partition, int64_t clock_ms)
@@ -150,7 +151,7 @@ void clock_follow(struct partition *partition, int64_t clock_ms)
     }
 }
 
-void clock_settle(struct partition *partition, int64_t clock_ms)
+void clock_rewind(struct partition *partition, int64_t clock_ms)
 {
     ASSERT(clock_ms >= 0);
     ASSERT(partition->is_replicated);
@@ -165,7 +166,7 @@ void clock_settle(struct partition *partition, int64_t clock_ms)
     }
 }
 
-void clock_restart(struct partition *partition, int64_t clock_ms)
+void clock_reset(struct partition *partition, int64_t clock_ms)
 {
     ASSERT(clock_ms >= 0);
     ASSERT(partition->offset_start == partition->offset_end);
@@ -177,7 +178,7 @@ void clock_restart(struct partition *partition, int64_t clock_ms)
     clock_set_base(partition, false);
 }
 
-void clock_cut(struct partition *partition)
+void clock_on_truncate(struct partition *partition)
 {
     ASSERT(partition->is_replicated);
     ASSERT(partition->clock_written_ms <= partition->clock_ms);
@@ -187,9 +188,9 @@ void clock_cut(struct partition *partition)
          chunk = chunk->next) {
         struct bytes unwritten = {chunk->data + chunk->bytes_written,
                                   chunk->bytes_used - chunk->bytes_written};
-        clock_ms = clock_behind(unwritten, clock_ms);
+        clock_ms = clock_after_batches(unwritten, clock_ms);
     }
-    if (clock_ms < partition->clock_ms && !MUTANT(cut_keeps_clock)) {
+    if (clock_ms < partition->clock_ms && !MUTANT(truncate_keeps_clock)) {
         partition->clock_ms = clock_ms;
         clock_set_base(partition, false);
     }

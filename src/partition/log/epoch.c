@@ -14,10 +14,10 @@
 #include "base/assert.h"
 #include "partition/log/internal.h"
 
-enum pyr_err promise_journal(struct partition *partition,
-                             const struct wal_entry *entry,
-                             int64_t offset_end,
-                             struct pyr_error *reterr)
+enum pyr_err append_state_entry(struct partition *partition,
+                                const struct wal_entry *entry,
+                                int64_t offset_end,
+                                struct pyr_error *reterr)
 {
     ASSERT(wal_kind_is_state(entry->kind));
     ASSERT(entry->number == partition->entry_number + 1); /* PAR-5 */
@@ -31,7 +31,7 @@ enum pyr_err promise_journal(struct partition *partition,
     uint64_t position = 0;
     enum pyr_err err = wal_append(shard->wal, entry, need, &position, reterr);
     if (err != PYR_OK) {
-        shard_checkpoint_urge(shard, err);
+        shard_checkpoint_on_wal_full(shard, err);
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
@@ -64,10 +64,10 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
                                     .epoch = epoch,
                                     .number = partition->entry_number + 1,
                                     .commit_lag = wal_commit_lag(0, 0)};
-    return promise_journal(partition, &entry, partition->offset_end, reterr);
+    return append_state_entry(partition, &entry, partition->offset_end, reterr);
 }
 
-enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr)
+enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_durable <= partition->epoch);
@@ -82,7 +82,7 @@ enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr
                                     .epoch = partition->epoch,
                                     .number = 1,
                                     .commit_lag = wal_commit_lag(0, 0)};
-    enum pyr_err err = promise_journal(partition, &entry, partition->offset_end, reterr);
+    enum pyr_err err = append_state_entry(partition, &entry, partition->offset_end, reterr);
     shard_kick(partition->shard);
     return err;
 }

@@ -15,50 +15,56 @@ uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
 /** Start tracking the previous log end of @partition, which was opened without the tail that @state
  * describes. Returns false if out of memory. */
-bool lack_begin(struct partition *partition, const struct log_state *state);
+bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
 /** Record a replayed batch that @partition may have lost. */
-void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int64_t offset_end);
+void lost_tail_on_append(struct partition *partition,
+                         int32_t epoch,
+                         int64_t offset,
+                         int64_t offset_end);
 
 /** Record a replayed truncation at @offset. */
-void lack_cut(struct partition *partition, int64_t offset);
+void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
-/** Record a replayed reset of the log to @place. */
-void lack_restart(struct partition *partition, struct quorum_position place);
+/** Record a replayed reset of the log to @position. */
+void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
 
 /** Compute the previous log end of @partition once replay is complete. */
-void lack_settle(struct partition *partition);
+void lost_tail_finish(struct partition *partition);
 
 /** Free the tracking state. */
-void lack_end(struct partition *partition);
+void lost_tail_free(struct partition *partition);
 
 /** Write the first WAL entry of a new replicated log, so that recovery finds the log. */
-MUST_CHECK enum pyr_err promise_first(struct partition *partition, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err promise_write_initial(struct partition *partition,
+                                              struct pyr_error *reterr);
 
 /** Return the WAL durability requirement for a batch of @epoch that arrived at @since_ns (0 means
  * now). The first batch of an epoch in a replicated log is synced at once, because nothing commits
  * until then and the leader could lose its leadership meanwhile. */
-struct wal_need append_need(const struct partition *partition, int32_t epoch, uint64_t since_ns);
+struct wal_need append_durability(const struct partition *partition,
+                                  int32_t epoch,
+                                  uint64_t since_ns);
 
 /** Append a promise or truncation entry to the WAL and to the pending queue. @offset_end is the log
  * end after the entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
-MUST_CHECK enum pyr_err promise_journal(struct partition *partition,
-                                        const struct wal_entry *entry,
-                                        int64_t offset_end,
-                                        struct pyr_error *reterr);
+MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
+                                           const struct wal_entry *entry,
+                                           int64_t offset_end,
+                                           struct pyr_error *reterr);
 
 /** Truncate the cache of @partition, and all state derived from its end, to @offset. No data from
  * @offset onward may be in a segment or being flushed. */
 void truncate_cache(struct partition *partition, int64_t offset);
 
-/** Replay a WAL entry written by partition_restart(). */
-MUST_CHECK enum pyr_err restart_recover(struct partition *partition,
-                                        const struct wal_entry *entry,
-                                        struct pyr_error *reterr);
+/** Replay a WAL entry written by partition_reset(). */
+MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
+                                     const struct wal_entry *entry,
+                                     struct pyr_error *reterr);
 
 /** Start the log's clock at its newest clock record, or at the wall clock if @accepts_step is
  * set. */
-void clock_begin(struct partition *partition, bool accepts_step);
+void clock_start(struct partition *partition, bool accepts_step);
 
 /** Return the value that a clock record written now would have. It is never below the newest
  * record. */
@@ -69,7 +75,7 @@ bool clock_is_due(struct partition *partition);
 
 /** Append a clock record. There must be no open reservation. Errors are those of
  * partition_append(). */
-MUST_CHECK enum pyr_err clock_stamp(struct partition *partition, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
 /** Mark the batch just appended at @offset, a clock or log start record, as not requiring another
  * clock record. */
@@ -79,14 +85,14 @@ void clock_note_idle(struct partition *partition, int64_t offset);
 void clock_follow(struct partition *partition, int64_t clock_ms);
 
 /** Set the clock back to the newest clock record that remains after a truncation. */
-void clock_cut(struct partition *partition);
+void clock_on_truncate(struct partition *partition);
 
 /** Set the clock back to @clock_ms, the newest clock record in the log, if it is ahead. A segment
  * may carry the time of a record in the next segment, which recovery dropped
  * (partition/log/lost_tail.c). */
-void clock_settle(struct partition *partition, int64_t clock_ms);
+void clock_rewind(struct partition *partition, int64_t clock_ms);
 
 /** Set the clock of a log that was just reset to @clock_ms. */
-void clock_restart(struct partition *partition, int64_t clock_ms);
+void clock_reset(struct partition *partition, int64_t clock_ms);
 
 #endif /* LOG_INTERNAL_H */

@@ -18,31 +18,37 @@
 enum { ROWS = 16 };
 
 /* The epochs of the log before the loss, tracked during WAL replay. */
-struct lack {
+struct lost_tail {
     struct epoch_table epochs;
     struct epoch_row rows[ROWS];
 };
 
-bool lack_begin(struct partition *partition, const struct log_state *state)
+bool lost_tail_start(struct partition *partition, const struct log_state *state)
 {
-    ASSERT(!partition->lack);
+    ASSERT(!partition->lost_tail);
     ASSERT(state->offset_end > 0);
 
-    struct lack *lack = io_alloc(partition->shard->io, sizeof *lack, _Alignof(struct lack));
-    if (!lack) {
+    struct lost_tail *lost_tail =
+        io_alloc(partition->shard->io, sizeof *lost_tail, _Alignof(struct lost_tail));
+    if (!lost_tail) {
         return false;
     }
-    lack->epochs = (struct epoch_table){.rows = lack->rows, .count_max = ROWS};
-    struct quorum_position had = {state->epoch_last, state->offset_end};
-    had = quorum_position_compare(state->had, had) > 0 ? state->had : had;
-    epochs_append(&lack->epochs, had.epoch, had.end);
-    partition->lack = lack;
+    lost_tail->epochs = (struct epoch_table){.rows = lost_tail->rows, .count_max = ROWS};
+    struct quorum_position previous_end = {state->epoch_last, state->offset_end};
+    previous_end = quorum_position_compare(state->previous_log_end, previous_end) > 0
+                       ? state->previous_log_end
+                       : previous_end;
+    epochs_append(&lost_tail->epochs, previous_end.epoch, previous_end.end);
+    partition->lost_tail = lost_tail;
     return true;
 }
 
-void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int64_t offset_end)
+void lost_tail_on_append(struct partition *partition,
+                         int32_t epoch,
+                         int64_t offset,
+                         int64_t offset_end)
 {
-    struct epoch_table *epochs = &partition->lack->epochs;
+    struct epoch_table *epochs = &partition->lost_tail->epochs;
     ASSERT(epochs->count > 0);
     ASSERT(offset < offset_end);
 
@@ -51,7 +57,7 @@ void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int
         return; /* Already accounted for. */
     }
     /* Table full: merge the two oldest epochs into the newer one. */
-    if (epoch > last && !epochs_has_room(epochs)) {
+    if (epoch > last && !epochs_has_space(epochs)) {
         epochs->rows[0].epoch = epochs->rows[1].epoch;
         memmove(&epochs->rows[1], &epochs->rows[2], (ROWS - 2) * sizeof epochs->rows[0]);
         epochs->count--;
@@ -59,49 +65,51 @@ void lack_append(struct partition *partition, int32_t epoch, int64_t offset, int
     epochs_append(epochs, epoch, offset_end);
 }
 
-void lack_cut(struct partition *partition, int64_t offset)
+void lost_tail_on_truncate(struct partition *partition, int64_t offset)
 {
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    if (!partition->lack) { /* The leader that ordered the truncation had all committed data. */
-        partition->had = (struct quorum_position){0};
-    } else if (offset > 0 && offset < partition->lack->epochs.offset_end) {
-        epochs_truncate(&partition->lack->epochs, offset);
+    if (!partition
+             ->lost_tail) { /* The leader that ordered the truncation had all committed data. */
+        partition->previous_log_end = (struct quorum_position){0};
+    } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {
+        epochs_truncate(&partition->lost_tail->epochs, offset);
     }
 }
 
-void lack_restart(struct partition *partition, struct quorum_position place)
+void lost_tail_on_reset(struct partition *partition, struct quorum_position position)
 {
-    ASSERT(partition->offset_end == place.end);
+    ASSERT(partition->offset_end == position.end);
 
-    if (partition->lack) {
-        epochs_restart(&partition->lack->epochs, place);
+    if (partition->lost_tail) {
+        epochs_reset(&partition->lost_tail->epochs, position);
     }
 }
 
-void lack_end(struct partition *partition)
+void lost_tail_free(struct partition *partition)
 {
     ASSERT(partition->shard);
-    ASSERT(!partition->lack || partition->lack->epochs.count_max == ROWS);
+    ASSERT(!partition->lost_tail || partition->lost_tail->epochs.count_max == ROWS);
 
-    io_free(partition->shard->io, partition->lack);
-    partition->lack = NULL;
+    io_free(partition->shard->io, partition->lost_tail);
+    partition->lost_tail = NULL;
 }
 
-void lack_settle(struct partition *partition)
+void lost_tail_finish(struct partition *partition)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    if (!partition->lack) {
+    if (!partition->lost_tail) {
         return;
     }
-    struct quorum_position has = {partition->epoch_last, partition->offset_end};
-    partition->had = epochs_position(&partition->lack->epochs);
-    lack_end(partition);
-    if (quorum_position_compare(partition->had, has) <= 0) {
-        partition->had = (struct quorum_position){0}; /* The WAL restored everything. */
+    struct quorum_position current_end = {partition->epoch_last, partition->offset_end};
+    partition->previous_log_end = epochs_position(&partition->lost_tail->epochs);
+    lost_tail_free(partition);
+    if (quorum_position_compare(partition->previous_log_end, current_end) <= 0) {
+        partition->previous_log_end =
+            (struct quorum_position){0}; /* The WAL restored everything. */
     }
-    partition->is_had_unsaved = true;
+    partition->is_previous_end_unsaved = true;
     shard_checkpoint_request(partition->shard);
 }

@@ -46,7 +46,7 @@ int64_t partition_now_ms(struct partition *partition);
  */
 MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
                                           size_t bytes,
-                                          struct bytes_mut *ret_room,
+                                          struct bytes_mut *ret_space,
                                           struct pyr_error *reterr);
 
 /** Cancel the reservation. */
@@ -83,35 +83,35 @@ MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
 int32_t partition_promise_durable(const struct partition *partition);
 
 /* An offset range written in one epoch. */
-struct partition_stretch {
+struct partition_range {
     int32_t epoch;
     int64_t offset;
     int64_t offset_end;
 };
 
 /**
- * Check that the untrusted @batches cover exactly @stretch.
+ * Check that the untrusted @batches cover exactly @range.
  *
  * Returns PYR_ERR_CORRUPT for a damaged batch and PYR_ERR_INVALID for a wrong epoch or offset.
  */
-MUST_CHECK enum pyr_err partition_follow_check(const struct partition *partition,
-                                               struct bytes batches,
-                                               const struct partition_stretch *stretch,
-                                               struct pyr_error *reterr);
+MUST_CHECK enum pyr_err partition_check_leader_batches(const struct partition *partition,
+                                                       struct bytes batches,
+                                                       const struct partition_range *range,
+                                                       struct pyr_error *reterr);
 
 /**
- * Append a leader's batches unchanged. They must have passed partition_follow_check().
+ * Append a leader's batches unchanged. They must have passed partition_check_leader_batches().
  *
  * They must start at the log end, with non-decreasing epochs no higher than the promised epoch
  * (PAR-8); otherwise this returns PYR_ERR_CONDITION. *@ret_bytes receives the size of the whole
  * batches appended, even on error. @since_ns and other errors are as for partition_reserve() and
  * partition_append().
  */
-MUST_CHECK enum pyr_err partition_follow(struct partition *partition,
-                                         struct bytes batches,
-                                         uint64_t since_ns,
-                                         size_t *ret_bytes,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err partition_append_follower(struct partition *partition,
+                                                  struct bytes batches,
+                                                  uint64_t since_ns,
+                                                  size_t *ret_bytes,
+                                                  struct pyr_error *reterr);
 
 /**
  * Truncate @partition to @offset, which must be a batch boundary. The truncation precedes later
@@ -125,7 +125,7 @@ MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
                                            struct pyr_error *reterr);
 
 /* The offset at which a reset log continues, and a summary of the batches before it. */
-struct partition_head {
+struct partition_reset_point {
     int64_t offset;
     int32_t epoch;    /* Epoch of the preceding batch. */
     uint64_t digest;  /* Digest of all preceding batches. */
@@ -133,18 +133,18 @@ struct partition_head {
 };
 
 /** Return PYR_OK if @partition can be reset now. Errors are those of partition_truncate(). */
-MUST_CHECK enum pyr_err partition_restart_check(struct partition *partition,
-                                                struct pyr_error *reterr);
+MUST_CHECK enum pyr_err partition_reset_check(struct partition *partition,
+                                              struct pyr_error *reterr);
 
 /** Empty @partition and restart it at head->offset, which must be above its commit offset and
  * becomes the new one. Errors are those of partition_truncate() and change nothing. */
-MUST_CHECK enum pyr_err partition_restart(struct partition *partition,
-                                          const struct partition_head *head,
-                                          struct pyr_error *reterr);
+MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
+                                        const struct partition_reset_point *head,
+                                        struct pyr_error *reterr);
 
 /** Advance the start offset of the replicated @partition to the committed offset @start. This is
  * the replicated counterpart of partition_delete_before(). */
-void partition_begin_at(struct partition *partition, int64_t start);
+void partition_advance_start(struct partition *partition, int64_t start);
 
 /** Return the offset up to which the log's current contents are on stable storage. */
 int64_t partition_durable_end(const struct partition *partition);
@@ -175,14 +175,14 @@ struct partition_view {
  * Acquire a view of @partition starting at @offset. The caller must release it with
  * partition_view_release().
  *
- * @place is the reader's cursor, initially zeroed, which makes sequential cache reads fast. Returns
+ * @cursor is the reader's cursor, initially zeroed, which makes sequential cache reads fast. Returns
  * PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
  */
-MUST_CHECK enum pyr_err partition_view_take(struct partition *partition,
-                                            int64_t offset,
-                                            struct cache_place *place,
-                                            struct partition_view *ret_view,
-                                            struct pyr_error *reterr);
+MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
+                                               int64_t offset,
+                                               struct cache_cursor *cursor,
+                                               struct partition_view *ret_view,
+                                               struct pyr_error *reterr);
 
 /** Release @view. Accepts a view of kind PARTITION_VIEW_NONE. */
 void partition_view_release(struct partition *partition, struct partition_view *view);

@@ -11,11 +11,11 @@
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
 
-enum pyr_err partition_view_take(struct partition *partition,
-                                 int64_t offset,
-                                 struct cache_place *place,
-                                 struct partition_view *ret_view,
-                                 struct pyr_error *reterr)
+enum pyr_err partition_view_acquire(struct partition *partition,
+                                    int64_t offset,
+                                    struct cache_cursor *cursor,
+                                    struct partition_view *ret_view,
+                                    struct pyr_error *reterr)
 {
     ASSERT(partition->offset_committed <= partition->offset_end);
     ASSERT(partition->offset_start <= partition->offset_end);
@@ -40,8 +40,8 @@ enum pyr_err partition_view_take(struct partition *partition,
     if (chunk) {
         view.kind = PARTITION_VIEW_CACHE;
         view.chunk = chunk;
-        view.data = cache_chunk_part(chunk, offset, view.offset_end, place);
-        view.offset_next = place->offset;
+        view.data = cache_chunk_slice(chunk, offset, view.offset_end, cursor);
+        view.offset_next = cursor->offset;
         ASSERT(view.data.count > 0);
         ASSERT(view.offset_next <= view.offset_end); /* PAR-2 */
         *ret_view = view;

@@ -33,7 +33,7 @@ static enum pyr_err buffer_reserve(struct log_reader *reader,
     }
     log_reader_deinit(reader);
     size_t count = (size_t)align_up(bytes, BLOCK_BYTES);
-    size_t total = reader->bypasses_page_cache ? 2 * count + SEGMENT_STAGE_SLACK_BYTES : count;
+    size_t total = reader->bypasses_page_cache ? 2 * count + DIRECT_READER_SLACK_BYTES : count;
     uint8_t *data = io_alloc_raw(io, total, BLOCK_BYTES);
     if (!data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate a read buffer of %zu bytes",
@@ -60,8 +60,8 @@ static enum pyr_err read_bounded(struct log_reader *reader,
         want.buffer = reader->buffer;
         if (reader->bypasses_page_cache) {
             struct bytes_mut staging = {want.buffer.data + want.buffer.count,
-                                        want.buffer.count + SEGMENT_STAGE_SLACK_BYTES};
-            err = segment_stage_read_once(view, &want, staging, &reader->run, reterr);
+                                        want.buffer.count + DIRECT_READER_SLACK_BYTES};
+            err = segment_view_read_uncached(view, &want, staging, &reader->run, reterr);
         } else {
             err = segment_view_read(view, &want, &reader->run, reterr);
         }
@@ -112,9 +112,9 @@ bool log_read_try_inline(struct log_read *read)
     if (read->is_search || !view->handle || view->handle->log_map) {
         return false; /* Opening the file or faulting in a mapped page could block. */
     }
-    view->is_resident = true;
+    view->is_cache_only = true;
     read->err = read_bounded(&read->reader, view, read->want, INLINE_BYTES_MAX, &read->error);
-    view->is_resident = false;
+    view->is_cache_only = false;
     if (read->err != PYR_OK) {
         log_reader_deinit(&read->reader);
     }

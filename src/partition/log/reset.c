@@ -21,13 +21,13 @@ enum { RESTART_BYTES = 16 };
 /* -- Shared with recovery -- */
 
 /* Drop the cached data of @partition and position the empty log at @head. */
-static void restart_now(struct partition *partition, const struct partition_head *head)
+static void reset_now(struct partition *partition, const struct partition_reset_point *head)
 {
     struct shard *shard = partition->shard;
-    const struct segment_end place = {.segment = head->offset,
-                                      .offset = head->offset,
-                                      .digest = head->digest,
-                                      .epoch = head->epoch};
+    const struct segment_end end = {.segment = head->offset,
+                                    .offset = head->offset,
+                                    .digest = head->digest,
+                                    .epoch = head->epoch};
     ASSERT(head->offset >= partition->offset_committed); /* PAR-3 */
     ASSERT(!cache_is_reserved(&partition->cached));
 
@@ -35,10 +35,10 @@ static void restart_now(struct partition *partition, const struct partition_head
         dirty_unlink(partition);
     }
     partition->is_large = false;
-    partition->goes_on = false;
+    partition->flush_continues = false;
     cache_clear(&shard->cache, &partition->cached);
-    partition->commit_place = (struct cache_place){0};
-    segment_log_restart(partition->segments, &place);
+    partition->commit_cursor = (struct cache_cursor){0};
+    segment_log_reset(partition->segments, &end);
     partition->offset_start = head->offset;
     partition->offset_end = head->offset;
     partition->offset_committed = head->offset;
@@ -47,15 +47,15 @@ static void restart_now(struct partition *partition, const struct partition_head
     partition->offset_durable = 0;
     partition->epoch_last = head->epoch;
     partition->tail_bytes = 0;
-    lack_restart(partition, (struct quorum_position){head->epoch, head->offset});
-    partition->stamps_start = 0;
-    partition->stamps_end = 0;
-    clock_restart(partition, head->clock_ms);
+    lost_tail_on_reset(partition, (struct quorum_position){head->epoch, head->offset});
+    partition->clock_only_start = 0;
+    partition->clock_only_end = 0;
+    clock_reset(partition, head->clock_ms);
 }
 
 /* -- Normal operation -- */
 
-enum pyr_err partition_restart_check(struct partition *partition, struct pyr_error *reterr)
+enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
 
@@ -66,12 +66,12 @@ enum pyr_err partition_restart_check(struct partition *partition, struct pyr_err
     if (err == PYR_OK && cache_is_reserved(&partition->cached)) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
     }
-    return err == PYR_OK ? segment_log_restart_check(partition->segments, reterr) : err;
+    return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
 /* Clear the end offsets in the pending entries of @partition, keeping their promises. If @is_new,
  * the last entry is the reset's own and is skipped. */
-static void pending_forget(struct partition *partition, bool is_new)
+static void pending_clear_offsets(struct partition *partition, bool is_new)
 {
     struct shard *shard = partition->shard;
     ASSERT(shard->pending_count >= partition->pending_count);
@@ -84,15 +84,15 @@ static void pending_forget(struct partition *partition, bool is_new)
     }
 }
 
-enum pyr_err partition_restart(struct partition *partition,
-                               const struct partition_head *head,
-                               struct pyr_error *reterr)
+enum pyr_err partition_reset(struct partition *partition,
+                             const struct partition_reset_point *head,
+                             struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
     ASSERT(head->offset > partition->offset_committed);
     ASSERT(head->epoch <= partition->epoch); /* PAR-8 */
 
-    enum pyr_err err = partition_restart_check(partition, reterr);
+    enum pyr_err err = partition_reset_check(partition, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -106,17 +106,17 @@ enum pyr_err partition_restart(struct partition *partition,
                                     .number = partition->entry_number + 1,
                                     .parts = {{payload, sizeof payload}},
                                     .commit_lag = wal_commit_lag(0, 0)};
-    bool is_told = !MUTANT(restart_in_memory_only);
-    err = is_told ? promise_journal(partition, &entry, head->offset, reterr) : PYR_OK;
+    bool is_logged = !MUTANT(reset_in_memory_only);
+    err = is_logged ? append_state_entry(partition, &entry, head->offset, reterr) : PYR_OK;
     if (err != PYR_OK) {
         return err;
     }
-    pending_forget(partition, is_told);
-    restart_now(partition, head);
-    partition->offset_durable = is_told ? 0 : head->offset;
-    uncommitted_settle(shard);
-    if (partition->fold) {
-        fold_forget(partition->fold);
+    pending_clear_offsets(partition, is_logged);
+    reset_now(partition, head);
+    partition->offset_durable = is_logged ? 0 : head->offset;
+    uncommitted_shrink_cache(shard);
+    if (partition->state) {
+        partition_state_clear(partition->state);
     }
     if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING) {
         partition->checkpoint_target = head->offset;
@@ -129,9 +129,9 @@ enum pyr_err partition_restart(struct partition *partition,
 
 /* -- Recovery -- */
 
-enum pyr_err restart_recover(struct partition *partition,
-                             const struct wal_entry *entry,
-                             struct pyr_error *reterr)
+enum pyr_err reset_replay(struct partition *partition,
+                          const struct wal_entry *entry,
+                          struct pyr_error *reterr)
 {
     ASSERT(entry->kind == WAL_ENTRY_RESTART);
 
@@ -142,13 +142,13 @@ enum pyr_err restart_recover(struct partition *partition,
                        ", but it is committed up to %" PRId64,
                        partition->name, entry->offset, partition->offset_committed);
     }
-    enum pyr_err err = segment_log_restart_check(partition->segments, reterr);
+    enum pyr_err err = segment_log_reset_check(partition->segments, reterr);
     if (err == PYR_OK) {
-        restart_now(partition,
-                    &(struct partition_head){.offset = entry->offset,
-                                             .epoch = entry->epoch,
-                                             .digest = get_le64(payload.data),
-                                             .clock_ms = (int64_t)get_le64(payload.data + 8)});
+        reset_now(partition,
+                  &(struct partition_reset_point){.offset = entry->offset,
+                                                  .epoch = entry->epoch,
+                                                  .digest = get_le64(payload.data),
+                                                  .clock_ms = (int64_t)get_le64(payload.data + 8)});
         partition->is_replicated = true;
     }
     return err;

@@ -42,7 +42,7 @@ static int32_t epoch_before_end(const struct partition *partition)
     return epoch;
 }
 
-static bool is_between_batches(struct partition *partition, int64_t offset)
+static bool is_batch_boundary(struct partition *partition, int64_t offset)
 {
     ASSERT(offset >= partition->offset_written);
     ASSERT(offset <= partition->offset_end);
@@ -52,9 +52,9 @@ static bool is_between_batches(struct partition *partition, int64_t offset)
     }
     struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
     ASSERT(chunk);
-    struct cache_place place = {0};
+    struct cache_cursor cursor = {0};
     struct batch_header header;
-    struct bytes part = cache_chunk_part(chunk, offset, partition->offset_end, &place);
+    struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &cursor);
     enum pyr_err err = batch_header_read(part, &header, NULL);
     ASSERT(err == PYR_OK);
     cache_chunk_release(chunk);
@@ -88,12 +88,12 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    if (partition->stamps_end > offset) { /* Costs at most one extra clock record. */
-        partition->stamps_start = 0;
-        partition->stamps_end = 0;
+    if (partition->clock_only_end > offset) { /* Costs at most one extra clock record. */
+        partition->clock_only_start = 0;
+        partition->clock_only_end = 0;
     }
     partition->epoch_last = epoch_before_end(partition);
-    clock_cut(partition);
+    clock_on_truncate(partition);
 }
 
 static enum pyr_err truncate_check(struct partition *partition,
@@ -124,7 +124,7 @@ static enum pyr_err truncate_check(struct partition *partition,
     if (cache_is_reserved(&partition->cached)) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
     }
-    if (!is_between_batches(partition, offset)) {
+    if (!is_batch_boundary(partition, offset)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': no batch begins at %" PRId64,
                        partition->name, offset);
     }
@@ -148,19 +148,19 @@ enum pyr_err partition_truncate(struct partition *partition,
                                     .offset = offset,
                                     .number = partition->entry_number + 1,
                                     .commit_lag = append_commit_lag(partition, offset)};
-    if (!MUTANT(cut_in_memory_only)) {
-        err = promise_journal(partition, &entry, offset, reterr);
+    if (!MUTANT(truncate_in_memory_only)) {
+        err = append_state_entry(partition, &entry, offset, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    if (!MUTANT(cut_keeps_pending)) {
+    if (!MUTANT(truncate_keeps_pending)) {
         pending_clip(partition, offset);
     }
     truncate_cache(partition, offset);
-    lack_cut(partition, offset);
-    if (partition->fold) {
-        fold_truncate(partition->fold, offset);
+    lost_tail_on_truncate(partition, offset);
+    if (partition->state) {
+        partition_state_truncate(partition->state, offset);
     }
     if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING) {
         partition->checkpoint_target = offset;
@@ -170,7 +170,7 @@ enum pyr_err partition_truncate(struct partition *partition,
     return PYR_OK;
 }
 
-void partition_begin_at(struct partition *partition, int64_t start)
+void partition_advance_start(struct partition *partition, int64_t start)
 {
     ASSERT(partition->is_replicated);
     ASSERT(start > partition->offset_start);

@@ -32,7 +32,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     ASSERT(state->offset_start <= state->offset_end);
 
     struct io *io = partition->shard->io;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(state->tail.count < BLOCK_BYTES);
     partition->tail_bytes = (uint32_t)state->tail.count;
@@ -41,8 +41,8 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     }
     ASSERT(partition->tail);
     memcpy(partition->tail, state->tail.data, state->tail.count);
-    folder_path(partition->shard->folder, partition->name, folder);
-    if (!segment_path(path, folder, state->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
+    dir_path(partition->shard->dir, partition->name, dir);
+    if (!segment_path(path, dir, state->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
     }
     struct io_file *file = NULL;
@@ -59,11 +59,11 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     }
     bool is_torn = error == 0 && !bytes_equal(state->tail, (struct bytes){found, count});
     const struct segment_identity identity = {.log = state->id, .offset_base = state->segment_base};
-    const struct segment_point end = {.offset = state->offset_end,
-                                      .position = state->segment_position,
-                                      .digest = state->digest};
+    const struct digest_entry end = {.offset = state->offset_end,
+                                     .position = state->segment_position,
+                                     .digest = state->digest};
     if (is_torn && state->is_replicated && count == state->tail.count &&
-        segment_mend_is_whole(io, folder, &identity, &end)) {
+        segment_tail_is_intact(io, dir, &identity, &end)) {
         memcpy(partition->tail, found, count);
         is_torn = false;
     }
@@ -92,12 +92,12 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     ASSERT(state->offset_start <= state->offset_end);
 
     struct shard *shard = partition->shard;
-    char folder[PATH_BYTES_MAX];
-    folder_path(shard->folder, partition->name, folder);
+    char dir[PATH_BYTES_MAX];
+    dir_path(shard->dir, partition->name, dir);
     const struct segment_log_options options = {
         .io = shard->io,
         .files = &shard->files,
-        .folder = folder,
+        .dir = dir,
         .log = partition->id,
         .segment_bytes_max = retention_limit(partition->options.segment_bytes),
         .segment_age_max_ms = retention_limit(partition->options.segment_age_ms),
@@ -106,13 +106,13 @@ static enum pyr_err partition_segments_open(struct partition *partition,
     bool is_restarted = state->is_replicated && state->offset_end > 0 &&
                         state->offset_start == state->offset_end &&
                         state->segment_base == state->offset_end && state->segment_position == 0;
-    const struct segment_claim claim = {
+    const struct recovery_point claim = {
         .offset_start = state->offset_start,
         .offset_end = state->offset_end,
-        .is_restarted = is_restarted,
-        .has_end_point = state->offset_end > 0 && !partition->lack,
-        .may_mend = state->is_replicated,
-        .puts_aside = partition->lack != NULL,
+        .is_reset = is_restarted,
+        .has_end_digest = state->offset_end > 0 && !partition->lost_tail,
+        .may_repair = state->is_replicated,
+        .quarantines_tail = partition->lost_tail != NULL,
         .digest = state->digest,
         .epoch = state->epoch_last,
     };
@@ -124,7 +124,7 @@ static enum pyr_err partition_segments_open(struct partition *partition,
 }
 
 /* Allocate a partition from its checkpoint entry @state. */
-static struct partition *partition_make(struct shard *shard, const struct log_state *state)
+static struct partition *partition_alloc(struct shard *shard, const struct log_state *state)
 {
     ASSERT(state->offset_start <= state->offset_end);
 
@@ -143,10 +143,10 @@ static struct partition *partition_make(struct shard *shard, const struct log_st
     memcpy(partition->name, state->name, sizeof partition->name);
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
-    partition->epoch = state->promise;
-    partition->epoch_durable = state->promise; /* It was read from stable storage. */
+    partition->epoch = state->promised_epoch;
+    partition->epoch_durable = state->promised_epoch; /* It was read from stable storage. */
     partition->entry_number = state->entry_number;
-    partition->entry_claimed = state->entry_number;
+    partition->entry_checkpointed = state->entry_number;
     partition->clock_ms = state->clock_ms;
     partition->clock_written_ms = state->clock_ms;
     partition->clock_synced_ms = state->clock_ms;
@@ -159,15 +159,15 @@ static struct partition *partition_make(struct shard *shard, const struct log_st
     partition->round = 1;
     partition->round_durable = 1;
     partition->round_purged = 1;
-    partition->claim_written = state->segment_base;
-    partition->claim_durable = state->segment_base;
+    partition->recovery_segment_written = state->segment_base;
+    partition->recovery_segment_durable = state->segment_base;
     partition->start_written = state->offset_start;
     partition->start_durable = state->offset_start;
-    heard_keep(partition, state->heard);
-    partition->had = state->had;
-    partition->haste = (struct partition_haste){.is_wanted = state->is_hasty,
-                                                .is_written = state->is_hasty,
-                                                .is_saved = state->is_hasty};
+    peer_acks_store(partition, state->peer_acks);
+    partition->previous_log_end = state->previous_log_end;
+    partition->relaxed_ack = (struct partition_relaxed_ack){.is_wanted = state->has_relaxed_acks,
+                                                            .is_written = state->has_relaxed_acks,
+                                                            .is_saved = state->has_relaxed_acks};
     partition->has_removal = true; /* Opening may have marked segments for removal. */
     partition->scrub.damage_segment = -1;
     partition->scrub.damage_offset = -1;
@@ -179,7 +179,7 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
 {
     struct io *io = partition->shard->io;
     struct segment_end end = segment_log_synced(partition->segments);
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     size_t count = 0;
@@ -188,8 +188,8 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     if (partition->tail_bytes == 0) {
         return PYR_OK;
     }
-    folder_path(partition->shard->folder, partition->name, folder);
-    if (!segment_path(path, folder, end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
+    dir_path(partition->shard->dir, partition->name, dir);
+    if (!segment_path(path, dir, end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
@@ -206,10 +206,10 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
 
 /* Open @partition without its damaged newest segment; see lost_tail.c. If the log starts in that
  * segment, open it empty; the leader supplies the start offset. */
-static enum pyr_err partition_open_lacking(struct partition *partition,
-                                           const struct log_state *state,
-                                           struct segment_report *ret_found,
-                                           struct pyr_error *reterr)
+static enum pyr_err partition_open_without_tail(struct partition *partition,
+                                                const struct log_state *state,
+                                                struct segment_report *ret_found,
+                                                struct pyr_error *reterr)
 {
     ASSERT(state->is_replicated);
     ASSERT(!partition->segments);
@@ -219,7 +219,7 @@ static enum pyr_err partition_open_lacking(struct partition *partition,
         left = *state;
         left.offset_end = state->segment_base;
     }
-    if (!lack_begin(partition, state)) {
+    if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
     partition->cleaned_to =
@@ -227,8 +227,8 @@ static enum pyr_err partition_open_lacking(struct partition *partition,
     partition->offset_start = left.offset_start;
     partition->start_written = left.offset_start;
     partition->start_durable = left.offset_start;
-    partition->claim_written = left.offset_end;
-    partition->claim_durable = left.offset_end;
+    partition->recovery_segment_written = left.offset_end;
+    partition->recovery_segment_durable = left.offset_end;
     struct pyr_error ignored; /* The original error is more informative. */
     enum pyr_err err = partition_segments_open(partition, &left, ret_found, &ignored);
     if (err != PYR_OK) {
@@ -241,33 +241,33 @@ static enum pyr_err partition_open_lacking(struct partition *partition,
 }
 
 /* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
-static void opening_run(struct opening *opening)
+static void load_run(struct log_load *load)
 {
-    ASSERT(opening->shard);
-    ASSERT(!opening->partition); /* PAR-7 */
+    ASSERT(load->shard);
+    ASSERT(!load->partition); /* PAR-7 */
 
-    if (opening->look && !opening->look(opening)) {
+    if (load->prepare && !load->prepare(load)) {
         return;
     }
-    struct io *io = opening->shard->io;
-    const struct log_state *state = &opening->state;
-    struct partition *partition = partition_make(opening->shard, state);
+    struct io *io = load->shard->io;
+    const struct log_state *state = &load->state;
+    struct partition *partition = partition_alloc(load->shard, state);
     if (!partition) {
-        opening->err = err_set(&opening->error, PYR_ERR_NO_MEMORY, "log '%s'", state->name);
+        load->err = err_set(&load->error, PYR_ERR_NO_MEMORY, "log '%s'", state->name);
         return;
     }
-    opening->err = partition_tail_restore(partition, state, &opening->error);
-    if (opening->err == PYR_OK) {
-        opening->err = partition_segments_open(partition, state, &opening->found, &opening->error);
+    load->err = partition_tail_restore(partition, state, &load->error);
+    if (load->err == PYR_OK) {
+        load->err = partition_segments_open(partition, state, &load->found, &load->error);
     }
-    if (opening->err == PYR_ERR_CORRUPT && state->is_replicated &&
+    if (load->err == PYR_ERR_CORRUPT && state->is_replicated &&
         state->segment_base < state->offset_end) {
-        opening->err = partition_open_lacking(partition, state, &opening->found, &opening->error);
+        load->err = partition_open_without_tail(partition, state, &load->found, &load->error);
     }
-    if (opening->err != PYR_OK) {
+    if (load->err != PYR_OK) {
         segment_log_close(partition->segments);
-        lack_end(partition);
-        io_free(io, partition->heard);
+        lost_tail_free(partition);
+        io_free(io, partition->peer_acks);
         io_free(io, partition->tail);
         io_free(io, partition);
         return;
@@ -279,14 +279,14 @@ static void opening_run(struct opening *opening)
     partition->offset_durable = offset_end;
     partition->offset_committed = offset_end;
     partition->epoch_last = segment_log_end(partition->segments).epoch;
-    partition->stay = opening->found.stay;
-    partition->aside = opening->found.aside;
-    opening->partition = partition;
+    partition->assignment_epoch = load->found.assignment_epoch;
+    partition->quarantined = load->found.quarantine_total;
+    load->partition = partition;
 }
 
-static enum pyr_err err_hand(enum pyr_err err,
-                             const struct pyr_error *error,
-                             struct pyr_error *reterr)
+static enum pyr_err err_propagate(enum pyr_err err,
+                                  const struct pyr_error *error,
+                                  struct pyr_error *reterr)
 {
     ASSERT(err == PYR_OK || err == error->code);
 
@@ -298,50 +298,50 @@ static enum pyr_err err_hand(enum pyr_err err,
 
 static void job_run(struct io_job *job)
 {
-    opening_run(job->ctx);
+    load_run(job->ctx);
 }
 
 static void job_done(struct io_job *job)
 {
-    struct opening *opening = job->ctx;
-    ASSERT(opening->shard);
-    ASSERT(opening->is_running);
-    ASSERT(opening->job.ctx == opening);
-    opening->is_running = false;
+    struct log_load *load = job->ctx;
+    ASSERT(load->shard);
+    ASSERT(load->is_running);
+    ASSERT(load->job.ctx == load);
+    load->is_running = false;
 }
 
-void opening_start(struct opening *opening)
+void log_load_start(struct log_load *load)
 {
-    ASSERT(opening->shard);
-    ASSERT(!opening->is_running);
+    ASSERT(load->shard);
+    ASSERT(!load->is_running);
 
-    opening->is_running = true;
-    opening->job = (struct io_job){.run = job_run, .done = job_done, .ctx = opening};
-    io_job_start(opening->shard->loop, &opening->job);
+    load->is_running = true;
+    load->job = (struct io_job){.run = job_run, .done = job_done, .ctx = load};
+    io_job_start(load->shard->loop, &load->job);
 }
 
-void opening_deinit(struct opening *opening)
+void log_load_deinit(struct log_load *load)
 {
-    ASSERT(!opening->is_running);
+    ASSERT(!load->is_running);
 
-    if (opening->partition) {
-        logs_close(opening->shard, opening->partition);
-        opening->partition = NULL;
+    if (load->partition) {
+        log_unload(load->shard, load->partition);
+        load->partition = NULL;
     }
 }
 
-enum pyr_err opening_take(struct opening *opening,
-                          struct shard_report *report,
-                          struct pyr_error *reterr)
+enum pyr_err log_load_add_to_shard(struct log_load *load,
+                                   struct shard_report *report,
+                                   struct pyr_error *reterr)
 {
-    ASSERT(opening->partition);
+    ASSERT(load->partition);
 
-    struct shard *shard = opening->shard;
-    struct partition *partition = opening->partition;
+    struct shard *shard = load->shard;
+    struct partition *partition = load->partition;
     if (shard->partition_count == SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_BUSY, "a shard holds at most %d logs", SHARD_PARTITIONS_MAX);
     }
-    if (logs_named(shard, partition->name)) {
+    if (logs_find_by_name(shard, partition->name)) {
         return err_set(reterr, PYR_ERR_EXISTS, "there are two logs called '%s'", partition->name);
     }
     const struct partition *other = logs_find(shard, &partition->id);
@@ -350,33 +350,33 @@ enum pyr_err opening_take(struct opening *opening,
                        "the directories of logs '%s' and '%s' have the same log id", other->name,
                        partition->name);
     }
-    enum pyr_err err = recovery_cached(partition, opening->state.cached, reterr);
+    enum pyr_err err = recovery_load_uncommitted(partition, load->state.cached, reterr);
     if (err != PYR_OK) {
         return err;
     }
     /* The cached batches came from a durable checkpoint entry. */
     partition->offset_durable = partition->offset_end;
     logs_add(shard, partition);
-    opening->partition = NULL;
-    report_add(report, &opening->found);
+    load->partition = NULL;
+    report_add(report, &load->found);
     report->partitions++;
     return PYR_OK;
 }
 
-enum pyr_err opening_add(struct shard *shard,
-                         const struct log_state *state,
-                         struct shard_report *report,
-                         struct partition **ret_partition,
-                         struct pyr_error *reterr)
+enum pyr_err log_load_now(struct shard *shard,
+                          const struct log_state *state,
+                          struct shard_report *report,
+                          struct partition **ret_partition,
+                          struct pyr_error *reterr)
 {
-    struct opening opening = {.shard = shard, .state = *state};
-    opening_run(&opening);
-    if (opening.err != PYR_OK) {
-        return err_hand(opening.err, &opening.error, reterr);
+    struct log_load load = {.shard = shard, .state = *state};
+    load_run(&load);
+    if (load.err != PYR_OK) {
+        return err_propagate(load.err, &load.error, reterr);
     }
-    struct partition *partition = opening.partition;
-    enum pyr_err err = opening_take(&opening, report, reterr);
-    opening_deinit(&opening);
+    struct partition *partition = load.partition;
+    enum pyr_err err = log_load_add_to_shard(&load, report, reterr);
+    log_load_deinit(&load);
     if (err == PYR_OK && ret_partition) {
         *ret_partition = partition;
     }
@@ -386,90 +386,90 @@ enum pyr_err opening_add(struct shard *shard,
 /* -- Parallel loading -- */
 
 /* Wait for the oldest job and add its log, or close it if an earlier job failed. */
-static void openings_settle(struct openings *openings)
+static void loader_finish_oldest(struct log_loader *loader)
 {
-    ASSERT(openings->count > 0);
-    ASSERT(openings->count <= SHARD_OPENINGS_MAX);
-    ASSERT(openings->first < SHARD_OPENINGS_MAX);
+    ASSERT(loader->count > 0);
+    ASSERT(loader->count <= SHARD_LOADS_MAX);
+    ASSERT(loader->first < SHARD_LOADS_MAX);
 
-    struct opening *opening = &openings->slots[openings->first];
-    struct io_loop *loop = openings->shard->loop;
-    while (opening->is_running) {
+    struct log_load *load = &loader->slots[loader->first];
+    struct io_loop *loop = loader->shard->loop;
+    while (load->is_running) {
         io_loop_wait(loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(loop);
     }
-    if (openings->err == PYR_OK) {
-        openings->err = err_hand(opening->err, &opening->error, &openings->error);
+    if (loader->err == PYR_OK) {
+        loader->err = err_propagate(load->err, &load->error, &loader->error);
     }
-    if (openings->err == PYR_OK) {
-        openings->err = openings->take(openings, opening, &openings->error);
+    if (loader->err == PYR_OK) {
+        loader->err = loader->on_loaded(loader, load, &loader->error);
     }
-    opening_deinit(opening);
-    openings->first = (openings->first + 1) % SHARD_OPENINGS_MAX;
-    openings->count--;
+    log_load_deinit(load);
+    loader->first = (loader->first + 1) % SHARD_LOADS_MAX;
+    loader->count--;
 }
 
-enum pyr_err openings_begin(struct openings *openings, struct pyr_error *reterr)
+enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr)
 {
-    ASSERT(openings->shard);
-    ASSERT(!openings->slots);
+    ASSERT(loader->shard);
+    ASSERT(!loader->slots);
 
-    openings->slots = io_alloc(openings->shard->io, SHARD_OPENINGS_MAX * sizeof *openings->slots,
-                               _Alignof(struct opening));
-    if (!openings->slots) {
+    loader->slots = io_alloc(loader->shard->io, SHARD_LOADS_MAX * sizeof *loader->slots,
+                             _Alignof(struct log_load));
+    if (!loader->slots) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open logs");
     }
     return PYR_OK;
 }
 
-struct opening *openings_next(struct openings *openings)
+struct log_load *log_loader_next(struct log_loader *loader)
 {
-    ASSERT(openings->slots);
-    ASSERT(openings->count <= SHARD_OPENINGS_MAX);
+    ASSERT(loader->slots);
+    ASSERT(loader->count <= SHARD_LOADS_MAX);
 
-    if (openings->count == SHARD_OPENINGS_MAX) {
-        openings_settle(openings);
+    if (loader->count == SHARD_LOADS_MAX) {
+        loader_finish_oldest(loader);
     }
-    if (openings->err != PYR_OK) {
+    if (loader->err != PYR_OK) {
         return NULL;
     }
-    uint32_t index = (openings->first + openings->count) % SHARD_OPENINGS_MAX;
-    struct opening *opening = &openings->slots[index];
-    *opening = (struct opening){.shard = openings->shard};
-    return opening;
+    uint32_t index = (loader->first + loader->count) % SHARD_LOADS_MAX;
+    struct log_load *load = &loader->slots[index];
+    *load = (struct log_load){.shard = loader->shard};
+    return load;
 }
 
-void openings_start(struct openings *openings)
+void log_loader_submit(struct log_loader *loader)
 {
-    ASSERT(openings->count < SHARD_OPENINGS_MAX);
-    ASSERT(openings->err == PYR_OK);
+    ASSERT(loader->count < SHARD_LOADS_MAX);
+    ASSERT(loader->err == PYR_OK);
 
-    uint32_t index = (openings->first + openings->count) % SHARD_OPENINGS_MAX;
-    struct opening *opening = &openings->slots[index];
-    openings->count++;
-    ASSERT(opening->shard == openings->shard);
-    opening_start(opening);
+    uint32_t index = (loader->first + loader->count) % SHARD_LOADS_MAX;
+    struct log_load *load = &loader->slots[index];
+    loader->count++;
+    ASSERT(load->shard == loader->shard);
+    log_load_start(load);
 }
 
-enum pyr_err openings_end(struct openings *openings, struct pyr_error *reterr)
+enum pyr_err log_loader_finish(struct log_loader *loader, struct pyr_error *reterr)
 {
-    ASSERT(openings->slots);
+    ASSERT(loader->slots);
 
-    while (openings->count > 0) {
-        openings_settle(openings);
+    while (loader->count > 0) {
+        loader_finish_oldest(loader);
     }
-    io_free(openings->shard->io, openings->slots);
-    openings->slots = NULL;
-    return err_hand(openings->err, &openings->error, reterr);
+    io_free(loader->shard->io, loader->slots);
+    loader->slots = NULL;
+    return err_propagate(loader->err, &loader->error, reterr);
 }
 
-void logs_close(struct shard *shard, struct partition *partition)
+void log_unload(struct shard *shard, struct partition *partition)
 {
     compaction_stop(partition);
     cache_clear(&shard->cache, &partition->cached);
     segment_log_close(partition->segments);
-    lack_end(partition);
-    io_free(shard->io, partition->heard);
+    lost_tail_free(partition);
+    io_free(shard->io, partition->peer_acks);
     io_free(shard->io, partition->tail);
     io_free(shard->io, partition);
 }

@@ -43,20 +43,22 @@
 /* Reserve @bytes, raising the cache limit if necessary. Uncommitted batches cannot be flushed
  * (PAR-9), and they may exceed the limit if the cache was larger before the restart or commits were
  * logged late. */
-static uint8_t *room_insist(struct partition *partition, size_t bytes, enum pyr_err *ret_err)
+static uint8_t *cache_reserve_forced(struct partition *partition,
+                                     size_t bytes,
+                                     enum pyr_err *ret_err)
 {
     struct cache *cache = &partition->shard->cache;
-    size_t room_bytes = 0;
-    uint8_t *room = cache_reserve(cache, &partition->cached, bytes, &room_bytes, ret_err);
-    while (!room && *ret_err == PYR_ERR_BUSY && cache->bytes_max < UINT64_MAX / 2) {
+    size_t space_bytes = 0;
+    uint8_t *space = cache_reserve(cache, &partition->cached, bytes, &space_bytes, ret_err);
+    while (!space && *ret_err == PYR_ERR_BUSY && cache->bytes_max < UINT64_MAX / 2) {
         cache->bytes_max += bytes + CACHE_CHUNK_BYTES_MIN;
-        room = cache_reserve(cache, &partition->cached, bytes, &room_bytes, ret_err);
+        space = cache_reserve(cache, &partition->cached, bytes, &space_bytes, ret_err);
     }
-    return room;
+    return space;
 }
 
-/* Copy the next @batch of @partition into the reserved @room. */
-static void recover_batch(struct partition *partition, struct bytes batch, uint8_t *room)
+/* Copy the next @batch of @partition into the reserved @space. */
+static void recover_batch(struct partition *partition, struct bytes batch, uint8_t *space)
 {
     struct shard *shard = partition->shard;
     struct batch_header header;
@@ -67,7 +69,7 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     ASSERT(err == PYR_OK); /* The caller has validated it. */
     ASSERT(header.bytes == batch.count);
 
-    memcpy(room, batch.data, batch.count);
+    memcpy(space, batch.data, batch.count);
     cache_commit(&shard->cache, &partition->cached, batch.count, header.base_offset,
                  batch_offset_end(&header));
     partition->offset_end = batch_offset_end(&header);
@@ -90,11 +92,11 @@ static enum pyr_err recover_cache(struct partition *partition,
 {
     struct shard *shard = partition->shard;
     struct bytes batch = entry->parts[0];
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
-    uint8_t *room =
-        cache_reserve(&shard->cache, &partition->cached, batch.count, &room_bytes, &err);
-    while (!room && err == PYR_ERR_BUSY && shard->dirty_first) {
+    uint8_t *space =
+        cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
+    while (!space && err == PYR_ERR_BUSY && shard->dirty_first) {
         enum pyr_err flush_err = flush_now(shard, shard->dirty_first, reterr);
         if (flush_err == PYR_ERR_DISK_FULL) {
             break;
@@ -102,22 +104,22 @@ static enum pyr_err recover_cache(struct partition *partition,
         if (flush_err != PYR_OK) {
             return flush_err;
         }
-        room = cache_reserve(&shard->cache, &partition->cached, batch.count, &room_bytes, &err);
+        space = cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
     }
-    if (!room && err == PYR_ERR_BUSY) {
-        room = room_insist(partition, batch.count, &err);
+    if (!space && err == PYR_ERR_BUSY) {
+        space = cache_reserve_forced(partition, batch.count, &err);
     }
-    if (!room) {
+    if (!space) {
         return err_set(reterr, err, "log '%s': out of memory while replaying the WAL",
                        partition->name);
     }
-    recover_batch(partition, batch, room);
+    recover_batch(partition, batch, space);
     return PYR_OK;
 }
 
-enum pyr_err recovery_cached(struct partition *partition,
-                             struct bytes batches,
-                             struct pyr_error *reterr)
+enum pyr_err recovery_load_uncommitted(struct partition *partition,
+                                       struct bytes batches,
+                                       struct pyr_error *reterr)
 {
     ASSERT(batches.count == 0 || partition->is_replicated);
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -125,25 +127,26 @@ enum pyr_err recovery_cached(struct partition *partition,
     while (batches.count > 0) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(batches, &header, reterr);
-        bool is_whole = err == PYR_OK && header.bytes <= batches.count;
-        if (is_whole && partition->lack) {
-            lack_append(partition, header.epoch, header.base_offset, batch_offset_end(&header));
+        bool is_complete = err == PYR_OK && header.bytes <= batches.count;
+        if (is_complete && partition->lost_tail) {
+            lost_tail_on_append(partition, header.epoch, header.base_offset,
+                                batch_offset_end(&header));
         }
-        if (is_whole && partition->lack && header.base_offset > partition->offset_end) {
+        if (is_complete && partition->lost_tail && header.base_offset > partition->offset_end) {
             batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
             continue;
         }
-        if (!is_whole || header.base_offset != partition->offset_end) {
+        if (!is_complete || header.base_offset != partition->offset_end) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "the state of log '%s' has no batch at offset %" PRId64, partition->name,
                            partition->offset_end);
         }
-        uint8_t *room = room_insist(partition, header.bytes, &err);
-        if (!room) {
+        uint8_t *space = cache_reserve_forced(partition, header.bytes, &err);
+        if (!space) {
             return err_set(reterr, err, "log '%s': out of memory for uncommitted batches",
                            partition->name);
         }
-        recover_batch(partition, (struct bytes){batches.data, header.bytes}, room);
+        recover_batch(partition, (struct bytes){batches.data, header.bytes}, space);
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     return PYR_OK;
@@ -152,11 +155,11 @@ enum pyr_err recovery_cached(struct partition *partition,
 /* -- Step 1: the checkpoint -- */
 
 /* Reject an entry that belongs to another shard, which would give one log two WALs. */
-static enum pyr_err row_check(const struct shard *shard,
-                              const struct log_state *state,
-                              struct pyr_error *reterr)
+static enum pyr_err entry_check_shard(const struct shard *shard,
+                                      const struct log_state *state,
+                                      struct pyr_error *reterr)
 {
-    uint32_t owner = folder_shard_of(state->name, shard->folder->shards);
+    uint32_t owner = dir_shard_of(state->name, shard->dir->shards);
     if (owner != shard->options.index) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "the checkpoint of shard %" PRIu32 " names log '%s', which is shard %" PRIu32
@@ -166,32 +169,32 @@ static enum pyr_err row_check(const struct shard *shard,
     return PYR_OK;
 }
 
-static enum pyr_err row_take(struct openings *openings,
-                             struct opening *opening,
-                             struct pyr_error *reterr)
+static enum pyr_err entry_on_loaded(struct log_loader *loader,
+                                    struct log_load *load,
+                                    struct pyr_error *reterr)
 {
-    ASSERT(opening->shard == openings->shard);
-    ASSERT(opening->partition);
+    ASSERT(load->shard == loader->shard);
+    ASSERT(load->partition);
 
-    return opening_take(opening, openings->report, reterr);
+    return log_load_add_to_shard(load, loader->report, reterr);
 }
 
 /* Open the logs of the @count entries in @body. */
-static enum pyr_err rows_open(struct openings *openings,
-                              struct bytes body,
-                              uint32_t count,
-                              struct pyr_error *reterr)
+static enum pyr_err open_checkpoint_logs(struct log_loader *loader,
+                                         struct bytes body,
+                                         uint32_t count,
+                                         struct pyr_error *reterr)
 {
-    ASSERT(openings->shard->partition_count == 0);
+    ASSERT(loader->shard->partition_count == 0);
 
-    struct shard *shard = openings->shard;
-    size_t position = state_header_bytes();
+    struct shard *shard = loader->shard;
+    size_t position = checkpoint_header_bytes();
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < count; index++) {
         struct log_state state;
-        err = state_row_get(body, &position, &state, reterr);
+        err = checkpoint_entry_decode(body, &position, &state, reterr);
         if (err == PYR_OK) {
-            err = row_check(shard, &state, reterr);
+            err = entry_check_shard(shard, &state, reterr);
         }
         if (err != PYR_OK) {
             return err;
@@ -199,35 +202,35 @@ static enum pyr_err rows_open(struct openings *openings,
         if (deleted_has(shard, &state.id)) {
             continue; /* DEL-1 */
         }
-        struct opening *opening = openings_next(openings);
-        if (!opening) {
-            return PYR_OK; /* openings_end() reports the error. */
+        struct log_load *load = log_loader_next(loader);
+        if (!load) {
+            return PYR_OK; /* log_loader_finish() reports the error. */
         }
-        opening->state = state;
-        openings_start(openings);
+        load->state = state;
+        log_loader_submit(loader);
     }
     return PYR_OK;
 }
 
-static enum pyr_err recover_rows(struct shard *shard,
-                                 struct shard_report *report,
-                                 struct pyr_error *reterr)
+static enum pyr_err recover_checkpoint(struct shard *shard,
+                                       struct shard_report *report,
+                                       struct pyr_error *reterr)
 {
     struct bytes body = wal_checkpoint_body(shard->wal);
     if (body.count == 0) {
         return PYR_OK;
     }
     uint32_t count = 0;
-    struct openings openings = {.shard = shard, .report = report, .take = row_take};
-    enum pyr_err err = state_header_get(body, &count, reterr);
+    struct log_loader loader = {.shard = shard, .report = report, .on_loaded = entry_on_loaded};
+    enum pyr_err err = checkpoint_header_decode(body, &count, reterr);
     if (err == PYR_OK) {
-        err = openings_begin(&openings, reterr);
+        err = log_loader_init(&loader, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    err = rows_open(&openings, body, count, reterr);
-    enum pyr_err end_err = openings_end(&openings, reterr);
+    err = open_checkpoint_logs(&loader, body, count, reterr);
+    enum pyr_err end_err = log_loader_finish(&loader, reterr);
     err = end_err != PYR_OK ? end_err : err; /* That error happened first. */
     /* The log existed when the checkpoint was written, so this is corruption. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
@@ -259,10 +262,10 @@ static enum pyr_err recover_log(struct shard *shard,
         *ret_partition = partition;
         return PYR_OK;
     }
-    for (size_t index = 0; index < shard->strangers.count; index++) {
-        struct shard_stranger *stranger = &shard->strangers.rows[index];
-        if (!stranger->is_known && log_id_equal(&stranger->id, &entry->entry.log)) {
-            return strangers_add(shard, stranger, report, ret_partition, reterr);
+    for (size_t index = 0; index < shard->orphans.count; index++) {
+        struct shard_orphan *orphan = &shard->orphans.rows[index];
+        if (!orphan->is_known && log_id_equal(&orphan->id, &entry->entry.log)) {
+            return orphans_add(shard, orphan, report, ret_partition, reterr);
         }
     }
     char text[2 * LOG_ID_BYTES + 1];
@@ -272,7 +275,7 @@ static enum pyr_err recover_log(struct shard *shard,
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the WAL holds entries of log %s, whose directory is missing in '%s'; restore "
                    "it, or run 'pyralog log repair'",
-                   text, shard->folder->path);
+                   text, shard->dir->path);
 }
 
 /* Truncate the cache and segments of @partition to @offset. */
@@ -283,7 +286,7 @@ static enum pyr_err recover_truncate(struct partition *partition,
     ASSERT(partition->offset_written <= partition->offset_end);
 
     if (partition->is_replicated) {
-        lack_cut(partition, offset);
+        lost_tail_on_truncate(partition, offset);
     }
     if (offset >= partition->offset_end) {
         return PYR_OK;
@@ -350,18 +353,18 @@ static enum pyr_err recover_append(struct partition *partition,
 {
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    if (partition->lack) {
+    if (partition->lost_tail) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(entry->parts[0], &header, reterr);
         ASSERT(err == PYR_OK); /* recovery_verify has accepted it. */
-        lack_append(partition, entry->epoch, entry->offset, batch_offset_end(&header));
+        lost_tail_on_append(partition, entry->epoch, entry->offset, batch_offset_end(&header));
     }
     bool is_past = partition->is_replicated &&
                    (entry->offset < partition->offset_end || entry->epoch < partition->epoch_last);
     if (is_past) {
         return PYR_OK;
     }
-    if (entry->offset > partition->offset_end && partition->lack) {
+    if (entry->offset > partition->offset_end && partition->lost_tail) {
         return PYR_OK; /* The gap will be refetched from the leader. */
     }
     if (entry->offset > partition->offset_end) {
@@ -432,13 +435,13 @@ static enum pyr_err recover_entry(struct shard *shard,
     if (entry->entry.epoch > partition->epoch) {
         partition->epoch = entry->entry.epoch;
     }
-    if (partition->is_replicated && entry->entry.number <= partition->entry_claimed &&
+    if (partition->is_replicated && entry->entry.number <= partition->entry_checkpointed &&
         !MUTANT(covered_entries_replayed)) {
         /* The checkpoint covers it. Replaying it could undo a later truncation or append. */
         return PYR_OK;
     }
     if (entry->entry.kind == WAL_ENTRY_RESTART) {
-        return restart_recover(partition, &entry->entry, reterr);
+        return reset_replay(partition, &entry->entry, reterr);
     }
     recover_commit(partition, &entry->entry);
     switch (entry->entry.kind) {
@@ -452,7 +455,7 @@ static enum pyr_err recover_entry(struct shard *shard,
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the WAL holds an indirect append, which this version does not support");
     case WAL_ENTRY_COMMIT: /* recover_commit() has applied the offset. */
-        heard_keep(partition, entry->entry.parts[0]);
+        peer_acks_store(partition, entry->entry.parts[0]);
         break;
     case WAL_ENTRY_PROMISE:
     case WAL_ENTRY_CHECKPOINT:
@@ -462,7 +465,7 @@ static enum pyr_err recover_entry(struct shard *shard,
     return PYR_OK;
 }
 
-void recovery_settle_cache(struct shard *shard)
+void recovery_add_cache_headroom(struct shard *shard)
 {
     uint64_t bytes_max = shard->options.cache_bytes_max;
     ASSERT(shard->cache.bytes_max >= bytes_max);
@@ -473,9 +476,9 @@ void recovery_settle_cache(struct shard *shard)
     }
 }
 
-static enum pyr_err recover_journal(struct shard *shard,
-                                    struct shard_report *report,
-                                    struct pyr_error *reterr)
+static enum pyr_err recover_wal(struct shard *shard,
+                                struct shard_report *report,
+                                struct pyr_error *reterr)
 {
     const struct wal_replay_entry *entry = NULL;
     enum pyr_err err = wal_replay_next(shard->wal, &entry, reterr);
@@ -484,7 +487,7 @@ static enum pyr_err recover_journal(struct shard *shard,
         err = recover_entry(shard, entry, report, reterr);
         if (err == PYR_ERR_CORRUPT) {
             char path[PATH_BYTES_MAX];
-            int64_t position = wal_replay_where(shard->wal, entry, path);
+            int64_t position = wal_replay_locate(shard->wal, entry, path);
             err_wrap(reterr, "'%s' at position %" PRId64, path, position);
         }
         if (err == PYR_OK) {
@@ -505,12 +508,12 @@ static enum pyr_err recover_journal(struct shard *shard,
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         at->position = shard->position_end; /* DEL-2 */
     }
-    recovery_settle_cache(shard);
+    recovery_add_cache_headroom(shard);
     for (struct partition *at = shard->partitions; at; at = at->next) {
         at->offset_durable = at->offset_end;
         at->offset_committed = at->is_replicated ? at->offset_committed : at->offset_end;
         at->epoch_durable = at->epoch;
-        lack_settle(at);
+        lost_tail_finish(at);
     }
     return PYR_OK;
 }
@@ -523,16 +526,16 @@ enum pyr_err recovery_run(struct shard *shard,
 
     enum pyr_err err = deleted_find(shard, report, reterr);
     if (err == PYR_OK) {
-        err = recover_rows(shard, report, reterr);
+        err = recover_checkpoint(shard, report, reterr);
     }
     if (err == PYR_OK) {
-        err = strangers_find(shard, report, reterr);
+        err = orphans_find(shard, report, reterr);
     }
     if (err == PYR_OK) {
-        err = recover_journal(shard, report, reterr);
+        err = recover_wal(shard, report, reterr);
     }
     if (err == PYR_OK) {
-        err = strangers_settle(shard, report, reterr);
+        err = orphans_quarantine_rest(shard, report, reterr);
     }
     return err;
 }

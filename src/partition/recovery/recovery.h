@@ -19,31 +19,31 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry);
 
 /** Inspect the directories that the checkpoint does not list: open empty and restored logs,
  * quarantine non-logs, and remember the rest. Blocks. */
-MUST_CHECK enum pyr_err strangers_find(struct shard *shard,
-                                       struct shard_report *report,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err orphans_find(struct shard *shard,
+                                     struct shard_report *report,
+                                     struct pyr_error *reterr);
 
-/** Add @stranger to the shard as an empty log, for WAL replay to rebuild. Blocks. @ret_partition
+/** Add @orphan to the shard as an empty log, for WAL replay to rebuild. Blocks. @ret_partition
  * may be NULL. */
-MUST_CHECK enum pyr_err strangers_add(struct shard *shard,
-                                      struct shard_stranger *stranger,
-                                      struct shard_report *report,
-                                      struct partition **ret_partition,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err orphans_add(struct shard *shard,
+                                    struct shard_orphan *orphan,
+                                    struct shard_report *report,
+                                    struct partition **ret_partition,
+                                    struct pyr_error *reterr);
 
 /** Quarantine the orphans that the WAL did not mention either. Blocks. */
-MUST_CHECK enum pyr_err strangers_settle(struct shard *shard,
-                                         struct shard_report *report,
-                                         struct pyr_error *reterr);
+MUST_CHECK enum pyr_err orphans_quarantine_rest(struct shard *shard,
+                                                struct shard_report *report,
+                                                struct pyr_error *reterr);
 
 /** Load the uncommitted @batches of a checkpoint entry into the cache, raising its limit if
  * necessary. Returns PYR_ERR_CORRUPT if they do not continue the segments, or PYR_ERR_NO_MEMORY. */
-MUST_CHECK enum pyr_err recovery_cached(struct partition *partition,
-                                        struct bytes batches,
-                                        struct pyr_error *reterr);
+MUST_CHECK enum pyr_err recovery_load_uncommitted(struct partition *partition,
+                                                  struct bytes batches,
+                                                  struct pyr_error *reterr);
 
 /** Add headroom to a cache whose limit recovery has raised. A new leader must append before the
  * cached batches can be committed and flushed. */
-void recovery_settle_cache(struct shard *shard);
+void recovery_add_cache_headroom(struct shard *shard);
 
 #endif /* RECOVERY_RECOVERY_H */

@@ -11,25 +11,25 @@
 #include "segment/live_records.h"
 
 enum {
-    CARRY_READ_BYTES = 256 * 1024,
-    CARRY_RECORDS_MIN = 250,     /* Smaller logs are not compacted. */
-    CARRY_INLINE_RECORDS = 1000, /* Maximum committed records to scan on the shard's thread. */
-    CARRY_MAP_ROW_BYTES = 64,    /* Includes slack, so that the map never fills. */
-    CARRIES_MAX = 2,             /* Concurrent compactions per shard; each has a key map. */
-    CARRY_GROWTH_SHARE = 4,      /* A mostly live log is rechecked after growing by a quarter. */
+    COPY_READ_BYTES = 256 * 1024,
+    COPY_RECORDS_MIN = 250,     /* Smaller logs are not compacted. */
+    COPY_INLINE_RECORDS = 1000, /* Maximum committed records to scan on the shard's thread. */
+    COPY_MAP_ROW_BYTES = 64,    /* Includes slack, so that the map never fills. */
+    COPIES_MAX = 2,             /* Concurrent compactions per shard; each has a key map. */
+    COPY_GROWTH_SHARE = 4,      /* A mostly live log is rechecked after growing by a quarter. */
 };
 
-enum carry_phase {
-    CARRY_LEARN,
-    CARRY_TAKE,
-    CARRY_APPEND,
-    CARRY_MOVE,
-    CARRY_OVER,
+enum copy_phase {
+    COPY_LEARN,
+    COPY_TAKE,
+    COPY_APPEND,
+    COPY_MOVE,
+    COPY_DONE,
 };
 
-struct carry {
-    struct member *member;
-    enum carry_phase phase;
+struct copy_forward {
+    struct replica *replica;
+    enum copy_phase phase;
     int32_t epoch; /* The leader epoch in which it started. */
     bool has_map;  /* `gather` is initialized. */
     struct segment_gather gather;
@@ -50,243 +50,246 @@ struct carry {
 
 static void job_run(struct io_job *job)
 {
-    struct carry *carry = job->ctx;
-    ASSERT(carry->is_working);
-    ASSERT(carry->phase != CARRY_MOVE);
+    struct copy_forward *copy = job->ctx;
+    ASSERT(copy->is_working);
+    ASSERT(copy->phase != COPY_MOVE);
 
-    struct bytes data = carry->view.data;
-    carry->err = PYR_OK;
-    if (carry->view.kind == PARTITION_VIEW_SEGMENT) {
-        const struct segment_read want = {.offset = carry->offset,
-                                          .offset_end = carry->view.offset_end,
-                                          .bytes_max = CARRY_READ_BYTES};
-        carry->reader.buffer_bytes_min = CARRY_READ_BYTES;
-        carry->err = log_reader_read(&carry->reader, &carry->view.segment, want, NULL);
-        data = carry->reader.run.data;
+    struct bytes data = copy->view.data;
+    copy->err = PYR_OK;
+    if (copy->view.kind == PARTITION_VIEW_SEGMENT) {
+        const struct segment_read want = {.offset = copy->offset,
+                                          .offset_end = copy->view.offset_end,
+                                          .bytes_max = COPY_READ_BYTES};
+        copy->reader.buffer_bytes_min = COPY_READ_BYTES;
+        copy->err = log_reader_read(&copy->reader, &copy->view.segment, want, NULL);
+        data = copy->reader.run.data;
     }
-    if (carry->err == PYR_OK) {
-        carry->err = carry->phase == CARRY_TAKE ? segment_gather_take(&carry->gather, data)
-                                                : segment_gather_learn(&carry->gather, data);
+    if (copy->err == PYR_OK) {
+        copy->err = copy->phase == COPY_TAKE ? segment_gather_collect(&copy->gather, data)
+                                             : segment_gather_scan(&copy->gather, data);
     }
-    log_reader_release(&carry->reader);
+    log_reader_release(&copy->reader);
 }
 
 static void job_done(struct io_job *job)
 {
-    struct carry *carry = job->ctx;
-    ASSERT(carry->is_working);
-    ASSERT(carry->member->partition);
+    struct copy_forward *copy = job->ctx;
+    ASSERT(copy->is_working);
+    ASSERT(copy->replica->partition);
 
-    carry->is_working = false;
-    member_note(carry->member);
+    copy->is_working = false;
+    replica_schedule(copy->replica);
 }
 
-static void view_release(struct carry *carry)
+static void view_release(struct copy_forward *copy)
 {
-    ASSERT(!carry->is_working);
+    ASSERT(!copy->is_working);
 
-    if (carry->has_view) {
-        partition_view_release(carry->member->partition, &carry->view);
-        carry->has_view = false;
+    if (copy->has_view) {
+        partition_view_release(copy->replica->partition, &copy->view);
+        copy->has_view = false;
     }
 }
 
 /* Start a job that runs the current phase on the committed data at @offset. */
-static void job_begin(struct carry *carry, int64_t offset)
+static void job_begin(struct copy_forward *copy, int64_t offset)
 {
-    struct partition *partition = carry->member->partition;
-    struct cache_place place = {0};
-    ASSERT(!carry->is_working && !carry->has_view);
+    struct partition *partition = copy->replica->partition;
+    struct cache_cursor cursor = {0};
+    ASSERT(!copy->is_working && !copy->has_view);
     ASSERT(offset < partition->offset_committed);
 
-    carry->err = partition_view_take(partition, offset, &place, &carry->view, NULL);
-    if (carry->err != PYR_OK) {
+    copy->err = partition_view_acquire(partition, offset, &cursor, &copy->view, NULL);
+    if (copy->err != PYR_OK) {
         return; /* The log start may have advanced meanwhile. */
     }
-    carry->has_view = true;
-    carry->offset = offset;
-    carry->is_working = true;
-    carry->job = (struct io_job){.run = job_run, .done = job_done, .ctx = carry};
-    io_job_start(partition->shard->loop, &carry->job);
+    copy->has_view = true;
+    copy->offset = offset;
+    copy->is_working = true;
+    copy->job = (struct io_job){.run = job_run, .done = job_done, .ctx = copy};
+    io_job_start(partition->shard->loop, &copy->job);
 }
 
 /* -- The phases, on the shard's thread -- */
 
 /* Add the rest of the log to the key map, from the cache. Returns false if it is not all cached. */
-static bool catch_up(struct carry *carry)
+static bool catch_up(struct copy_forward *copy)
 {
-    struct partition *partition = carry->member->partition;
-    struct segment_gather *gather = &carry->gather;
-    ASSERT(!carry->is_working);
+    struct partition *partition = copy->replica->partition;
+    struct segment_gather *gather = &copy->gather;
+    ASSERT(!copy->is_working);
 
-    while (carry->err == PYR_OK && gather->learnt < partition->offset_end) {
-        struct cache_chunk *chunk = cache_acquire(&partition->cached, gather->learnt);
-        struct cache_place place = {0};
+    while (copy->err == PYR_OK && gather->scanned_end < partition->offset_end) {
+        struct cache_chunk *chunk = cache_acquire(&partition->cached, gather->scanned_end);
+        struct cache_cursor cursor = {0};
         if (!chunk) {
             return false;
         }
-        struct bytes part = cache_chunk_part(chunk, gather->learnt, partition->offset_end, &place);
-        carry->err = segment_gather_learn(gather, part);
+        struct bytes part =
+            cache_chunk_slice(chunk, gather->scanned_end, partition->offset_end, &cursor);
+        copy->err = segment_gather_scan(gather, part);
         cache_chunk_release(chunk);
     }
     return true;
 }
 
-static void map_free(struct carry *carry)
+static void map_free(struct copy_forward *copy)
 {
-    struct shard *shard = carry->member->partition->shard;
-    ASSERT(!carry->is_working);
+    struct shard *shard = copy->replica->partition->shard;
+    ASSERT(!copy->is_working);
 
-    if (carry->has_map) {
-        ASSERT(shard->carries > 0);
-        segment_gather_deinit(&carry->gather);
-        shard->carries--;
-        carry->has_map = false;
+    if (copy->has_map) {
+        ASSERT(shard->copy_forwards > 0);
+        segment_gather_deinit(&copy->gather);
+        shard->copy_forwards--;
+        copy->has_map = false;
     }
 }
 
-static void learn_step(struct carry *carry)
+static void learn_step(struct copy_forward *copy)
 {
-    const struct partition *partition = carry->member->partition;
-    struct segment_gather *gather = &carry->gather;
-    ASSERT(carry->phase == CARRY_LEARN);
+    const struct partition *partition = copy->replica->partition;
+    struct segment_gather *gather = &copy->gather;
+    ASSERT(copy->phase == COPY_LEARN);
 
-    if (gather->learnt < partition->offset_committed) {
-        job_begin(carry, gather->learnt);
+    if (gather->scanned_end < partition->offset_committed) {
+        job_begin(copy, gather->scanned_end);
         return;
     }
     int64_t records = partition->offset_committed - partition->offset_start;
-    int64_t counting = (int64_t)segment_gather_counting(gather);
+    int64_t live = (int64_t)segment_gather_live_count(gather);
     bool is_worth_it = segment_gather_is_worth_it(gather);
-    carry->member->carry_due = is_worth_it ? 2 * counting : records + records / CARRY_GROWTH_SHARE;
+    copy->replica->copy_forward_due =
+        is_worth_it ? 2 * live : records + records / COPY_GROWTH_SHARE;
     if (is_worth_it) {
-        segment_gather_begin(gather, partition->offset_start);
-        carry->phase = CARRY_TAKE;
+        segment_gather_start_batch(gather, partition->offset_start);
+        copy->phase = COPY_TAKE;
     } else {
-        carry->phase = CARRY_OVER;
+        copy->phase = COPY_DONE;
     }
 }
 
-static void take_step(struct carry *carry)
+static void take_step(struct copy_forward *copy)
 {
-    struct segment_gather *gather = &carry->gather;
-    ASSERT(carry->phase == CARRY_TAKE);
-    ASSERT(gather->end <= carry->member->partition->offset_committed);
+    struct segment_gather *gather = &copy->gather;
+    ASSERT(copy->phase == COPY_TAKE);
+    ASSERT(gather->end <= copy->replica->partition->offset_committed);
 
     if (gather->offset < gather->end && !gather->is_full) {
-        job_begin(carry, gather->offset);
+        job_begin(copy, gather->offset);
         return;
     }
-    carry->err = segment_gather_seal(gather, &carry->batch);
+    copy->err = segment_gather_seal(gather, &copy->batch);
     /* CMP-3: otherwise some record fits in no batch. */
     bool is_all = gather->offset >= gather->end;
-    carry->phase = is_all ? CARRY_MOVE : CARRY_OVER;
-    carry->phase = carry->batch.count > 0 ? CARRY_APPEND : carry->phase;
-    if (carry->phase == CARRY_MOVE) {
-        carry->end = gather->end;
-        map_free(carry);
+    copy->phase = is_all ? COPY_MOVE : COPY_DONE;
+    copy->phase = copy->batch.count > 0 ? COPY_APPEND : copy->phase;
+    if (copy->phase == COPY_MOVE) {
+        copy->end = gather->end;
+        map_free(copy);
     }
 }
 
 /* Append the collected batch. If any of its keys was overwritten meanwhile, collect it again. */
-static void append_step(struct carry *carry)
+static void append_step(struct copy_forward *copy)
 {
-    struct member *member = carry->member;
-    struct segment_gather *gather = &carry->gather;
-    struct bytes_mut room;
-    struct member_proposal proposal;
-    ASSERT(carry->phase == CARRY_APPEND);
+    struct replica *replica = copy->replica;
+    struct segment_gather *gather = &copy->gather;
+    struct bytes_mut space;
+    struct replica_proposal proposal;
+    ASSERT(copy->phase == COPY_APPEND);
     ASSERT(gather->from < gather->offset);
-    ASSERT(gather->end <= member->partition->offset_committed);
+    ASSERT(gather->end <= replica->partition->offset_committed);
 
-    int64_t behind = member->partition->offset_committed - gather->learnt;
-    if (behind > CARRY_INLINE_RECORDS || !catch_up(carry)) {
-        job_begin(carry, gather->learnt);
+    int64_t behind = replica->partition->offset_committed - gather->scanned_end;
+    if (behind > COPY_INLINE_RECORDS || !catch_up(copy)) {
+        job_begin(copy, gather->scanned_end);
         return;
     }
-    if (gather->is_stale && !MUTANT(carry_unchecked)) {
-        segment_gather_begin(gather, gather->from);
-        carry->phase = CARRY_TAKE;
+    if (gather->is_stale && !MUTANT(copy_forward_unchecked)) {
+        segment_gather_start_batch(gather, gather->from);
+        copy->phase = COPY_TAKE;
         return;
     }
-    if (carry->err != PYR_OK || gather->has_passed) {
+    if (copy->err != PYR_OK || gather->has_unfiltered_batch) {
         return;
     }
-    enum pyr_err err = member_reserve(member, carry->batch.count, &room, NULL);
-    if (err == PYR_OK && gather->learnt == member->partition->offset_end) { /* CMP-2 */
-        memcpy(room.data, carry->batch.data, carry->batch.count);
-        err = member_append(member, carry->batch.count, 0, &proposal, NULL);
-        carry->phase = err == PYR_OK ? CARRY_TAKE : carry->phase;
+    enum pyr_err err = replica_reserve(replica, copy->batch.count, &space, NULL);
+    if (err == PYR_OK && gather->scanned_end == replica->partition->offset_end) { /* CMP-2 */
+        memcpy(space.data, copy->batch.data, copy->batch.count);
+        err = replica_append(replica, copy->batch.count, 0, &proposal, NULL);
+        copy->phase = err == PYR_OK ? COPY_TAKE : copy->phase;
     }
-    member_unreserve(member);
-    if (carry->phase == CARRY_TAKE) {
-        segment_gather_begin(gather, gather->offset);
+    replica_unreserve(replica);
+    if (copy->phase == COPY_TAKE) {
+        segment_gather_start_batch(gather, gather->offset);
     } else if (err == PYR_OK) {
-        member_note(member); /* Reserving space appended a clock record. */
+        replica_schedule(replica); /* Reserving space appended a clock record. */
     } else if (err != PYR_ERR_BUSY) {
-        carry->err = err;
+        copy->err = err;
     } /* On PYR_ERR_BUSY, the next commit or poll retries. */
 }
 
 /* Advance the log start past the copied range, as soon as the voters allow. */
-static void move_step(struct carry *carry)
+static void move_step(struct copy_forward *copy)
 {
-    struct member *member = carry->member;
-    struct member_proposal proposal;
-    int64_t end = carry->end;
-    ASSERT(carry->phase == CARRY_MOVE);
-    ASSERT(end <= member->partition->offset_committed);
+    struct replica *replica = copy->replica;
+    struct replica_proposal proposal;
+    int64_t end = copy->end;
+    ASSERT(copy->phase == COPY_MOVE);
+    ASSERT(end <= replica->partition->offset_committed);
 
-    if (end <= member->partition->offset_start ||
-        (member_start_limit(member, end) >= end &&
-         member_delete_before(member, end, &proposal, NULL) == PYR_OK)) {
-        carry->phase = CARRY_OVER;
+    if (end <= replica->partition->offset_start ||
+        (replica_start_limit(replica, end) >= end &&
+         replica_delete_before(replica, end, &proposal, NULL) == PYR_OK)) {
+        copy->phase = COPY_DONE;
     }
 }
 
 /* Run one step. Returns false if the compaction must wait. */
-static bool step(struct carry *carry)
+static bool step(struct copy_forward *copy)
 {
-    enum carry_phase phase = carry->phase;
-    ASSERT(!carry->is_working);
+    enum copy_phase phase = copy->phase;
+    ASSERT(!copy->is_working);
 
-    view_release(carry);
+    view_release(copy);
     switch (phase) {
-    case CARRY_LEARN:
-        learn_step(carry);
+    case COPY_LEARN:
+        learn_step(copy);
         break;
-    case CARRY_TAKE:
-        take_step(carry);
+    case COPY_TAKE:
+        take_step(copy);
         break;
-    case CARRY_APPEND:
-        append_step(carry);
+    case COPY_APPEND:
+        append_step(copy);
         break;
-    case CARRY_MOVE:
-        move_step(carry);
+    case COPY_MOVE:
+        move_step(copy);
         break;
-    case CARRY_OVER:
+    case COPY_DONE:
         return false;
     }
-    return carry->phase != phase && !carry->is_working;
+    return copy->phase != phase && !copy->is_working;
 }
 
-void carry_step(struct member *member)
+void copy_forward_step(struct replica *replica)
 {
-    struct carry *carry = member->carry;
-    if (!carry || carry->is_working) {
+    struct copy_forward *copy = replica->copy_forward;
+    if (!copy || copy->is_working) {
         return;
     }
-    ASSERT(carry->member == member);
-    ASSERT(carry->phase <= CARRY_OVER);
-    ASSERT(member->partition->is_replicated);
+    ASSERT(copy->replica == replica);
+    ASSERT(copy->phase <= COPY_DONE);
+    ASSERT(replica->partition->is_replicated);
 
-    bool is_led = member->replica.role == REPLICA_LEADER && member->replica.promise == carry->epoch;
-    bool is_well = is_led && carry->err == PYR_OK && !carry->gather.has_passed;
-    while (is_well && member_may_speak(member) && step(carry)) {
-        is_well = carry->err == PYR_OK && !carry->gather.has_passed;
+    bool is_led = replica->consensus.role == CONSENSUS_LEADER &&
+                  replica->consensus.promised_epoch == copy->epoch;
+    bool is_healthy = is_led && copy->err == PYR_OK && !copy->gather.has_unfiltered_batch;
+    while (is_healthy && replica_can_propose(replica) && step(copy)) {
+        is_healthy = copy->err == PYR_OK && !copy->gather.has_unfiltered_batch;
     }
-    if (!carry->is_working && (!is_well || carry->err != PYR_OK || carry->phase == CARRY_OVER)) {
-        carry_end(member);
+    if (!copy->is_working && (!is_healthy || copy->err != PYR_OK || copy->phase == COPY_DONE)) {
+        copy_forward_stop(replica);
     }
 }
 
@@ -295,72 +298,74 @@ void carry_step(struct member *member)
 /* Return the key map size for @records distinct keys. */
 static uint64_t map_bytes(int64_t records)
 {
-    uint64_t bytes = (uint64_t)records * CARRY_MAP_ROW_BYTES;
+    uint64_t bytes = (uint64_t)records * COPY_MAP_ROW_BYTES;
     ASSERT(records >= 0);
 
-    ASSERT(records < INT64_MAX / CARRY_MAP_ROW_BYTES);
+    ASSERT(records < INT64_MAX / COPY_MAP_ROW_BYTES);
     bytes = bytes > COMPACT_MAP_BYTES_MIN ? bytes : COMPACT_MAP_BYTES_MIN;
     return bytes < COMPACT_MAP_BYTES ? bytes : COMPACT_MAP_BYTES;
 }
 
-static void carry_begin(struct member *member, int64_t records)
+static void copy_start(struct replica *replica, int64_t records)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
     ASSERT(partition->is_replicated);
-    ASSERT(!member->carry);
+    ASSERT(!replica->copy_forward);
 
-    struct carry *carry = io_alloc(io, sizeof *carry, _Alignof(struct carry));
-    if (!carry) {
+    struct copy_forward *copy = io_alloc(io, sizeof *copy, _Alignof(struct copy_forward));
+    if (!copy) {
         return; /* The next poll retries. */
     }
-    *carry = (struct carry){.member = member, .epoch = member->replica.promise};
-    member->carry = carry;
-    carry->has_map = true;
-    partition->shard->carries++;
-    carry->err = segment_gather_init(&carry->gather, io, partition->offset_start,
-                                     map_bytes(records), io_random_seed(io));
+    *copy = (struct copy_forward){.replica = replica, .epoch = replica->consensus.promised_epoch};
+    replica->copy_forward = copy;
+    copy->has_map = true;
+    partition->shard->copy_forwards++;
+    copy->err = segment_gather_init(&copy->gather, io, partition->offset_start, map_bytes(records),
+                                    io_random_seed(io));
 }
 
-bool carry_look(struct member *member)
+bool copy_forward_poll(struct replica *replica)
 {
-    const struct partition *partition = member->partition;
+    const struct partition *partition = replica->partition;
     int64_t records = partition->offset_committed - partition->offset_start;
-    int64_t due = member->carry_due > CARRY_RECORDS_MIN ? member->carry_due : CARRY_RECORDS_MIN;
+    int64_t due =
+        replica->copy_forward_due > COPY_RECORDS_MIN ? replica->copy_forward_due : COPY_RECORDS_MIN;
     ASSERT(records >= 0);
-    ASSERT(partition->member == member);
+    ASSERT(partition->replica == replica);
 
-    bool is_moving = member->fold.conditions.start > partition->offset_start;
-    bool has_room = partition->shard->carries < CARRIES_MAX;
-    if (!member->carry && records >= due && !is_moving && has_room && member_may_speak(member)) {
-        carry_begin(member, records);
+    bool is_moving = replica->state.conditions.start > partition->offset_start;
+    bool has_space = partition->shard->copy_forwards < COPIES_MAX;
+    if (!replica->copy_forward && records >= due && !is_moving && has_space &&
+        replica_can_propose(replica)) {
+        copy_start(replica, records);
     }
-    if (member->carry && !member->carry->is_working) {
-        member_note(member);
+    if (replica->copy_forward && !replica->copy_forward->is_working) {
+        replica_schedule(replica);
     }
-    return member->carry != NULL;
+    return replica->copy_forward != NULL;
 }
 
-bool carry_is_quiet(const struct member *member)
+bool copy_forward_is_idle(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return !member->carry || !member->carry->is_working;
+    return !replica->copy_forward || !replica->copy_forward->is_working;
 }
 
-void carry_end(struct member *member)
+void copy_forward_stop(struct replica *replica)
 {
-    struct carry *carry = member->carry;
-    if (!carry) {
+    struct copy_forward *copy = replica->copy_forward;
+    if (!copy) {
         return;
     }
-    struct partition *partition = member->partition;
-    ASSERT(!carry->is_working);
-    ASSERT(carry->member == member);
+    struct partition *partition = replica->partition;
+    ASSERT(!copy->is_working);
+    ASSERT(copy->replica == replica);
 
-    view_release(carry);
-    map_free(carry);
-    log_reader_deinit(&carry->reader);
-    io_free(partition->shard->io, carry);
-    member->carry = NULL;
+    view_release(copy);
+    map_free(copy);
+    log_reader_deinit(&copy->reader);
+    io_free(partition->shard->io, copy);
+    replica->copy_forward = NULL;
 }

@@ -31,19 +31,19 @@
 
 #include "partition/replica/replica.h"
 
-struct carry;
+struct copy_forward;
 
-/** Start a compaction if @member leads and its log has grown enough, or wake a waiting one. Returns
+/** Start a compaction if @replica leads and its log has grown enough, or wake a waiting one. Returns
  * whether one is in progress. */
-bool carry_look(struct member *member);
+bool copy_forward_poll(struct replica *replica);
 
-/** Advance the compaction of @member, if any. */
-void carry_step(struct member *member);
+/** Advance the compaction of @replica, if any. */
+void copy_forward_step(struct replica *replica);
 
-/** Return whether no compaction job of @member is running. */
-bool carry_is_quiet(const struct member *member);
+/** Return whether no compaction job of @replica is running. */
+bool copy_forward_is_idle(const struct replica *replica);
 
 /** Abort the compaction; records already copied are harmless. No job may be running. */
-void carry_end(struct member *member);
+void copy_forward_stop(struct replica *replica);
 
 #endif /* REPLICA_COPY_FORWARD_H */

@@ -26,39 +26,39 @@
 #include "record/batch.h"
 #include "record/control.h"
 
-void member_send_to(struct member *member,
-                    const struct quorum_member *to,
-                    const struct replica_message *message,
-                    struct bytes batches)
+void replica_send_to(struct replica *replica,
+                     const struct replica_id *to,
+                     const struct consensus_message *message,
+                     struct bytes batches)
 {
-    ASSERT(message->kind != REPLICA_MESSAGE_NONE);
+    ASSERT(message->kind != CONSENSUS_MESSAGE_NONE);
     ASSERT(to->node.value > 0);
 
-    const struct member_letter letter = {.envelope = member->replica.self,
-                                         .message = *message,
-                                         .batches = batches};
+    const struct peer_msg msg = {.envelope = replica->consensus.self,
+                                 .message = *message,
+                                 .batches = batches};
     bool is_former =
-        node_id_equal(to->node, member->options.self.node); /* This node's previous, lost disk. */
-    if (!member->is_stopping && !is_former) {
-        member->options.send(member->options.ctx, to, &letter);
+        node_id_equal(to->node, replica->options.self.node); /* This node's previous, lost disk. */
+    if (!replica->is_stopping && !is_former) {
+        replica->options.send(replica->options.ctx, to, &msg);
     }
 }
 
-void member_send(struct member *member,
-                 int32_t number,
-                 const struct replica_message *message,
-                 struct bytes batches)
+void replica_send(struct replica *replica,
+                  int32_t number,
+                  const struct consensus_message *message,
+                  struct bytes batches)
 {
-    ASSERT(message->kind != REPLICA_MESSAGE_NONE);
-    ASSERT(number >= 0 && number <= REPLICA_STRANGER_ASKING);
+    ASSERT(message->kind != CONSENSUS_MESSAGE_NONE);
+    ASSERT(number >= 0 && number <= CONSENSUS_NON_MEMBER_SENDER);
 
-    member_send_to(member, replica_peer(&member->replica, number), message, batches);
+    replica_send_to(replica, consensus_peer(&replica->consensus, number), message, batches);
 }
 
 /* -- One effect -- */
 
 /* Return whether retrying later may succeed. */
-static bool may_pass(enum pyr_err err)
+static bool is_retryable(enum pyr_err err)
 {
     ASSERT(err != PYR_OK);
 
@@ -66,136 +66,138 @@ static bool may_pass(enum pyr_err err)
 }
 
 /* Append the batches that extend the log, leaving those not yet appended in *@batches. */
-static enum pyr_err run_append(struct member *member,
+static enum pyr_err run_append(struct replica *replica,
                                int64_t offset,
                                struct bytes *batches,
                                struct pyr_error *reterr)
 {
-    ASSERT(offset <= member->partition->offset_end);
+    ASSERT(offset <= replica->partition->offset_end);
     ASSERT(batches->count > 0);
 
     struct batch_header header;
     enum pyr_err err = batch_header_read(*batches, &header, NULL);
-    while (err == PYR_OK && header.base_offset < member->partition->offset_end &&
+    while (err == PYR_OK && header.base_offset < replica->partition->offset_end &&
            header.bytes < batches->count) {
         *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
         err = batch_header_read(*batches, &header, NULL);
     }
     ASSERT(err == PYR_OK); /* MEM-3 */
-    if (header.base_offset != member->partition->offset_end) {
+    if (header.base_offset != replica->partition->offset_end) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "log '%s': the leader's batches of epoch %" PRId32
                        " do not end at offset %" PRId64 " like the local ones",
-                       member->partition->name, header.epoch, member->partition->offset_end);
+                       replica->partition->name, header.epoch, replica->partition->offset_end);
     }
     size_t taken = 0;
-    err = partition_follow(member->partition, *batches, 0, &taken, reterr);
+    err = partition_append_follower(replica->partition, *batches, 0, &taken, reterr);
     *batches = (struct bytes){batches->data + taken, batches->count - taken};
     return err;
 }
 
-static enum pyr_err run_cut(struct member *member, int64_t offset, struct pyr_error *reterr)
+static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct pyr_error *reterr)
 {
-    ASSERT(member->partition->is_replicated);
+    ASSERT(replica->partition->is_replicated);
 
-    member_unreserve(member); /* A caller that is building a batch gets an error when it appends. */
+    replica_unreserve(
+        replica); /* A caller that is building a batch gets an error when it appends. */
     uint64_t records = 0;
-    enum pyr_err err = aside_keep(member, offset, &records, reterr);
+    enum pyr_err err = quarantine_tail(replica, offset, &records, reterr);
     if (err == PYR_OK) {
-        err = partition_truncate(member->partition, offset, reterr);
+        err = partition_truncate(replica->partition, offset, reterr);
     }
-    member->counts.set_aside += err == PYR_OK ? records : 0;
+    replica->counts.records_quarantined += err == PYR_OK ? records : 0;
     return err;
 }
 
 /* Build the error for a rolled-back disk, naming the peer that detected it. */
-static enum pyr_err forgotten(const struct member *member,
-                              const struct replica_effect *effect,
-                              struct pyr_error *reterr)
+static enum pyr_err rollback_error(const struct replica *replica,
+                                   const struct replica_effect *effect,
+                                   struct pyr_error *reterr)
 {
-    const struct replica *replica = &member->replica;
-    int32_t node = replica_peer(replica, effect->member)->node.value;
-    const char *name = member->partition->name;
-    ASSERT(effect->kind == REPLICA_EFFECT_FORGOTTEN);
-    ASSERT(replica->role == REPLICA_STOPPED);
+    const struct consensus *consensus = &replica->consensus;
+    int32_t node = consensus_peer(consensus, effect->member)->node.value;
+    const char *name = replica->partition->name;
+    ASSERT(effect->kind == CONSENSUS_EFFECT_ROLLBACK_DETECTED);
+    ASSERT(consensus->role == CONSENSUS_STOPPED);
 
-    if (effect->epoch > replica->remembered.epoch) {
+    if (effect->epoch > consensus->state_at_start.epoch) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': this disk has lost acknowledged writes: node %" PRId32
                        " saw it promise epoch %" PRId32 ", but it has only epoch %" PRId32,
-                       name, node, effect->epoch, replica->remembered.epoch);
+                       name, node, effect->epoch, consensus->state_at_start.epoch);
     }
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "log '%s': this disk has lost acknowledged writes: node %" PRId32
                    " saw it acknowledge offset %" PRId64 ", but its log ends at %" PRId64,
-                   name, node, effect->offset, replica->remembered.end);
+                   name, node, effect->offset, consensus->state_at_start.end);
 }
 
-static enum pyr_err effect_run(struct member *member,
+static enum pyr_err effect_run(struct replica *replica,
                                const struct replica_effect *effect,
                                struct bytes *batches,
                                struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
-    struct member_counts *counts = &member->counts;
+    struct partition *partition = replica->partition;
+    struct replica_counts *counts = &replica->counts;
     enum pyr_err err = PYR_OK;
     ASSERT(partition->is_replicated);
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(replica->failure.code == PYR_OK);
 
     switch (effect->kind) {
-    case REPLICA_EFFECT_PROMISE:
+    case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        member_show(member); /* Before sending anything that depends on the promise. */
+        replica_notify_owner(replica); /* Before sending anything that depends on the promise. */
         break;
-    case REPLICA_EFFECT_TRUNCATE:
-        err = run_cut(member, effect->offset, reterr);
-        counts->cuts += err == PYR_OK;
+    case CONSENSUS_EFFECT_TRUNCATE:
+        err = run_truncate(replica, effect->offset, reterr);
+        counts->truncations += err == PYR_OK;
         break;
-    case REPLICA_EFFECT_RESTART:
-        err = head_take(member, &effect->message.as.head, *batches, reterr);
-        counts->restarts += err == PYR_OK;
+    case CONSENSUS_EFFECT_RESET_LOG:
+        err =
+            install_snapshot_apply(replica, &effect->message.as.install_snapshot, *batches, reterr);
+        counts->resets += err == PYR_OK;
         batches->count = err == PYR_OK ? 0 : batches->count;
         break;
-    case REPLICA_EFFECT_APPEND:
-        err = run_append(member, effect->offset, batches, reterr);
+    case CONSENSUS_EFFECT_APPEND:
+        err = run_append(replica, effect->offset, batches, reterr);
         counts->appends += err == PYR_OK;
         break;
-    case REPLICA_EFFECT_OPEN:
-        err = clock_stamp(partition, reterr);
-        counts->openings += err == PYR_OK;
-        if (MUTANT(sequences_lost_at_failover) && err == PYR_OK && member->fold.is_known) {
-            producers_reset(&member->fold.producers, partition->offset_end);
+    case CONSENSUS_EFFECT_START_EPOCH:
+        err = clock_append_record(partition, reterr);
+        counts->epoch_starts += err == PYR_OK;
+        if (MUTANT(sequences_lost_at_failover) && err == PYR_OK && replica->state.is_known) {
+            producers_reset(&replica->state.producers, partition->offset_end);
         }
         break;
-    case REPLICA_EFFECT_COMMIT:
+    case CONSENSUS_EFFECT_COMMIT:
         err = partition_commit_to(partition, effect->offset, reterr);
         ASSERT(err == PYR_OK); /* MEM-1 */
         break;
-    case REPLICA_EFFECT_SEND:
-        if (effect->message.kind == REPLICA_HEAD) {
-            head_send(member, effect->member, &effect->message);
+    case CONSENSUS_EFFECT_SEND:
+        if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+            install_snapshot_send(replica, effect->member, &effect->message);
         } else {
-            member_send(member, effect->member, &effect->message, (struct bytes){0});
+            replica_send(replica, effect->member, &effect->message, (struct bytes){0});
         }
         break;
-    case REPLICA_EFFECT_BATCHES:
-        feed_begin(member, effect);
+    case CONSENSUS_EFFECT_SEND_BATCHES:
+        replicator_queue(replica, effect);
         break;
-    case REPLICA_EFFECT_CONFIG:
-        config_end(member);
+    case CONSENSUS_EFFECT_CONFIG:
+        config_finish_change(replica);
         break;
-    case REPLICA_EFFECT_ROLE:
+    case CONSENSUS_EFFECT_ROLE:
         partition->shard->progress++; /* Wake blocked appenders. */
         break;
-    case REPLICA_EFFECT_STOP:
+    case CONSENSUS_EFFECT_STOP:
         err = err_set(reterr, PYR_ERR_FAILED,
                       "log '%s' is committed up to %" PRId64 ", and the leader of epoch %" PRId32
                       " wants it truncated to %" PRId64 ": one of the two has lost committed data",
                       partition->name, partition->offset_committed, effect->epoch, effect->offset);
         break;
-    case REPLICA_EFFECT_FORGOTTEN:
-        err = forgotten(member, effect, reterr);
+    case CONSENSUS_EFFECT_ROLLBACK_DETECTED:
+        err = rollback_error(replica, effect, reterr);
         break;
     }
     return err;
@@ -204,19 +206,19 @@ static enum pyr_err effect_run(struct member *member,
 /* -- Deferred effects -- */
 
 /* If an append is deferred, apply the commit that follows it, up to the current log end. */
-static void commit_early(struct member *member)
+static void commit_early(struct replica *replica)
 {
-    struct partition *partition = member->partition;
-    ASSERT(member_waits(member));
+    struct partition *partition = replica->partition;
+    ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    if (member->rest[member->rest_first].kind != REPLICA_EFFECT_APPEND) {
+    if (replica->deferred[replica->deferred_first].kind != CONSENSUS_EFFECT_APPEND) {
         return;
     }
-    for (uint32_t index = member->rest_first; index < member->rest_first + member->rest_count;
-         index++) {
-        const struct replica_effect *effect = &member->rest[index];
-        if (effect->kind == REPLICA_EFFECT_COMMIT) {
+    for (uint32_t index = replica->deferred_first;
+         index < replica->deferred_first + replica->deferred_count; index++) {
+        const struct replica_effect *effect = &replica->deferred[index];
+        if (effect->kind == CONSENSUS_EFFECT_COMMIT) {
             int64_t end = partition->offset_end;
             enum pyr_err err =
                 partition_commit_to(partition, effect->offset < end ? effect->offset : end, NULL);
@@ -225,16 +227,16 @@ static void commit_early(struct member *member)
     }
 }
 
-void effects_commit(struct member *member, int32_t number, int32_t epoch, int64_t committed)
+void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed)
 {
-    struct partition *partition = member->partition;
-    const struct replica *replica = &member->replica;
-    ASSERT(member_waits(member));
+    struct partition *partition = replica->partition;
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
     /* While an append is deferred, the log is known to match the leader's in this epoch (RPL-5). */
-    bool is_known = member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND &&
-                    epoch == replica->promise && number == replica->leader;
+    bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
+                    epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, committed < end ? committed : end, NULL);
@@ -244,151 +246,153 @@ void effects_commit(struct member *member, int32_t number, int32_t epoch, int64_
 
 /* Raise the cache limit if all commits depend on the effect that failed with @err. Returns whether
  * to retry it. */
-static bool room_insist(struct member *member, enum pyr_err err)
+static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     ASSERT(err != PYR_OK);
     ASSERT(partition->epoch_last <= partition->epoch); /* PAR-8 */
 
-    if (err != PYR_ERR_BUSY || !member_waits(member)) {
+    if (err != PYR_ERR_BUSY || !replica_has_deferred(replica)) {
         return false;
     }
-    enum replica_effect_kind kind = member->rest[member->rest_first].kind;
-    if (kind == REPLICA_EFFECT_OPEN) {
-        return uncommitted_widen(partition, CONTROL_BATCH_BYTES_MAX);
+    enum consensus_effect_kind kind = replica->deferred[replica->deferred_first].kind;
+    if (kind == CONSENSUS_EFFECT_START_EPOCH) {
+        return uncommitted_grow_cache(partition, CONTROL_BATCH_BYTES_MAX);
     }
-    if (kind != REPLICA_EFFECT_APPEND) {
+    if (kind != CONSENSUS_EFFECT_APPEND) {
         return false;
     }
     struct batch_header header;
-    enum pyr_err read_err = batch_header_read(member->held_left, &header, NULL);
+    enum pyr_err read_err = batch_header_read(replica->deferred_batches, &header, NULL);
     ASSERT(read_err == PYR_OK); /* MEM-3 */
     bool is_open = partition->epoch_last == partition->epoch;
-    return !is_open && uncommitted_widen(partition, header.bytes);
+    return !is_open && uncommitted_grow_cache(partition, header.bytes);
 }
 
 /* Defer the effects from @index onward, with a copy of @batches. If the copy cannot be allocated
  * the replica fails, because the state machine has already accepted the message. */
-static void rest_keep(struct member *member, uint32_t index, struct bytes batches)
+static void effects_defer(struct replica *replica, uint32_t index, struct bytes batches)
 {
-    struct replica *replica = &member->replica;
-    ASSERT(!member_waits(member));
-    ASSERT(index < replica->effect_count);
-    ASSERT(replica->effect_count - index <= MEMBER_REST_MAX);
+    struct consensus *consensus = &replica->consensus;
+    ASSERT(!replica_has_deferred(replica));
+    ASSERT(index < consensus->effect_count);
+    ASSERT(consensus->effect_count - index <= REPLICA_DEFERRED_MAX);
 
-    member->counts.waits++;
-    member->waits_ns = io_now_mono_ns(member->partition->shard->io);
-    member->rest_first = 0;
-    member->rest_count = replica->effect_count - index;
-    memcpy(member->rest, &replica->effects[index], member->rest_count * sizeof member->rest[0]);
+    replica->counts.deferrals++;
+    replica->deferred_ns = io_now_mono_ns(replica->partition->shard->io);
+    replica->deferred_first = 0;
+    replica->deferred_count = consensus->effect_count - index;
+    memcpy(replica->deferred, &consensus->effects[index],
+           replica->deferred_count * sizeof replica->deferred[0]);
     if (batches.count > 0) {
-        member->held = io_alloc(member->partition->shard->io, batches.count, 16);
-        if (!member->held) {
+        replica->deferred_data = io_alloc(replica->partition->shard->io, batches.count, 16);
+        if (!replica->deferred_data) {
             struct pyr_error error;
             (void)err_set(&error, PYR_ERR_NO_MEMORY,
                           "log '%s': out of memory for a leader's batches",
-                          member->partition->name);
-            member_fail(member, &error);
+                          replica->partition->name);
+            replica_fail(replica, &error);
             return;
         }
-        memcpy(member->held, batches.data, batches.count);
-        member->held_left = (struct bytes){member->held, batches.count};
+        memcpy(replica->deferred_data, batches.data, batches.count);
+        replica->deferred_batches = (struct bytes){replica->deferred_data, batches.count};
     }
-    commit_early(member);
+    commit_early(replica);
 }
 
 /* Resume the deferred effects at once if all commits depend on them. */
-static void rest_insist(struct member *member, enum pyr_err err)
+static void resume_if_forced(struct replica *replica, enum pyr_err err)
 {
-    ASSERT(may_pass(err));
+    ASSERT(is_retryable(err));
 
-    if (room_insist(member, err)) {
-        effects_resume(member);
+    if (force_cache_space(replica, err)) {
+        effects_resume(replica);
     }
 }
 
-void effects_run(struct member *member, struct bytes batches)
+void effects_run(struct replica *replica, struct bytes batches)
 {
-    struct replica *replica = &member->replica;
-    ASSERT(replica->effect_count <= REPLICA_EFFECTS_MAX);
-    ASSERT(member->failure.code == PYR_OK);
+    struct consensus *consensus = &replica->consensus;
+    ASSERT(consensus->effect_count <= CONSENSUS_EFFECTS_MAX);
+    ASSERT(replica->failure.code == PYR_OK);
 
-    for (uint32_t index = 0; index < replica->effect_count; index++) {
+    for (uint32_t index = 0; index < consensus->effect_count; index++) {
         struct pyr_error error;
-        enum pyr_err err = effect_run(member, &replica->effects[index], &batches, &error);
-        if (err != PYR_OK && may_pass(err)) {
-            rest_keep(member, index, batches);
-            rest_insist(member, err);
+        enum pyr_err err = effect_run(replica, &consensus->effects[index], &batches, &error);
+        if (err != PYR_OK && is_retryable(err)) {
+            effects_defer(replica, index, batches);
+            resume_if_forced(replica, err);
             return;
         }
         if (err != PYR_OK) {
-            member_fail(member, &error);
+            replica_fail(replica, &error);
             return;
         }
     }
 }
 
-void effects_drop(struct member *member)
+void effects_drop(struct replica *replica)
 {
-    ASSERT(member->rest_count <= MEMBER_REST_MAX);
-    ASSERT(member->partition);
+    ASSERT(replica->deferred_count <= REPLICA_DEFERRED_MAX);
+    ASSERT(replica->partition);
 
-    member->rest_count = 0;
-    io_free(member->partition->shard->io, member->held);
-    member->held = NULL;
-    member->held_left = (struct bytes){0};
+    replica->deferred_count = 0;
+    io_free(replica->partition->shard->io, replica->deferred_data);
+    replica->deferred_data = NULL;
+    replica->deferred_batches = (struct bytes){0};
 }
 
-void effects_resume(struct member *member)
+void effects_resume(struct replica *replica)
 {
-    ASSERT(member_waits(member));
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(replica_has_deferred(replica));
+    ASSERT(replica->failure.code == PYR_OK);
 
-    while (member_waits(member)) {
+    while (replica_has_deferred(replica)) {
         struct pyr_error error;
-        enum pyr_err err =
-            effect_run(member, &member->rest[member->rest_first], &member->held_left, &error);
-        bool is_lasting = err != PYR_OK && !may_pass(err);
-        if (is_lasting) {
-            member_fail(member, &error);
+        enum pyr_err err = effect_run(replica, &replica->deferred[replica->deferred_first],
+                                      &replica->deferred_batches, &error);
+        bool is_fatal = err != PYR_OK && !is_retryable(err);
+        if (is_fatal) {
+            replica_fail(replica, &error);
             return;
         }
         if (err == PYR_OK) {
-            member->rest_first++;
-            member->rest_count--;
+            replica->deferred_first++;
+            replica->deferred_count--;
             continue;
         }
-        commit_early(member);
-        if (!room_insist(member, err)) {
+        commit_early(replica);
+        if (!force_cache_space(replica, err)) {
             return;
         }
     }
-    effects_drop(member);
+    effects_drop(replica);
 }
 
-uint64_t effects_patience_ns(const struct member *member)
+uint64_t effects_deadline_ns(const struct replica *replica)
 {
-    ASSERT(member_waits(member));
+    ASSERT(replica_has_deferred(replica));
 
-    bool is_append = member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
-    return is_append ? member->waits_ns + member->replica.timeout_ns : UINT64_MAX;
+    bool is_append = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
+    return is_append ? replica->deferred_ns + replica->consensus.timeout_ns : UINT64_MAX;
 }
 
-void effects_shorten(struct member *member)
+void effects_abandon_append(struct replica *replica)
 {
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(replica->failure.code == PYR_OK);
 
-    bool is_append =
-        member_waits(member) && member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
+    bool is_append = replica_has_deferred(replica) &&
+                     replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
     if (is_append) {
-        member->counts.shortened++;
-        effects_drop(member);
-        replica_undone(&member->replica, member->partition->offset_end); /* MEM-1 */
+        replica->counts.appends_abandoned++;
+        effects_drop(replica);
+        consensus_append_shortened(&replica->consensus, replica->partition->offset_end); /* MEM-1 */
     }
 }
 
-bool effects_allow_durable(const struct member *member)
+bool effects_allow_durable(const struct replica *replica)
 {
     /* MEM-2: a deferred append only leaves the log short; a deferred truncation does not. */
-    return !member_waits(member) || member->rest[member->rest_first].kind == REPLICA_EFFECT_APPEND;
+    return !replica_has_deferred(replica) ||
+           replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }

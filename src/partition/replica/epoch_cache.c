@@ -17,35 +17,35 @@ enum {
     ROWS_SPARE = 2, /* The most entries that one step can add. */
 };
 
-bool member_epochs_grow(struct member *member)
+bool replica_epochs_grow(struct replica *replica)
 {
-    struct epoch_table *table = &member->replica.epochs;
-    ASSERT(table->rows == member->rows);
+    struct epoch_table *table = &replica->consensus.epochs;
+    ASSERT(table->rows == replica->rows);
     ASSERT(table->count <= table->count_max);
 
     if (table->count_max - table->count >= ROWS_SPARE) {
         return true;
     }
     if (table->count_max >= SEGMENT_EPOCHS_MAX) {
-        epochs_forget(table, member->replica.floor.end);
+        epochs_drop_before(table, replica->consensus.log_start.end);
     }
     if (table->count_max >= SEGMENT_EPOCHS_MAX && table->count_max - table->count < ROWS_SPARE) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_FAILED,
                       "log '%s' has %" PRIu32 " leader epochs, which fills its epoch table",
-                      member->partition->name, table->count);
-        member_fail(member, &error);
+                      replica->partition->name, table->count);
+        replica_fail(replica, &error);
         return false;
     }
-    struct io *io = member->partition->shard->io;
+    struct io *io = replica->partition->shard->io;
     bool may_grow = table->count_max < SEGMENT_EPOCHS_MAX;
     struct epoch_row *rows =
         may_grow ? io_alloc(io, 2 * sizeof *rows * table->count_max, _Alignof(struct epoch_row))
                  : NULL;
     if (rows) {
-        memcpy(rows, member->rows, table->count * sizeof *rows);
-        io_free(io, member->rows);
-        member->rows = rows;
+        memcpy(rows, replica->rows, table->count * sizeof *rows);
+        io_free(io, replica->rows);
+        replica->rows = rows;
         table->rows = rows;
         table->count_max *= 2;
     }
@@ -98,7 +98,7 @@ static uint32_t chunk_epochs(const struct cache_chunk *chunk)
     return count;
 }
 
-uint32_t member_epochs_count(const struct partition *partition)
+uint32_t replica_epochs_count(const struct partition *partition)
 {
     size_t count = 0;
     (void)segment_log_epochs(partition->segments, &count);
@@ -108,7 +108,7 @@ uint32_t member_epochs_count(const struct partition *partition)
     return (uint32_t)count + ROWS_FIRST;
 }
 
-struct quorum_position member_floor(const struct partition *partition)
+struct quorum_position replica_first_position(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
     ASSERT(partition->segments);
@@ -119,17 +119,17 @@ struct quorum_position member_floor(const struct partition *partition)
                            : (struct quorum_position){EPOCH_NONE, 0};
 }
 
-void member_epochs_fill(const struct partition *partition, struct epoch_table *table)
+void replica_epochs_fill(const struct partition *partition, struct epoch_table *table)
 {
     size_t count = 0;
     const struct segment_epoch *rows = segment_log_epochs(partition->segments, &count);
-    struct quorum_position floor = member_floor(partition);
+    struct quorum_position floor = replica_first_position(partition);
     ASSERT(count < table->count_max);
     ASSERT(count == 0 || rows[0].offset_start <= partition->offset_written);
 
     table->count = 0;
     if (floor.end > 0) {
-        epochs_restart(table, floor);
+        epochs_reset(table, floor);
     }
     for (size_t index = 0; index < count; index++) {
         if (rows[index].epoch > epochs_position(table).epoch) {

@@ -21,89 +21,92 @@
 #include "partition/shard/internal.h"
 #include "segment/writer.h"
 
-void head_send(struct member *member, int32_t number, const struct replica_message *message)
+void install_snapshot_send(struct replica *replica,
+                           int32_t number,
+                           const struct consensus_message *message)
 {
-    const struct partition *partition = member->partition;
-    struct replica_message head = *message;
-    int64_t place = head.as.head.place.end;
-    ASSERT(head.kind == REPLICA_HEAD);
-    ASSERT(place <= partition->offset_start);
+    const struct partition *partition = replica->partition;
+    struct consensus_message head = *message;
+    int64_t position = head.as.install_snapshot.position.end;
+    ASSERT(head.kind == CONSENSUS_INSTALL_SNAPSHOT);
+    ASSERT(position <= partition->offset_start);
 
-    struct segment_end base = segment_log_base(partition->segments, place);
+    struct segment_end base = segment_log_base(partition->segments, position);
     size_t count = 0;
     uint8_t *data = NULL;
-    if (member->fold.is_known && base.offset == place) {
-        data = fold_encode(&member->fold, &partition->id, &member->replica.epochs, &count);
+    if (replica->state.is_known && base.offset == position) {
+        data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
+                                      &count);
     }
     if (data) { /* Otherwise the follower's next rejection triggers a retry. */
-        head.as.head.digest = base.digest;
-        member->counts.heads++;
-        member_send(member, number, &head, (struct bytes){data, count});
+        head.as.install_snapshot.digest = base.digest;
+        replica->counts.snapshots_sent++;
+        replica_send(replica, number, &head, (struct bytes){data, count});
         io_free(partition->shard->io, data);
     }
 }
 
-enum pyr_err head_check(const struct member *member,
-                        const struct member_letter *letter,
-                        struct pyr_error *reterr)
+enum pyr_err install_snapshot_check(const struct replica *replica,
+                                    const struct peer_msg *msg,
+                                    struct pyr_error *reterr)
 {
-    const struct replica_head *head = &letter->message.as.head;
-    struct fold_place place = {0};
-    ASSERT(letter->message.kind == REPLICA_HEAD);
-    ASSERT(member->partition);
+    const struct consensus_install_snapshot *head = &msg->message.as.install_snapshot;
+    struct snapshot_info position = {0};
+    ASSERT(msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT);
+    ASSERT(replica->partition);
 
-    enum pyr_err err = fold_inspect(letter->batches, &member->partition->id, &place);
-    if (err == PYR_OK && place.position.end >= head->place.end) {
+    enum pyr_err err = partition_state_inspect(msg->batches, &replica->partition->id, &position);
+    if (err == PYR_OK && position.position.end >= head->position.end) {
         return PYR_OK;
     }
     return err_set(reterr, err == PYR_OK ? PYR_ERR_INVALID : err,
                    "log '%s': the leader's snapshot for offset %" PRId64
                    " is damaged or does not match",
-                   member->partition->name, head->place.end);
+                   replica->partition->name, head->position.end);
 }
 
-enum pyr_err head_take(struct member *member,
-                       const struct replica_head *head,
-                       struct bytes payload,
-                       struct pyr_error *reterr)
+enum pyr_err install_snapshot_apply(struct replica *replica,
+                                    const struct consensus_install_snapshot *head,
+                                    struct bytes payload,
+                                    struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
-    struct fold_place place = {0};
-    ASSERT(head->place.end > partition->offset_committed); /* RPL-10 */
+    struct partition *partition = replica->partition;
+    struct snapshot_info position = {0};
+    ASSERT(head->position.end > partition->offset_committed); /* RPL-10 */
     ASSERT(payload.count > 0);
 
-    member_unreserve(member);
-    enum pyr_err err = partition_restart_check(partition, reterr);
-    if (err == PYR_OK && !member_fold_is_quiet(member)) {
+    replica_unreserve(replica);
+    enum pyr_err err = partition_reset_check(partition, reterr);
+    if (err == PYR_OK && !replica_snapshot_is_idle(replica)) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a snapshot is being saved; retry",
                       partition->name);
     }
     if (err == PYR_OK) {
-        err = fold_inspect(payload, &partition->id, &place);
+        err = partition_state_inspect(payload, &partition->id, &position);
         ASSERT(err == PYR_OK); /* MEM-3 */
-        err = config_restart_check(member, &place, reterr);
+        err = config_reset_check(replica, &position, reterr);
     }
     uint64_t records = 0;
     if (err == PYR_OK) {
-        err = aside_keep(member, partition->offset_committed, &records, reterr);
+        err = quarantine_tail(replica, partition->offset_committed, &records, reterr);
     }
     if (err == PYR_OK) {
-        char folder[PATH_BYTES_MAX];
-        folder_path(partition->shard->folder, partition->name, folder);
-        err = segment_file_replace(partition->shard->io, folder, FOLD_FILE_NAME, payload, reterr);
+        char dir[PATH_BYTES_MAX];
+        dir_path(partition->shard->dir, partition->name, dir);
+        err = segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, payload, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    member_fold_await(member, place.position);
-    const struct partition_head where = {.offset = head->place.end,
-                                         .epoch = head->place.epoch,
-                                         .digest = head->digest,
-                                         .clock_ms = place.clock_ms};
-    err = partition_restart(partition, &where, reterr);
+    replica_snapshot_await(replica, position.position);
+    const struct partition_reset_point where = {.offset = head->position.end,
+                                                .epoch = head->position.epoch,
+                                                .digest = head->digest,
+                                                .clock_ms = position.clock_ms};
+    err = partition_reset(partition, &where, reterr);
     if (err == PYR_OK) {
-        member->counts.set_aside += records;
-        config_restart(member, &place);
+        replica->counts.records_quarantined += records;
+        config_reset(replica, &position);
     }
     return err;
 }

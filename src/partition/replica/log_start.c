@@ -27,60 +27,60 @@
 
 /* -- On the leader -- */
 
-bool member_may_speak(const struct member *member)
+bool replica_can_propose(const struct replica *replica)
 {
-    if (!member || !member_listens(member) || member->has_reserved) {
+    if (!replica || !replica_accepts_events(replica) || replica->has_reserved) {
         return false;
     }
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
-    return replica_takes_proposals(replica) &&
-           member->partition->offset_committed > replica->opening;
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
+    return consensus_accepts_proposals(consensus) &&
+           replica->partition->offset_committed > consensus->epoch_start_offset;
 }
 
 /* Return the offset that all voters have reached. A voter with unknown progress counts as 0. */
-static int64_t slowest_end(const struct member *member)
+static int64_t slowest_end(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    int64_t slowest = member->partition->offset_committed;
-    ASSERT(replica->role == REPLICA_LEADER);
+    const struct consensus *consensus = &replica->consensus;
+    int64_t slowest = replica->partition->offset_committed;
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
-        int64_t end = replica->matches[number];
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
+        int64_t end = consensus->matches[number];
         slowest = end < slowest ? end : slowest;
     }
     return slowest > 0 ? slowest : 0;
 }
 
-int64_t member_start_limit(struct member *member, int64_t wanted)
+int64_t replica_start_limit(struct replica *replica, int64_t wanted)
 {
-    if (!member_may_speak(member) || !member->fold.is_known) {
+    if (!replica_can_propose(replica) || !replica->state.is_known) {
         return 0;
     }
-    struct partition *partition = member->partition;
-    bool is_under_way = member->fold.conditions.start > partition->offset_start;
-    int64_t slowest = slowest_end(member);
-    if (is_under_way || wanted <= slowest) {
-        member->start_waits_ns = 0;
-        return is_under_way ? 0 : wanted;
+    struct partition *partition = replica->partition;
+    bool is_in_progress = replica->state.conditions.start > partition->offset_start;
+    int64_t slowest = slowest_end(replica);
+    if (is_in_progress || wanted <= slowest) {
+        replica->start_waits_ns = 0;
+        return is_in_progress ? 0 : wanted;
     }
     uint64_t now_ns = io_now_mono_ns(partition->shard->io);
-    uint64_t wait_ns = member->options.start_wait_ns;
-    member->start_waits_ns = member->start_waits_ns > 0 ? member->start_waits_ns : now_ns;
-    bool is_over = now_ns - member->start_waits_ns > (wait_ns > 0 ? wait_ns : START_WAIT_NS);
-    return is_over ? wanted : slowest;
+    uint64_t wait_ns = replica->options.start_wait_ns;
+    replica->start_waits_ns = replica->start_waits_ns > 0 ? replica->start_waits_ns : now_ns;
+    bool has_timed_out = now_ns - replica->start_waits_ns > (wait_ns > 0 ? wait_ns : START_WAIT_NS);
+    return has_timed_out ? wanted : slowest;
 }
 
-enum pyr_err member_delete_before(struct member *member,
-                                  int64_t offset,
-                                  struct member_proposal *ret_proposal,
-                                  struct pyr_error *reterr)
+enum pyr_err replica_delete_before(struct replica *replica,
+                                   int64_t offset,
+                                   struct replica_proposal *ret_proposal,
+                                   struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     ASSERT(partition->is_replicated);
 
-    enum pyr_err err = propose_check(member, reterr);
-    if (err == PYR_OK && !member_may_speak(member)) {
+    enum pyr_err err = propose_check(replica, reterr);
+    if (err == PYR_OK && !replica_can_propose(replica)) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry",
                       partition->name);
     }
@@ -89,16 +89,16 @@ enum pyr_err member_delete_before(struct member *member,
                       "log '%s': offset %" PRId64 " is past the committed end %" PRId64,
                       partition->name, offset, partition->offset_committed);
     }
-    *ret_proposal = (struct member_proposal){0};
+    *ret_proposal = (struct replica_proposal){0};
     if (err != PYR_OK || offset <= partition->offset_start) {
         return err;
     }
-    struct bytes_mut room;
+    struct bytes_mut space;
     const struct control control = {.type = CONTROL_START, .as.start = offset};
-    err = member_reserve(member, CONTROL_BATCH_BYTES_MAX, &room, reterr);
+    err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
     if (err == PYR_OK) {
-        err = propose_control(member, &control, ret_proposal, reterr);
-        member_unreserve(member);
+        err = propose_control(replica, &control, ret_proposal, reterr);
+        replica_unreserve(replica);
     }
     if (err == PYR_OK) {
         clock_note_idle(partition, ret_proposal->offset);
@@ -110,52 +110,53 @@ enum pyr_err member_delete_before(struct member *member,
 
 /* Report a new first segment offset to the core. It can move later than the log start, because a
  * segment is removed only after its successor has been written. */
-static void floor_tell(struct member *member)
+static void report_first_offset(struct replica *replica)
 {
-    const struct partition *partition = member->partition;
-    struct replica *replica = &member->replica;
+    const struct partition *partition = replica->partition;
+    struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
     /* While a reset is deferred, the core is already at the new position. */
-    ASSERT(member_waits(member) || replica->floor.end <= partition->offset_committed);
+    ASSERT(replica_has_deferred(replica) ||
+           consensus->log_start.end <= partition->offset_committed);
 
-    if (replica->floor.end < partition->offset_start && !member_waits(member)) {
-        struct quorum_position floor = member_floor(partition);
-        if (floor.end > replica->floor.end) {
-            replica_begins_at(replica, floor);
+    if (consensus->log_start.end < partition->offset_start && !replica_has_deferred(replica)) {
+        struct quorum_position floor = replica_first_position(partition);
+        if (floor.end > consensus->log_start.end) {
+            consensus_set_log_start(consensus, floor);
         }
     }
 }
 
-void member_start_step(struct member *member)
+void replica_start_step(struct replica *replica)
 {
-    struct partition *partition = member->partition;
-    ASSERT(member->failure.code == PYR_OK);
+    struct partition *partition = replica->partition;
+    ASSERT(replica->failure.code == PYR_OK);
     ASSERT(partition->is_replicated);
 
-    member->start_retry_ns = UINT64_MAX;
-    floor_tell(member);
-    if (!member->fold.is_known || member_waits(member)) {
+    replica->start_retry_ns = UINT64_MAX;
+    report_first_offset(replica);
+    if (!replica->state.is_known || replica_has_deferred(replica)) {
         return;
     }
-    int64_t start = conditions_start(&member->fold.conditions); /* STR-1 */
+    int64_t start = conditions_start(&replica->state.conditions); /* STR-1 */
     if (MUTANT(start_not_committed)) {
-        start = member->fold.conditions.start;
+        start = replica->state.conditions.start;
     }
     if (start <= partition->offset_start) {
         return;
     }
-    if (!member_fold_covers(member, start)) { /* STR-2 */
-        member->start_retry_ns = io_now_mono_ns(partition->shard->io) + FOLD_RETRY_NS;
+    if (!replica_snapshot_covers(replica, start)) { /* STR-2 */
+        replica->start_retry_ns = io_now_mono_ns(partition->shard->io) + STATE_RETRY_NS;
         return;
     }
-    partition_begin_at(partition, start);
-    floor_tell(member);
-    member->counts.starts++;
+    partition_advance_start(partition, start);
+    report_first_offset(replica);
+    replica->counts.starts++;
 }
 
-uint64_t member_start_due_ns(const struct member *member)
+uint64_t replica_start_due_ns(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return member->start_retry_ns;
+    return replica->start_retry_ns;
 }

@@ -5,7 +5,7 @@
  * At startup a replica asks its peers what it had acknowledged to them
  * (replication/rollback_check.c). If they kept that only in memory, a cluster-wide power failure
  * would hide one disk's lost writes. The positions are added to the WAL commit entry that
- * accompanies a flush, at most once a second per log (commit_note), and to checkpoints.
+ * accompanies a flush, at most once a second per log (commit_write_entry), and to checkpoints.
  *
  * The saved positions can be a second or two old. That detects a restored backup or a larger loss;
  * more recent losses are detected from the peers' own logs (see `furthest` in
@@ -24,74 +24,74 @@
 enum {
     HEAD_BYTES = 8,
     ROW_BYTES = 32,
-    HEARD_BYTES_MAX = HEAD_BYTES + REPLICA_PEERS_MAX * ROW_BYTES,
+    PEER_ACKS_BYTES_MAX = HEAD_BYTES + CONSENSUS_PEERS_MAX * ROW_BYTES,
 };
 
-void heard_keep(struct partition *partition, struct bytes heard)
+void peer_acks_store(struct partition *partition, struct bytes peer_acks)
 {
-    ASSERT(partition->heard || partition->heard_bytes == 0);
-    ASSERT(heard.count == 0 || heard.data != partition->heard);
+    ASSERT(partition->peer_acks || partition->peer_acks_bytes == 0);
+    ASSERT(peer_acks.count == 0 || peer_acks.data != partition->peer_acks);
 
-    if (heard.count != partition->heard_bytes) {
+    if (peer_acks.count != partition->peer_acks_bytes) {
         struct io *io = partition->shard->io;
-        io_free(io, partition->heard);
-        bool is_ours = heard.count > 0 && heard.count <= HEARD_BYTES_MAX;
-        partition->heard = is_ours ? io_alloc(io, heard.count, 1) : NULL;
-        partition->heard_bytes = partition->heard ? (uint32_t)heard.count : 0;
+        io_free(io, partition->peer_acks);
+        bool is_ours = peer_acks.count > 0 && peer_acks.count <= PEER_ACKS_BYTES_MAX;
+        partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
+        partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
     /* The data is advisory, so running out of memory is harmless. */
-    if (partition->heard_bytes > 0) {
-        memcpy(partition->heard, heard.data, partition->heard_bytes);
+    if (partition->peer_acks_bytes > 0) {
+        memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }
 }
 
-void heard_gather(struct member *member)
+void peer_acks_collect(struct replica *replica)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     ASSERT(partition->is_replicated);
-    ASSERT(partition->heard || partition->heard_bytes == 0);
+    ASSERT(partition->peer_acks || partition->peer_acks_bytes == 0);
 
-    if (member->is_blind) {
+    if (replica->is_config_unknown) {
         return; /* The saved positions are still valid. */
     }
-    const struct replica *replica = &member->replica;
-    uint8_t heard[HEARD_BYTES_MAX];
+    const struct consensus *consensus = &replica->consensus;
+    uint8_t peer_acks[PEER_ACKS_BYTES_MAX];
     size_t bytes = HEAD_BYTES;
-    put_le64(heard, (uint64_t)replica->config_end);
-    for (int32_t peer = 0; peer < replica->peer_count; peer++) {
-        struct quorum_position seen = replica_told(replica, peer);
-        if (seen.epoch == EPOCH_NONE || peer == replica->peer) {
+    put_le64(peer_acks, (uint64_t)consensus->config_end);
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        struct quorum_position seen = consensus_peer_reported(consensus, peer);
+        if (seen.epoch == EPOCH_NONE || peer == consensus->peer) {
             continue;
         }
-        const struct quorum_member *who = replica_peer(replica, peer);
-        uint8_t *row = heard + bytes;
-        put_le32(row, (uint32_t)who->node.value);
+        const struct replica_id *peer_id = consensus_peer(consensus, peer);
+        uint8_t *row = peer_acks + bytes;
+        put_le32(row, (uint32_t)peer_id->node.value);
         put_le32(row + 4, (uint32_t)seen.epoch);
         put_le64(row + 8, (uint64_t)seen.end);
-        memcpy(row + 16, who->storage.value, sizeof who->storage.value);
+        memcpy(row + 16, peer_id->storage.value, sizeof peer_id->storage.value);
         bytes += ROW_BYTES;
     }
-    ASSERT(bytes <= sizeof heard);
-    heard_keep(partition, (struct bytes){heard, bytes});
+    ASSERT(bytes <= sizeof peer_acks);
+    peer_acks_store(partition, (struct bytes){peer_acks, bytes});
 }
 
-void heard_tell(struct member *member)
+void peer_acks_restore(struct replica *replica)
 {
-    const struct partition *partition = member->partition;
-    struct replica *replica = &member->replica;
-    bool is_ours = partition->heard_bytes >= HEAD_BYTES &&
-                   (int64_t)get_le64(partition->heard) == replica->config_end;
-    ASSERT(!member->is_blind);
-    ASSERT(partition->heard_bytes <= HEARD_BYTES_MAX);
+    const struct partition *partition = replica->partition;
+    struct consensus *consensus = &replica->consensus;
+    bool is_ours = partition->peer_acks_bytes >= HEAD_BYTES &&
+                   (int64_t)get_le64(partition->peer_acks) == consensus->config_end;
+    ASSERT(!replica->is_config_unknown);
+    ASSERT(partition->peer_acks_bytes <= PEER_ACKS_BYTES_MAX);
 
-    if (!is_ours || MUTANT(heard_in_memory_only)) {
+    if (!is_ours || MUTANT(peer_acks_not_persisted)) {
         return;
     }
-    for (size_t at = HEAD_BYTES; at + ROW_BYTES <= partition->heard_bytes; at += ROW_BYTES) {
-        const uint8_t *row = partition->heard + at;
-        struct quorum_member who = {.node = {(int32_t)get_le32(row)}};
-        memcpy(who.storage.value, row + 16, sizeof who.storage.value);
+    for (size_t at = HEAD_BYTES; at + ROW_BYTES <= partition->peer_acks_bytes; at += ROW_BYTES) {
+        const uint8_t *row = partition->peer_acks + at;
+        struct replica_id peer_id = {.node = {(int32_t)get_le32(row)}};
+        memcpy(peer_id.storage.value, row + 16, sizeof peer_id.storage.value);
         struct quorum_position seen = {(int32_t)get_le32(row + 4), (int64_t)get_le64(row + 8)};
-        replica_remember(replica, &who, seen);
+        consensus_restore_peer_report(consensus, &peer_id, seen);
     }
 }

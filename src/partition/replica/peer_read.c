@@ -7,28 +7,28 @@
 static void read_done(struct log_read *log)
 {
     struct peer_read *read = log->ctx;
-    ASSERT(read->member->reads > 0);
+    ASSERT(read->replica->reads > 0);
 
     read->is_done = true;
-    read->member->reads--;
-    member_note(read->member);
+    read->replica->reads--;
+    replica_schedule(read->replica);
 }
 
-struct peer_read *peer_read_create(struct member *member,
-                                   const struct replica_message *message,
+struct peer_read *peer_read_create(struct replica *replica,
+                                   const struct consensus_message *message,
                                    int64_t offset,
                                    int64_t offset_end,
                                    size_t bytes_max)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct peer_read *read =
         io_alloc(partition->shard->io, sizeof *read, _Alignof(struct peer_read));
     if (!read ||
-        segment_log_view_kept(partition->segments, offset, &read->log.view, NULL) != PYR_OK) {
+        segment_log_view_retained(partition->segments, offset, &read->log.view, NULL) != PYR_OK) {
         io_free(partition->shard->io, read);
         return NULL;
     }
-    read->member = member;
+    read->replica = replica;
     read->message = *message;
     read->log.reader.buffer_bytes_min = bytes_max;
     read->log.want =
@@ -40,14 +40,14 @@ struct peer_read *peer_read_create(struct member *member,
 
 void peer_read_start(struct peer_read *read)
 {
-    read->member->reads++;
-    log_read_start(&read->log, read->member->partition->shard->loop);
+    read->replica->reads++;
+    log_read_start(&read->log, read->replica->partition->shard->loop);
 }
 
 void peer_read_free(struct peer_read *read)
 {
-    struct partition *partition = read->member->partition;
-    ASSERT(read->is_done || read->member->reads == 0);
+    struct partition *partition = read->replica->partition;
+    ASSERT(read->is_done || read->replica->reads == 0);
 
     log_reader_deinit(&read->log.reader);
     segment_log_view_release(partition->segments, &read->log.view);

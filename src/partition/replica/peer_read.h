@@ -10,21 +10,21 @@
 #include "partition/log/reader.h"
 #include "replication/message.h"
 
-struct member;
+struct replica;
 
 struct peer_read {
     struct log_read log;
-    struct member *member;
-    struct replica_message message; /* The message that the data is for. */
-    struct quorum_member to;        /* The requester. Set for repair only. */
-    struct peer_read *next;         /* In the list of reads whose follower has left. */
+    struct replica *replica;
+    struct consensus_message message; /* The message that the data is for. */
+    struct replica_id to;             /* The requester. Set for repair only. */
+    struct peer_read *next;           /* In the list of reads whose follower has left. */
     bool is_done;
 };
 
 /** Prepare a read of about @bytes_max from @offset up to @offset_end. Returns NULL if no segment
  * holds @offset or memory is short. */
-struct peer_read *peer_read_create(struct member *member,
-                                   const struct replica_message *message,
+struct peer_read *peer_read_create(struct replica *replica,
+                                   const struct consensus_message *message,
                                    int64_t offset,
                                    int64_t offset_end,
                                    size_t bytes_max);

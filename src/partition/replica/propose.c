@@ -22,200 +22,203 @@
 #include "quorum/commit.h"
 #include "record/control.h"
 
-enum pyr_err propose_check(const struct member *member, struct pyr_error *reterr)
+enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    enum pyr_err err = member_health(member, reterr);
+    enum pyr_err err = replica_health(replica, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    uint32_t awaited = replica_awaited(&member->replica);
+    uint32_t awaited = consensus_awaited_voters(&replica->consensus);
     if (awaited != 0) {
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s' is not led by this node: after a crash it waits for node %" PRId32
                        " to report which unsynced writes were acknowledged",
-                       member->partition->name,
-                       member->replica.set.members[__builtin_ctz(awaited)].node.value);
+                       replica->partition->name,
+                       replica->consensus.set.members[__builtin_ctz(awaited)].node.value);
     }
-    if (member->is_stopping || !replica_takes_proposals(&member->replica)) {
+    if (replica->is_stopping || !consensus_accepts_proposals(&replica->consensus)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led by this node",
-                       member->partition->name);
+                       replica->partition->name);
     }
     /* A leader that has started its epoch has no deferred effects. */
-    ASSERT(!member_waits(member));
+    ASSERT(!replica_has_deferred(replica));
     return PYR_OK;
 }
 
-enum pyr_err member_reserve(struct member *member,
-                            size_t bytes,
-                            struct bytes_mut *ret_room,
-                            struct pyr_error *reterr)
+enum pyr_err replica_reserve(struct replica *replica,
+                             size_t bytes,
+                             struct bytes_mut *ret_space,
+                             struct pyr_error *reterr)
 {
-    ASSERT(!member->has_reserved);
+    ASSERT(!replica->has_reserved);
     ASSERT(bytes > 0);
 
     /* Leave enough space for the control batch that replaces a rejected append. */
     size_t least = CONTROL_BATCH_BYTES_MAX;
-    enum pyr_err err = propose_check(member, reterr);
+    enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK) {
-        err = partition_reserve(member->partition, bytes > least ? bytes : least, ret_room, reterr);
+        err =
+            partition_reserve(replica->partition, bytes > least ? bytes : least, ret_space, reterr);
     }
-    member->has_reserved = err == PYR_OK;
+    replica->has_reserved = err == PYR_OK;
     return err;
 }
 
-void member_unreserve(struct member *member)
+void replica_unreserve(struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    if (member->has_reserved) {
-        partition_unreserve(member->partition);
-        member->has_reserved = false;
+    if (replica->has_reserved) {
+        partition_unreserve(replica->partition);
+        replica->has_reserved = false;
     }
 }
 
-enum pyr_err propose_reserved(struct member *member, struct pyr_error *reterr)
+enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    enum pyr_err err = propose_check(member, reterr);
-    if (err == PYR_OK && !member->has_reserved) { /* Leadership was lost and regained meanwhile. */
+    enum pyr_err err = propose_check(replica, reterr);
+    if (err == PYR_OK && !replica->has_reserved) { /* Leadership was lost and regained meanwhile. */
         err = err_set(reterr, PYR_ERR_NOT_LEADER,
                       "log '%s': leadership changed while the batch was being built",
-                      member->partition->name);
+                      replica->partition->name);
     }
     if (err != PYR_OK) {
-        member_unreserve(member);
+        replica_unreserve(replica);
     }
-    ASSERT(err != PYR_OK || member->has_reserved);
+    ASSERT(err != PYR_OK || replica->has_reserved);
     return err;
 }
 
-enum pyr_err member_append(struct member *member,
-                           size_t bytes,
-                           uint64_t since_ns,
-                           struct member_proposal *ret_proposal,
-                           struct pyr_error *reterr)
+enum pyr_err replica_append(struct replica *replica,
+                            size_t bytes,
+                            uint64_t since_ns,
+                            struct replica_proposal *ret_proposal,
+                            struct pyr_error *reterr)
 {
     ASSERT(bytes > 0);
 
-    enum pyr_err err = propose_reserved(member, reterr);
+    enum pyr_err err = propose_reserved(replica, reterr);
     if (err != PYR_OK) {
         return err;
     }
     int64_t offset = 0;
-    err = partition_append(member->partition, bytes, since_ns, &offset, reterr);
+    err = partition_append(replica->partition, bytes, since_ns, &offset, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    member->has_reserved = false;
-    *ret_proposal = (struct member_proposal){.epoch = member->partition->epoch,
-                                             .offset = offset,
-                                             .offset_end = member->partition->offset_end};
-    member_note(member); /* It is sent with the other appends of this loop iteration. */
+    replica->has_reserved = false;
+    *ret_proposal = (struct replica_proposal){.epoch = replica->partition->epoch,
+                                              .offset = offset,
+                                              .offset_end = replica->partition->offset_end};
+    replica_schedule(replica); /* It is sent with the other appends of this loop iteration. */
     return PYR_OK;
 }
 
-enum pyr_err propose_control(struct member *member,
+enum pyr_err propose_control(struct replica *replica,
                              const struct control *control,
-                             struct member_proposal *ret_proposal,
+                             struct replica_proposal *ret_proposal,
                              struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct cache_chunk *chunk = partition->cached.last;
     ASSERT(cache_is_reserved(&partition->cached));
     ASSERT(chunk->bytes_max - chunk->bytes_used >= CONTROL_BATCH_BYTES_MAX);
 
     uint8_t held[CONTROL_BATCH_BYTES_MAX];
-    uint8_t *room = chunk->data + chunk->bytes_used;
-    memcpy(held, room, sizeof held);
+    uint8_t *space = chunk->data + chunk->bytes_used;
+    memcpy(held, space, sizeof held);
     size_t bytes =
-        control_build((struct bytes_mut){room, sizeof held}, control, clock_now_ms(partition))
+        control_build((struct bytes_mut){space, sizeof held}, control, clock_now_ms(partition))
             .count;
-    enum pyr_err err = member_append(member, bytes, 0, ret_proposal, reterr);
-    if (err != PYR_OK && member->has_reserved) {
-        memcpy(room, held, sizeof held);
+    enum pyr_err err = replica_append(replica, bytes, 0, ret_proposal, reterr);
+    if (err != PYR_OK && replica->has_reserved) {
+        memcpy(space, held, sizeof held);
     }
     return err;
 }
 
 /* Return whether @proposal is in the log. The core may not know yet about the appends of this loop
  * iteration. */
-static bool is_there(const struct member *member, const struct member_proposal *proposal)
+static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
     ASSERT(proposal->offset < proposal->offset_end);
 
-    if (replica->role == REPLICA_LEADER && proposal->epoch == replica->promise) {
-        return proposal->offset_end <= member->partition->offset_end;
+    if (consensus->role == CONSENSUS_LEADER && proposal->epoch == consensus->promised_epoch) {
+        return proposal->offset_end <= replica->partition->offset_end;
     }
-    return proposal->offset_end <= replica->epochs.offset_end &&
-           epochs_before(&replica->epochs, proposal->offset_end) == proposal->epoch;
+    return proposal->offset_end <= consensus->epochs.offset_end &&
+           epochs_before(&consensus->epochs, proposal->offset_end) == proposal->epoch;
 }
 
-int64_t propose_acknowledged_end(const struct member *member)
+int64_t propose_acknowledged_end(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    int64_t committed = member->partition->offset_committed;
+    const struct consensus *consensus = &replica->consensus;
+    int64_t committed = replica->partition->offset_committed;
 
-    if (replica->role != REPLICA_LEADER) {
+    if (consensus->role != CONSENSUS_LEADER) {
         return committed;
     }
-    int64_t end = replica_held_end(replica);
-    if (quorum_set_may_lose(&replica->set)) {
-        int64_t durable = quorum_durable_end(&replica->set, replica->matches);
+    int64_t end = consensus_quorum_buffered_offset(consensus);
+    if (quorum_set_may_lose(&consensus->set)) {
+        int64_t durable = quorum_durable_offset(&consensus->set, consensus->matches);
         end = durable > end ? durable : end;
     }
     return end > committed ? end : committed;
 }
 
-enum member_fate member_fate(const struct member *member, const struct member_proposal *proposal)
+enum replica_commit_status replica_commit_status(const struct replica *replica,
+                                                 const struct replica_proposal *proposal)
 {
-    const struct epoch_table *epochs = &member->replica.epochs;
-    int64_t committed = member->partition->offset_committed;
-    ASSERT(committed <= member->partition->offset_end);
+    const struct epoch_table *epochs = &replica->consensus.epochs;
+    int64_t committed = replica->partition->offset_committed;
+    ASSERT(committed <= replica->partition->offset_end);
 
     /* An older epoch's batch can never follow a committed batch of a newer epoch. */
     bool is_overtaken =
         committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
-    if (!is_there(member, proposal)) {
+    if (!is_in_log(replica, proposal)) {
         bool is_gone = epochs->count > 0 && proposal->offset_end <= epochs->rows[0].offset_start;
-        enum member_fate over = is_gone ? MEMBER_FATE_UNKNOWN : MEMBER_FATE_LOST;
-        return is_overtaken ? over : MEMBER_FATE_OPEN;
+        enum replica_commit_status over = is_gone ? COMMIT_STATUS_UNKNOWN : COMMIT_STATUS_LOST;
+        return is_overtaken ? over : COMMIT_STATUS_PENDING;
     }
     if (committed >= proposal->offset_end) {
-        return MEMBER_FATE_COMMITTED;
+        return COMMIT_STATUS_COMMITTED;
     }
-    bool is_own = proposal->epoch == member->replica.promise;
-    return is_own && propose_acknowledged_end(member) >= proposal->offset_end
-               ? MEMBER_FATE_ACKNOWLEDGED
-               : MEMBER_FATE_OPEN;
+    bool is_own = proposal->epoch == replica->consensus.promised_epoch;
+    return is_own && propose_acknowledged_end(replica) >= proposal->offset_end
+               ? COMMIT_STATUS_ACKNOWLEDGED
+               : COMMIT_STATUS_PENDING;
 }
 
-enum pyr_err member_receipt(const struct member *member,
-                            const struct member_proposal *proposal,
-                            struct member_receipt *ret_receipt,
-                            struct pyr_error *reterr)
+enum pyr_err replica_receipt(const struct replica *replica,
+                             const struct replica_proposal *proposal,
+                             struct replica_receipt *ret_receipt,
+                             struct pyr_error *reterr)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
     ASSERT(proposal->offset < proposal->offset_end);
 
-    if (replica->role != REPLICA_LEADER || member->failure.code != PYR_OK) {
+    if (consensus->role != CONSENSUS_LEADER || replica->failure.code != PYR_OK) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s': only the leader can issue a receipt",
-                       member->partition->name);
+                       replica->partition->name);
     }
-    if (!is_there(member, proposal)) {
+    if (!is_in_log(replica, proposal)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "log '%s': the batch appended at offset %" PRId64 " is no longer in the log",
-                       member->partition->name, proposal->offset);
+                       replica->partition->name, proposal->offset);
     }
-    struct member_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
-        receipt.copies += replica_holds(replica, number) >= proposal->offset_end;
-        receipt.copies_durable += replica->matches[number] >= proposal->offset_end;
+    struct replica_receipt receipt = {.epoch = proposal->epoch, .offset = proposal->offset};
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
+        receipt.copies +=
+            consensus_voter_buffered_offset(consensus, number) >= proposal->offset_end;
+        receipt.copies_durable += consensus->matches[number] >= proposal->offset_end;
     }
     *ret_receipt = receipt;
     return PYR_OK;

@@ -21,7 +21,7 @@
 #include "segment/writer.h"
 
 /* Return the number of data records in @batches. */
-static uint64_t records_of(struct bytes batches)
+static uint64_t count_data_records(struct bytes batches)
 {
     uint64_t records = 0;
     while (batches.count > 0) {
@@ -36,53 +36,54 @@ static uint64_t records_of(struct bytes batches)
 }
 
 /* Write @batches, which start at @offset, to the log's quarantine directory. */
-static enum pyr_err write_down(const struct member *member,
-                               int64_t offset,
-                               struct bytes batches,
-                               struct pyr_error *reterr)
+static enum pyr_err write_quarantine_file(const struct replica *replica,
+                                          int64_t offset,
+                                          struct bytes batches,
+                                          struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
     struct io_stat before;
     ASSERT(offset >= partition->offset_committed);
 
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char place[PATH_BYTES_MAX + sizeof SEGMENT_QUARANTINE_NAME + 1];
     char path[sizeof place + 64];
     char name[64];
-    folder_path(partition->shard->folder, partition->name, folder);
-    (void)snprintf(place, sizeof place, "%s/" SEGMENT_QUARANTINE_NAME, folder);
+    dir_path(partition->shard->dir, partition->name, dir);
+    (void)snprintf(place, sizeof place, "%s/" SEGMENT_QUARANTINE_NAME, dir);
     (void)snprintf(name, sizeof name, "%020" PRId64 ".%" PRId32 ".log", offset,
-                   member->replica.promise);
-    int error = io_make_folder(io, place);
+                   replica->consensus.promised_epoch);
+    int error = io_create_dir(io, place);
     if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", place);
     }
     (void)snprintf(path, sizeof path, "%s/%s", place, name);
     bool is_new = io_stat(io, path, &before) != 0;
     enum pyr_err err = segment_file_replace(io, place, name, batches, reterr);
-    partition->aside += err == PYR_OK && is_new;
+    partition->quarantined += err == PYR_OK && is_new;
     return err;
 }
 
-enum pyr_err aside_keep(const struct member *member,
-                        int64_t offset,
-                        uint64_t *ret_records,
-                        struct pyr_error *reterr)
+enum pyr_err quarantine_tail(const struct replica *replica,
+                             int64_t offset,
+                             uint64_t *ret_records,
+                             struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     uint64_t records = 0;
     ASSERT(offset >= partition->offset_committed);
     ASSERT(offset <= partition->offset_end);
 
-    bool may_lose = quorum_set_may_lose(&member->replica.set);
+    bool may_lose = quorum_set_may_lose(&replica->consensus.set);
     while (may_lose && offset < partition->offset_end) {
-        struct cache_place place = {0};
+        struct cache_cursor place = {0};
         struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
         ASSERT(chunk); /* PAR-9 */
-        struct bytes part = cache_chunk_part(chunk, offset, partition->offset_end, &place);
-        uint64_t found = records_of(part);
-        enum pyr_err err = found > 0 ? write_down(member, offset, part, reterr) : PYR_OK;
+        struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &place);
+        uint64_t found = count_data_records(part);
+        enum pyr_err err =
+            found > 0 ? write_quarantine_file(replica, offset, part, reterr) : PYR_OK;
         cache_chunk_release(chunk);
         if (err != PYR_OK) {
             return err;

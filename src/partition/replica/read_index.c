@@ -12,86 +12,87 @@
 #include "partition/shard/internal.h"
 
 /* Return whether the log's commit offset has caught up with the core's. */
-static bool log_is_level(const struct member *member)
+static bool log_is_caught_up(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return member->partition->offset_committed >= member->replica.committed;
+    return replica->partition->offset_committed >= replica->consensus.committed;
 }
 
-bool member_barrier_holds(struct member *member, uint64_t since_ns)
+bool replica_barrier_holds(struct replica *replica, uint64_t since_ns)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
     ASSERT(since_ns > 0);
 
-    member_ask(member);
-    return member->failure.code == PYR_OK && log_is_level(member) &&
-           replica_barrier_holds(&member->replica, since_ns);
+    replica_poll_heartbeats(replica);
+    return replica->failure.code == PYR_OK && log_is_caught_up(replica) &&
+           consensus_read_barrier_passed(&replica->consensus, since_ns);
 }
 
 /* Send the request to every voter that has not responded. */
-static void read_ask(struct member *member, struct member_read *read)
+static void read_send_requests(struct replica *replica, struct replica_read *read)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->failure.code == PYR_OK);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->failure.code == PYR_OK);
 
-    struct replica_message question = reads_question(&read->inner, replica);
-    read->asked_ns = io_now_mono_ns(member->partition->shard->io);
-    for (int32_t number = 0; number < replica->set.member_count; number++) {
-        if (number != replica->number && reads_asks(&read->inner, replica, number)) {
-            member_send(member, number, &question, (struct bytes){0});
+    struct consensus_message request = quorum_read_request(&read->inner, consensus);
+    read->asked_ns = io_now_mono_ns(replica->partition->shard->io);
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
+        if (number != consensus->number &&
+            quorum_read_needs_response(&read->inner, consensus, number)) {
+            replica_send(replica, number, &request, (struct bytes){0});
         }
     }
 }
 
-enum pyr_err member_read_begin(struct member *member,
-                               struct member_read *read,
-                               struct pyr_error *reterr)
+enum pyr_err replica_read_start(struct replica *replica,
+                                struct replica_read *read,
+                                struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    enum pyr_err err = member_health(member, reterr);
+    enum pyr_err err = replica_health(replica, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (!quorum_set_reads_allowed(&member->replica.set)) {
+    if (!quorum_set_reads_allowed(&replica->consensus.set)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s': quorum reads are not supported because its read and write "
                        "quorums do not overlap",
-                       member->partition->name);
+                       replica->partition->name);
     }
-    *read = (struct member_read){.next = member->asking};
-    member->asking = read;
-    reads_begin(&read->inner, &member->replica, ++member->questions);
-    read_ask(member, read);
+    *read = (struct replica_read){.next = replica->quorum_reads};
+    replica->quorum_reads = read;
+    quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);
+    read_send_requests(replica, read);
     return PYR_OK;
 }
 
-enum reads_state member_read_step(struct member *member, struct member_read *read)
+enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read)
 {
     /* The quorum sizes may have changed. */
-    bool is_allowed = quorum_set_reads_allowed(&member->replica.set);
-    if (member->failure.code != PYR_OK || member->is_stopping || !is_allowed) {
-        return READS_ASKING; /* The read will never complete. */
+    bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set);
+    if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
+        return QUORUM_READ_ASKING; /* The read will never complete. */
     }
-    enum reads_state state = reads_state(&read->inner, &member->replica);
-    uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
-    bool is_late = now_ns > read->asked_ns + member->replica.timeout_ns / 4;
-    if (state == READS_AGAIN) {
-        reads_begin(&read->inner, &member->replica, ++member->questions);
-        read_ask(member, read);
-        state = READS_ASKING;
-    } else if (state == READS_ASKING && is_late) {
-        read_ask(member, read);
+    enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);
+    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    bool is_late = now_ns > read->asked_ns + replica->consensus.timeout_ns / 4;
+    if (state == QUORUM_READ_AGAIN) {
+        quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);
+        read_send_requests(replica, read);
+        state = QUORUM_READ_ASKING;
+    } else if (state == QUORUM_READ_ASKING && is_late) {
+        read_send_requests(replica, read);
     }
-    return state == READS_DONE && !log_is_level(member) ? READS_WAITING : state;
+    return state == QUORUM_READ_DONE && !log_is_caught_up(replica) ? QUORUM_READ_WAITING : state;
 }
 
-void member_read_end(struct member *member, struct member_read *read)
+void replica_read_end(struct replica *replica, struct replica_read *read)
 {
-    ASSERT(member->asking);
+    ASSERT(replica->quorum_reads);
 
-    struct member_read **link = &member->asking;
+    struct replica_read **link = &replica->quorum_reads;
     while (*link != read) {
         ASSERT(*link);
         link = &(*link)->next;
@@ -99,16 +100,17 @@ void member_read_end(struct member *member, struct member_read *read)
     *link = read->next;
 }
 
-void member_read_answer(struct member *member, const struct member_letter *letter)
+void replica_read_on_response(struct replica *replica, const struct peer_msg *msg)
 {
-    ASSERT(member->failure.code == PYR_OK);
-    ASSERT(letter->message.kind < REPLICA_MESSAGE_KINDS);
+    ASSERT(replica->failure.code == PYR_OK);
+    ASSERT(msg->message.kind < CONSENSUS_MESSAGE_KINDS);
 
-    if (letter->message.kind != REPLICA_TAIL_ANSWER ||
-        !log_id_equal(&letter->envelope.log, &member->partition->id)) {
+    if (msg->message.kind != CONSENSUS_GET_LOG_END_RESPONSE ||
+        !log_id_equal(&msg->envelope.log, &replica->partition->id)) {
         return;
     }
-    for (struct member_read *read = member->asking; read; read = read->next) {
-        reads_answer(&read->inner, &member->replica, &letter->envelope.from, &letter->message);
+    for (struct replica_read *read = replica->quorum_reads; read; read = read->next) {
+        quorum_read_on_response(&read->inner, &replica->consensus, &msg->envelope.from,
+                                &msg->message);
     }
 }

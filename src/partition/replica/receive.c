@@ -6,109 +6,111 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Check that the batches of @letter match its message (MEM-3). */
-static enum pyr_err letter_check(const struct member *member,
-                                 const struct member_letter *letter,
-                                 struct pyr_error *reterr)
+/* Check that the batches of @msg match its message (MEM-3). */
+static enum pyr_err msg_check(const struct replica *replica,
+                              const struct peer_msg *msg,
+                              struct pyr_error *reterr)
 {
-    const struct replica_batches *said = &letter->message.as.batches;
-    ASSERT(member->partition);
-    if (letter->message.kind == REPLICA_MEND_ANSWER) {
+    const struct consensus_batches *declared = &msg->message.as.batches;
+    ASSERT(replica->partition);
+    if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
         return PYR_OK; /* Verified later against the segment's digests. */
     }
-    if (letter->message.kind == REPLICA_HEAD) {
-        return head_check(member, letter, reterr);
+    if (msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        return install_snapshot_check(replica, msg, reterr);
     }
     bool has_batches =
-        letter->message.kind == REPLICA_APPEND && said->offset_end > said->before.end;
+        msg->message.kind == CONSENSUS_APPEND && declared->offset_end > declared->before.end;
     if (!has_batches) {
-        return letter->batches.count == 0
-                   ? PYR_OK
-                   : err_set(reterr, PYR_ERR_INVALID,
-                             "log '%s': unexpected batches in a peer message",
-                             member->partition->name);
+        return msg->batches.count == 0 ? PYR_OK
+                                       : err_set(reterr, PYR_ERR_INVALID,
+                                                 "log '%s': unexpected batches in a peer message",
+                                                 replica->partition->name);
     }
-    ASSERT(said->offset_end > said->before.end);
-    return partition_follow_check(member->partition, letter->batches,
-                                  &(struct partition_stretch){.epoch = said->epoch,
-                                                              .offset = said->before.end,
-                                                              .offset_end = said->offset_end},
-                                  reterr);
+    ASSERT(declared->offset_end > declared->before.end);
+    return partition_check_leader_batches(
+        replica->partition, msg->batches,
+        &(struct partition_range){.epoch = declared->epoch,
+                                  .offset = declared->before.end,
+                                  .offset_end = declared->offset_end},
+        reterr);
 }
 
 /* Record the catch-up target if @message shows that this follower is behind. */
-static void behind_note(struct partition *partition, const struct replica_message *message)
+static void note_catch_up_target(struct partition *partition,
+                                 const struct consensus_message *message)
 {
-    const struct replica_batches *said = &message->as.batches;
+    const struct consensus_batches *declared = &message->as.batches;
     ASSERT(partition->is_replicated);
-    ASSERT(message->kind < REPLICA_MESSAGE_KINDS);
+    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
 
-    if (message->kind == REPLICA_APPEND && said->offset_end > said->before.end) {
-        partition->offset_awaited = said->committed > said->offset_end ? said->committed : 0;
+    if (message->kind == CONSENSUS_APPEND && declared->offset_end > declared->before.end) {
+        partition->offset_awaited =
+            declared->committed > declared->offset_end ? declared->committed : 0;
     }
 }
 
-enum pyr_err member_receive(struct member *member,
-                            const struct member_letter *letter,
-                            struct pyr_error *reterr)
+enum pyr_err replica_receive(struct replica *replica,
+                             const struct peer_msg *msg,
+                             struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
-    ASSERT(letter->batches.data || letter->batches.count == 0);
+    ASSERT(replica->partition);
+    ASSERT(msg->batches.data || msg->batches.count == 0);
 
-    if (letter->message.kind >= REPLICA_MESSAGE_KINDS) {
-        member->counts.letters_bad++;
+    if (msg->message.kind >= CONSENSUS_MESSAGE_KINDS) {
+        replica->counts.msgs_bad++;
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': a message of unknown kind %d",
-                       member->partition->name, (int)letter->message.kind);
+                       replica->partition->name, (int)msg->message.kind);
     }
-    bool is_ballot =
-        letter->message.kind == REPLICA_PREVOTE || letter->message.kind == REPLICA_VOTE;
-    if (is_ballot) {
-        member_ask(member); /* MEM-5 */
+    bool is_vote_request =
+        msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE;
+    if (is_vote_request) {
+        replica_poll_heartbeats(replica); /* MEM-5 */
     }
-    enum pyr_err err = member_health(member, reterr);
-    if (err == PYR_OK && letter->message.epoch > member->replica.promise) {
-        effects_shorten(member); /* A newer epoch has appeared. */
+    enum pyr_err err = replica_health(replica, reterr);
+    if (err == PYR_OK && msg->message.epoch > replica->consensus.promised_epoch) {
+        effects_abandon_append(replica); /* A newer epoch has appeared. */
     }
-    if (err == PYR_OK && (member_waits(member) || member->is_stopping)) {
-        member->counts.letters_busy++;
+    if (err == PYR_OK && (replica_has_deferred(replica) || replica->is_stopping)) {
+        replica->counts.msgs_busy++;
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",
-                      member->partition->name);
+                      replica->partition->name);
     }
-    if (err != PYR_OK || letter->message.kind == REPLICA_MESSAGE_NONE) {
+    if (err != PYR_OK || msg->message.kind == CONSENSUS_MESSAGE_NONE) {
         return err;
     }
-    err = letter_check(member, letter, reterr);
+    err = msg_check(replica, msg, reterr);
     if (err != PYR_OK) {
-        member->counts.letters_bad++;
+        replica->counts.msgs_bad++;
         return err;
     }
-    bool is_our_log = log_id_equal(&letter->envelope.log, &member->partition->id);
-    if (is_our_log && letter->message.kind == REPLICA_MEND) {
-        mend_question(member, letter);
-    } else if (is_our_log && letter->message.kind == REPLICA_MEND_ANSWER) {
-        mend_answer(member, letter);
+    bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
+    if (is_our_log && msg->message.kind == CONSENSUS_REPAIR) {
+        repair_on_request(replica, msg);
+    } else if (is_our_log && msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
+        repair_on_response(replica, msg);
     }
-    if (member->is_blind) {
-        bool leads = is_our_log && letter->message.kind == REPLICA_APPEND;
-        member->caller = leads ? letter->envelope.from : member->caller;
-        member_note(member);
+    if (replica->is_config_unknown) {
+        bool leads = is_our_log && msg->message.kind == CONSENSUS_APPEND;
+        replica->presumed_leader = leads ? msg->envelope.from : replica->presumed_leader;
+        replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
     /* These payloads add no configuration batches to the log. */
-    bool has_own =
-        letter->message.kind == REPLICA_HEAD || letter->message.kind == REPLICA_MEND_ANSWER;
-    err = has_own ? PYR_OK : config_admit(member, letter->batches, reterr);
+    bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
+                   msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
+    err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);
     if (err != PYR_OK) {
-        member->counts.letters_busy++;
+        replica->counts.msgs_busy++;
         return err;
     }
-    behind_note(member->partition, &letter->message);
-    member_read_answer(member, letter);
-    member_tell(member,
-                (struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                       .from = &letter->envelope,
-                                       .message = &letter->message},
-                letter->batches);
-    member_heed(member);
+    note_catch_up_target(replica->partition, &msg->message);
+    replica_read_on_response(replica, msg);
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                              .from = &msg->envelope,
+                                              .message = &msg->message},
+                     msg->batches);
+    replica_after_event(replica);
     return PYR_OK;
 }

@@ -22,59 +22,59 @@
 /* -- Allocation -- */
 
 /* Return the number of voters and learners in @row. */
-static int32_t peers_of(const struct membership_row *row)
+static int32_t peer_count_of(const struct membership_row *row)
 {
     struct quorum_set set;
     const struct quorum_config *newest = row->is_joint ? &row->next : &row->config;
     ASSERT(newest->learner_count <= QUORUM_LEARNERS_MAX);
 
     quorum_set_init(&set, &row->config, row->is_joint ? &row->next : NULL);
-    ASSERT(set.member_count + newest->learner_count <= REPLICA_PEERS_MAX);
+    ASSERT(set.member_count + newest->learner_count <= CONSENSUS_PEERS_MAX);
     return set.member_count + newest->learner_count;
 }
 
-static enum pyr_err peers_reserve(struct member *member, int32_t count)
+static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
 {
-    struct io *io = member->partition->shard->io;
-    ASSERT(count <= REPLICA_PEERS_MAX);
+    struct io *io = replica->partition->shard->io;
+    ASSERT(count <= CONSENSUS_PEERS_MAX);
 
-    if (count <= member->peers_max) {
+    if (count <= replica->peers_max) {
         return PYR_OK;
     }
-    struct replica_progress *progress =
-        io_alloc(io, (size_t)count * sizeof *progress, _Alignof(struct replica_progress));
-    struct member_feed *feeds =
-        io_alloc(io, (size_t)count * sizeof *feeds, _Alignof(struct member_feed));
+    struct consensus_progress *progress =
+        io_alloc(io, (size_t)count * sizeof *progress, _Alignof(struct consensus_progress));
+    struct follower_stream *feeds =
+        io_alloc(io, (size_t)count * sizeof *feeds, _Alignof(struct follower_stream));
     if (!progress || !feeds) {
         io_free(io, progress);
         io_free(io, feeds);
         return PYR_ERR_NO_MEMORY;
     }
-    memcpy(feeds, member->feeds, (size_t)member->peers_max * sizeof *feeds);
-    replica_move_progress(&member->replica, progress, count);
-    io_free(io, member->progress);
-    io_free(io, member->feeds);
-    member->progress = progress;
-    member->feeds = feeds;
-    member->peers_max = count;
+    memcpy(feeds, replica->streams, (size_t)replica->peers_max * sizeof *feeds);
+    consensus_move_progress(&replica->consensus, progress, count);
+    io_free(io, replica->progress);
+    io_free(io, replica->streams);
+    replica->progress = progress;
+    replica->streams = feeds;
+    replica->peers_max = count;
     return PYR_OK;
 }
 
 /* Allocate space for @row in the configuration history and in the core. */
-static enum pyr_err row_reserve(struct member *member, const struct membership_row *row)
+static enum pyr_err row_reserve(struct replica *replica, const struct membership_row *row)
 {
-    ASSERT(member->replica.role == REPLICA_LEADER);
-    ASSERT(member->membership.is_known);
+    ASSERT(replica->consensus.role == CONSENSUS_LEADER);
+    ASSERT(replica->membership.is_known);
 
-    enum pyr_err err = peers_reserve(member, peers_of(row));
-    return err != PYR_OK ? err : membership_reserve(&member->membership, 1);
+    enum pyr_err err = peers_reserve(replica, peer_count_of(row));
+    return err != PYR_OK ? err : membership_reserve(&replica->membership, 1);
 }
 
-enum pyr_err config_admit(struct member *member, struct bytes batches, struct pyr_error *reterr)
+enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     uint32_t rows = 0;
-    ASSERT(member->membership.is_known);
+    ASSERT(replica->membership.is_known);
 
     while (batches.count > 0 && err == PYR_OK) {
         struct batch_header header;
@@ -85,17 +85,17 @@ enum pyr_err config_admit(struct member *member, struct bytes batches, struct py
         if (err == PYR_OK && batch_is_control(&header) &&
             membership_read_batch(batches, &header, &row)) {
             rows++;
-            err = peers_reserve(member, peers_of(&row));
+            err = peers_reserve(replica, peer_count_of(&row));
         }
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
     if (err == PYR_OK && rows > 0) {
-        err = membership_reserve(&member->membership, rows);
+        err = membership_reserve(&replica->membership, rows);
     }
     return err == PYR_OK ? PYR_OK
                          : err_set(reterr, PYR_ERR_BUSY,
                                    "log '%s': out of memory for its replica configuration",
-                                   member->partition->name);
+                                   replica->partition->name);
 }
 
 /* -- Reporting to the core -- */
@@ -103,27 +103,29 @@ enum pyr_err config_admit(struct member *member, struct bytes batches, struct py
 /* If @row completes a change whose departing voters may still have led, return that change's joint
  * configuration; otherwise NULL. A departing leader stays until shortly after @row commits, so they
  * are ruled out only once @row is committed under a remaining voter. */
-static const struct membership_row *change_left(const struct member *member,
-                                                const struct membership_row *row)
+static const struct membership_row *unsettled_joint_config(const struct replica *replica,
+                                                           const struct membership_row *row)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(row == membership_newest(&member->membership));
-    ASSERT(replica->is_asking);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(row == membership_newest(&replica->membership));
+    ASSERT(consensus->is_checking_rollback);
 
     const struct membership_row *joint = row - 1;
-    if (row == member->membership.rows || row->is_joint || !joint->is_joint) {
+    if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
         return NULL;
     }
     bool stays = false;
     for (int32_t voter = 0; voter < row->config.rules.voter_count; voter++) {
-        stays |= node_id_equal(row->config.voters[voter].node, epoch_node(replica->promise));
+        stays |=
+            node_id_equal(row->config.voters[voter].node, epoch_node(consensus->promised_epoch));
     }
-    bool is_over = stays && replica->committed >= row->offset_end;
-    return is_over || MUTANT(recall_without_leavers) ? NULL : joint;
+    bool is_over = stays && consensus->committed >= row->offset_end;
+    return is_over || MUTANT(rollback_check_skips_leavers) ? NULL : joint;
 }
 
 /* Return whether @config assigns the storage id of @self to another node. */
-static bool names_other(const struct quorum_config *config, const struct quorum_member *self)
+static bool assigns_storage_to_other(const struct quorum_config *config,
+                                     const struct replica_id *self)
 {
     bool names = false;
     ASSERT(config->rules.voter_count <= QUORUM_VOTERS_MAX);
@@ -131,7 +133,7 @@ static bool names_other(const struct quorum_config *config, const struct quorum_
 
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
         int32_t learner = index - config->rules.voter_count;
-        const struct quorum_member *one =
+        const struct replica_id *one =
             learner < 0 ? &config->voters[index] : &config->learners[learner];
         names |= storage_id_equal(&one->storage, &self->storage) &&
                  !node_id_equal(one->node, self->node);
@@ -140,174 +142,176 @@ static bool names_other(const struct quorum_config *config, const struct quorum_
 }
 
 /* Return whether any known configuration assigns this disk to another node. */
-static bool is_misplaced(const struct member *member)
+static bool is_misplaced(const struct replica *replica)
 {
-    const struct quorum_member *self = &member->replica.self.from;
-    ASSERT(member->membership.count <= member->membership.count_max);
+    const struct replica_id *self = &replica->consensus.self.from;
+    ASSERT(replica->membership.count <= replica->membership.count_max);
 
-    bool is_misplaced = names_other(&member->config, self);
-    for (uint32_t index = 0; index < member->membership.count; index++) {
-        const struct membership_row *row = &member->membership.rows[index];
-        is_misplaced |=
-            names_other(&row->config, self) || (row->is_joint && names_other(&row->next, self));
+    bool is_misplaced = assigns_storage_to_other(&replica->config, self);
+    for (uint32_t index = 0; index < replica->membership.count; index++) {
+        const struct membership_row *row = &replica->membership.rows[index];
+        is_misplaced |= assigns_storage_to_other(&row->config, self) ||
+                        (row->is_joint && assigns_storage_to_other(&row->next, self));
     }
     return is_misplaced;
 }
 
-bool config_is_news(const struct member *member)
+bool config_has_changed(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->configured <= member->membership.changes);
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->configured <= replica->membership.changes);
+    ASSERT(replica->partition);
 
-    bool is_news = member->configured != member->membership.changes ||
-                   (replica->asks_leavers && !replica->is_asking);
-    return is_news && !member_waits(member) && replica->role != REPLICA_STOPPED;
+    bool has_changed = replica->configured != replica->membership.changes ||
+                       (consensus->queries_removed_voters && !consensus->is_checking_rollback);
+    return has_changed && !replica_has_deferred(replica) && consensus->role != CONSENSUS_STOPPED;
 }
 
-struct replica_event config_event(struct member *member)
+struct consensus_event config_event(struct replica *replica)
 {
-    const struct membership_row *row = membership_newest(&member->membership);
-    ASSERT(config_is_news(member));
-    ASSERT(!row || peers_of(row) <= member->peers_max);
+    const struct membership_row *row = membership_newest(&replica->membership);
+    ASSERT(config_has_changed(replica));
+    ASSERT(!row || peer_count_of(row) <= replica->peers_max);
 
-    member->configured = member->membership.changes;
-    member->level_ns = 0;
-    struct replica_event event = {.kind = REPLICA_EVENT_CONFIG,
-                                  .config = &member->config,
-                                  .is_misplaced = is_misplaced(member)};
+    replica->configured = replica->membership.changes;
+    replica->catch_up_ns = 0;
+    struct consensus_event event = {.kind = CONSENSUS_EVENT_CONFIG,
+                                    .config = &replica->config,
+                                    .has_node_id_mismatch = is_misplaced(replica)};
     if (row) {
         event.config = &row->config;
         event.config_next = row->is_joint ? &row->next : NULL;
         event.offset_end = row->offset_end;
     }
-    const struct membership_row *left =
-        row && member->replica.is_asking ? change_left(member, row) : NULL;
+    const struct membership_row *left = row && replica->consensus.is_checking_rollback
+                                            ? unsettled_joint_config(replica, row)
+                                            : NULL;
     if (left) {
         event.config = &left->config;
         event.config_next = &row->config;
-        event.is_ending = true;
+        event.includes_removed_voters = true;
     }
-    ASSERT(!left || peers_of(left) <= member->peers_max);
+    ASSERT(!left || peer_count_of(left) <= replica->peers_max);
     return event;
 }
 
-enum pyr_err config_restart_check(struct member *member,
-                                  const struct fold_place *place,
-                                  struct pyr_error *reterr)
+enum pyr_err config_reset_check(struct replica *replica,
+                                const struct snapshot_info *cursor,
+                                struct pyr_error *reterr)
 {
-    ASSERT(member->membership.is_known);
-    ASSERT(place->position.end > 0);
+    ASSERT(replica->membership.is_known);
+    ASSERT(cursor->position.end > 0);
 
     enum pyr_err err = PYR_OK;
-    if (place->has_members) {
-        err = peers_reserve(member, peers_of(&place->members));
+    if (cursor->has_members) {
+        err = peers_reserve(replica, peer_count_of(&cursor->members));
     }
-    if (err == PYR_OK && place->has_members) {
-        err = membership_reserve(&member->membership, 1);
+    if (err == PYR_OK && cursor->has_members) {
+        err = membership_reserve(&replica->membership, 1);
     }
     return err == PYR_OK ? PYR_OK
                          : err_set(reterr, PYR_ERR_BUSY,
                                    "log '%s': out of memory for its replica configuration",
-                                   member->partition->name);
+                                   replica->partition->name);
 }
 
-void config_restart(struct member *member, const struct fold_place *place)
+void config_reset(struct replica *replica, const struct snapshot_info *cursor)
 {
-    ASSERT(member->membership.is_known);
-    ASSERT(place->position.end >= member->partition->offset_end);
+    ASSERT(replica->membership.is_known);
+    ASSERT(cursor->position.end >= replica->partition->offset_end);
 
-    membership_restart(&member->membership, place->has_members ? &place->members : NULL,
-                       place->position.end);
+    membership_reset(&replica->membership, cursor->has_members ? &cursor->members : NULL,
+                     cursor->position.end);
 }
 
 /* Polls per election timeout while waiting for the lost tail to be checkpointed. */
-enum { LOOK_TIMES = 8 };
+enum { POLLS_PER_TIMEOUT = 8 };
 
-enum pyr_err config_open(struct member *member, struct pyr_error *reterr)
+enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
 {
-    struct membership *membership = &member->membership;
+    struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    bool is_awaited = member->fold_awaits.end > 0; /* The snapshot provides the configuration. */
-    member->is_blind = member->fold_failure == PYR_ERR_CORRUPT && !is_awaited &&
-                       member->config.rules.voter_count > 1;
-    member->lacks_snapshot = member->is_blind && member->damage < 0;
-    if (member->lacks_snapshot) { /* Any snapshot past the log start will do (BLD-1). */
-        member->damage = member->partition->offset_start;
+    bool is_awaited =
+        replica->snapshot_awaited.end > 0; /* The snapshot provides the configuration. */
+    replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
+                                 replica->config.rules.voter_count > 1;
+    replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
+    if (replica->lacks_snapshot) { /* Any snapshot past the log start will do (BLD-1). */
+        replica->damage = replica->partition->offset_start;
     }
-    if (member->partition->is_had_unsaved) { /* See partition/log/lost_tail.c. */
-        member->is_blind = true;
-        member->fold_retry_ns =
-            io_now_mono_ns(member->partition->shard->io) + member->replica.timeout_ns / LOOK_TIMES;
+    if (replica->partition->is_previous_end_unsaved) { /* See partition/log/lost_tail.c. */
+        replica->is_config_unknown = true;
+        replica->state_retry_ns = io_now_mono_ns(replica->partition->shard->io) +
+                                  replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
     }
-    if (member->is_blind) {
+    if (replica->is_config_unknown) {
         return PYR_OK;
     }
-    if (member->fold_failure != PYR_OK && !is_awaited) {
-        return err_set(reterr, member->fold_failure,
+    if (replica->state_failure != PYR_OK && !is_awaited) {
+        return err_set(reterr, replica->state_failure,
                        "log '%s': cannot read its replica configuration: %s",
-                       member->partition->name, err_text(member->fold_failure));
+                       replica->partition->name, err_text(replica->state_failure));
     }
-    ASSERT(is_awaited || membership->offset_end == member->partition->offset_end); /* MBS-1 */
+    ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
     membership->is_known = true;
-    member->configured = membership->changes;
+    replica->configured = membership->changes;
     /* A truncation may make any of them current again. */
     for (uint32_t index = 0; index < membership->count; index++) {
-        if (peers_reserve(member, peers_of(&membership->rows[index])) != PYR_OK) {
+        if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica",
-                           member->partition->name);
+                           replica->partition->name);
         }
     }
     membership->changes += membership->count > 0;
-    member_level(member);
-    heard_tell(member);
+    replica_sync_core(replica);
+    peer_acks_restore(replica);
     return PYR_OK;
 }
 
-enum pyr_err member_bury(struct member *member,
-                         const struct replica_order *order,
-                         int64_t *ret_missing,
-                         struct pyr_error *reterr)
+enum pyr_err replica_force_reconfigure(struct replica *replica,
+                                       const struct consensus_force_request *order,
+                                       int64_t *ret_missing,
+                                       struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
 
-    enum pyr_err err = member_health(member, reterr);
-    if (err == PYR_OK && !member_listens(member)) {
+    enum pyr_err err = replica_health(replica, reterr);
+    if (err == PYR_OK && !replica_accepts_events(replica)) {
         err = err_set(reterr, PYR_ERR_BUSY, "the replica is still loading; retry");
     }
     if (err == PYR_OK) {
-        err = replica_bury(&member->replica, order, io_now_mono_ns(partition->shard->io),
-                           ret_missing, reterr);
+        err = consensus_force_reconfigure(
+            &replica->consensus, order, io_now_mono_ns(partition->shard->io), ret_missing, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
     /* An order that only ends a wait keeps the previous log end. */
-    if (member->replica.had.end == 0) {
-        partition->had = (struct quorum_position){0};
+    if (replica->consensus.previous_log_end.end == 0) {
+        partition->previous_log_end = (struct quorum_position){0};
     }
-    member->counts.burials++;
-    member->counts.missing += (uint64_t)*ret_missing;
-    member_heed(member);
+    replica->counts.forced_reconfigurations++;
+    replica->counts.missing += (uint64_t)*ret_missing;
+    replica_after_event(replica);
     return PYR_OK;
 }
 
 /* -- Reconfiguration on the leader -- */
 
 /* Append the configuration @row. Returns PYR_ERR_BUSY if it must be retried. */
-static enum pyr_err row_append(struct member *member,
+static enum pyr_err row_append(struct replica *replica,
                                const struct membership_row *row,
                                struct pyr_error *reterr)
 {
-    struct partition *partition = member->partition;
-    ASSERT(member->replica.role == REPLICA_LEADER);
+    struct partition *partition = replica->partition;
+    ASSERT(replica->consensus.role == CONSENSUS_LEADER);
 
-    if (member->has_reserved) {
+    if (replica->has_reserved) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built", partition->name);
     }
-    if (row_reserve(member, row) != PYR_OK) {
+    if (row_reserve(replica, row) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': out of memory for its replica configuration", partition->name);
     }
@@ -315,75 +319,75 @@ static enum pyr_err row_append(struct member *member,
     const struct control control = {
         .type = CONTROL_CONFIG,
         .as.config = {text, membership_write(row, (struct bytes_mut){text, sizeof text})}};
-    struct bytes_mut room;
-    enum pyr_err err = partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &room, reterr);
+    struct bytes_mut space;
+    enum pyr_err err = partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &space, reterr);
     if (err != PYR_OK) {
         return err;
     }
     int64_t offset = 0;
-    size_t bytes = control_build(room, &control, clock_now_ms(partition)).count;
+    size_t bytes = control_build(space, &control, clock_now_ms(partition)).count;
     err = partition_append(partition, bytes, 0, &offset, reterr);
     if (err != PYR_OK) {
         partition_unreserve(partition);
         return err;
     }
-    ASSERT(config_is_news(member)); /* MEM-6 */
-    member_note(member);
+    ASSERT(config_has_changed(replica)); /* MEM-6 */
+    replica_schedule(replica);
     return PYR_OK;
 }
 
-void config_end(struct member *member)
+void config_finish_change(struct replica *replica)
 {
-    const struct membership_row *joint = membership_newest(&member->membership);
+    const struct membership_row *joint = membership_newest(&replica->membership);
     ASSERT(joint && joint->is_joint);
-    ASSERT(member->configured == member->membership.changes);
+    ASSERT(replica->configured == replica->membership.changes);
 
     const struct membership_row row = {.config = joint->next};
-    enum pyr_err err = row_append(member, &row, NULL);
-    ASSERT(err == PYR_OK || joint == membership_newest(&member->membership));
+    enum pyr_err err = row_append(replica, &row, NULL);
+    ASSERT(err == PYR_OK || joint == membership_newest(&replica->membership));
 }
 
-static bool is_among(const struct quorum_member *member,
-                     const struct quorum_member *members,
+static bool is_among(const struct replica_id *member,
+                     const struct replica_id *members,
                      int32_t count)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
-    bool is_there = false;
+    bool is_present = false;
     for (int32_t index = 0; index < count; index++) {
-        is_there = is_there || quorum_member_equal(&members[index], member);
+        is_present = is_present || replica_id_equal(&members[index], member);
     }
-    return is_there;
+    return is_present;
 }
 
-static bool are_alike(const struct quorum_member *left,
-                      const struct quorum_member *right,
-                      int32_t count)
+static bool same_members(const struct replica_id *left,
+                         const struct replica_id *right,
+                         int32_t count)
 {
-    bool is_alike = true;
+    bool is_same = true;
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++) {
-        is_alike = is_alike && is_among(&left[index], right, count);
+        is_same = is_same && is_among(&left[index], right, count);
     }
-    return is_alike;
+    return is_same;
 }
 
 /* Return whether both configurations have the same voters and quorum rules. */
-static bool vote_alike(const struct quorum_config *left, const struct quorum_config *right)
+static bool same_voters(const struct quorum_config *left, const struct quorum_config *right)
 {
     const struct quorum_rules *a = &left->rules;
     const struct quorum_rules *b = &right->rules;
 
     return a->voter_count == b->voter_count && a->write_quorum == b->write_quorum &&
            a->read_quorum == b->read_quorum && a->unclean_election == b->unclean_election &&
-           are_alike(left->voters, right->voters, a->voter_count);
+           same_members(left->voters, right->voters, a->voter_count);
 }
 
-static bool learn_alike(const struct quorum_config *left, const struct quorum_config *right)
+static bool same_learners(const struct quorum_config *left, const struct quorum_config *right)
 {
     return left->learner_count == right->learner_count &&
-           are_alike(left->learners, right->learners, left->learner_count);
+           same_members(left->learners, right->learners, left->learner_count);
 }
 
 /* Set @ret_row to @now with the new voters of @wanted added as learners. Return whether it differs
@@ -400,7 +404,7 @@ static bool learners_admit(const struct quorum_config *now,
     config->learner_count = 0;
     /* Drop learners that are no longer wanted. */
     for (int32_t index = 0; index < now->learner_count; index++) {
-        const struct quorum_member *learner = &now->learners[index];
+        const struct replica_id *learner = &now->learners[index];
         bool stays = is_among(learner, wanted->voters, wanted->rules.voter_count) ||
                      is_among(learner, wanted->learners, wanted->learner_count);
         config->learners[config->learner_count] = *learner;
@@ -408,168 +412,170 @@ static bool learners_admit(const struct quorum_config *now,
         is_other |= !stays;
     }
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
-        const struct quorum_member *voter = &wanted->voters[index];
-        bool is_there = is_among(voter, now->voters, now->rules.voter_count) ||
-                        is_among(voter, config->learners, config->learner_count);
-        if (!is_there && config->learner_count < QUORUM_LEARNERS_MAX) {
+        const struct replica_id *voter = &wanted->voters[index];
+        bool is_present = is_among(voter, now->voters, now->rules.voter_count) ||
+                          is_among(voter, config->learners, config->learner_count);
+        if (!is_present && config->learner_count < QUORUM_LEARNERS_MAX) {
             config->learners[config->learner_count++] = *voter;
             is_other = true;
         }
     }
     for (int32_t index = config->learner_count; index < QUORUM_LEARNERS_MAX; index++) {
-        config->learners[index] = (struct quorum_member){0};
+        config->learners[index] = (struct replica_id){0};
     }
     return is_other;
 }
 
 /* Return PYR_OK if all new voters of @wanted have caught up, and enough voters overall to commit
  * and elect (MEM-7). */
-static enum pyr_err level_check(struct member *member,
-                                const struct quorum_config *wanted,
-                                struct pyr_error *reterr)
+static enum pyr_err catch_up_check(struct replica *replica,
+                                   const struct quorum_config *wanted,
+                                   struct pyr_error *reterr)
 {
-    const struct replica *replica = &member->replica;
-    uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
-    ASSERT(replica->role == REPLICA_LEADER);
+    const struct consensus *consensus = &replica->consensus;
+    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    if (member->level_ns == 0) {
-        member->level_ns = now_ns;
-        member->level_end = member->partition->offset_end;
+    if (replica->catch_up_ns == 0) {
+        replica->catch_up_ns = now_ns;
+        replica->catch_up_end = replica->partition->offset_end;
     }
-    int32_t level = 0;
-    const struct quorum_member *behind = NULL;
+    int32_t caught_up = 0;
+    const struct replica_id *behind = NULL;
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
-        const struct quorum_member *voter = &wanted->voters[index];
-        int32_t peer = replica_find(replica, voter);
-        bool is_known = peer != QUORUM_NO_MEMBER && peer < replica->peer_count;
-        bool is_level =
-            is_known && (peer == replica->peer || replica->matches[peer] >= member->level_end);
-        level += is_level;
-        behind = is_level || (is_known && peer < replica->set.member_count) ? behind : voter;
+        const struct replica_id *voter = &wanted->voters[index];
+        int32_t peer = consensus_find(consensus, voter);
+        bool is_known = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
+        bool is_caught_up = is_known && (peer == consensus->peer ||
+                                         consensus->matches[peer] >= replica->catch_up_end);
+        caught_up += is_caught_up;
+        behind = is_caught_up || (is_known && peer < consensus->set.member_count) ? behind : voter;
     }
     int32_t election = quorum_election(&wanted->rules);
     int32_t write = wanted->rules.write_quorum;
     int32_t least = election > write ? election : write;
-    if (MUTANT(voter_before_level)) {
+    if (MUTANT(voter_before_caught_up)) {
         return PYR_OK;
     }
     if (behind) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': node %" PRId32 " is still catching up",
-                       member->partition->name, behind->node.value);
+                       replica->partition->name, behind->node.value);
     }
-    if (level < least) {
+    if (caught_up < least) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': only %" PRId32 " of its future voters have caught up; %" PRId32
                        " are required",
-                       member->partition->name, level, least);
+                       replica->partition->name, caught_up, least);
     }
-    bool is_soon = now_ns - member->level_ns <= replica->timeout_ns;
-    member->level_ns = is_soon ? member->level_ns : 0; /* The round was too slow; start another. */
+    bool is_soon = now_ns - replica->catch_up_ns <= consensus->timeout_ns;
+    replica->catch_up_ns =
+        is_soon ? replica->catch_up_ns : 0; /* The round was too slow; start another. */
     return is_soon
                ? PYR_OK
                : err_set(reterr, PYR_ERR_BUSY, "log '%s': its future voters have nearly caught up",
-                         member->partition->name);
+                         replica->partition->name);
 }
 
 /* Append the next configuration on the way from the committed @now to @wanted. */
-static enum pyr_err change_step(struct member *member,
+static enum pyr_err change_step(struct replica *replica,
                                 const struct quorum_config *now,
                                 const struct quorum_config *wanted,
                                 struct pyr_error *reterr)
 {
     struct membership_row row = {.config = *wanted};
     enum pyr_err err = PYR_OK;
-    ASSERT(member->partition);
-    ASSERT(replica_may_change(&member->replica)); /* RPL-9 */
+    ASSERT(replica->partition);
+    ASSERT(consensus_can_reconfigure(&replica->consensus)); /* RPL-9 */
 
-    if (!vote_alike(now, wanted) && !learners_admit(now, wanted, &row)) {
+    if (!same_voters(now, wanted) && !learners_admit(now, wanted, &row)) {
         row = (struct membership_row){.is_joint = true, .config = *now, .next = *wanted};
         row.config.learner_count = 0;
-        err = level_check(member, wanted, reterr);
+        err = catch_up_check(replica, wanted, reterr);
     }
     if (err == PYR_OK) {
-        err = row_append(member, &row, reterr);
-        member_level(member);
+        err = row_append(replica, &row, reterr);
+        replica_sync_core(replica);
     }
     return err == PYR_OK
                ? err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
-                         member->partition->name)
+                         replica->partition->name)
                : err;
 }
 
-void member_config(const struct member *member, struct member_config *ret_config)
+void replica_config(const struct replica *replica, struct replica_config *ret_config)
 {
-    const struct membership_row *row = membership_newest(&member->membership);
-    ASSERT(member->membership.is_known);
+    const struct membership_row *row = membership_newest(&replica->membership);
+    ASSERT(replica->membership.is_known);
 
-    *ret_config = (struct member_config){.config = row ? row->config : member->config,
-                                         .is_changing = row && row->is_joint,
-                                         .offset_end = row ? row->offset_end : 0};
-    ret_config->is_committed = ret_config->offset_end <= member->partition->offset_committed;
+    *ret_config = (struct replica_config){.config = row ? row->config : replica->config,
+                                          .is_changing = row && row->is_joint,
+                                          .offset_end = row ? row->offset_end : 0};
+    ret_config->is_committed = ret_config->offset_end <= replica->partition->offset_committed;
 }
 
-static bool is_wanted(const struct member_config *now, const struct quorum_config *wanted)
+static bool is_wanted(const struct replica_config *now, const struct quorum_config *wanted)
 {
-    return !now->is_changing && vote_alike(&now->config, wanted) &&
-           learn_alike(&now->config, wanted);
+    return !now->is_changing && same_voters(&now->config, wanted) &&
+           same_learners(&now->config, wanted);
 }
 
-bool member_has_config(const struct member *member, const struct quorum_config *wanted)
+bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted)
 {
-    struct member_config now;
-    ASSERT(member->partition);
+    struct replica_config now;
+    ASSERT(replica->partition);
 
-    if (!member->membership.is_known) {
+    if (!replica->membership.is_known) {
         return false;
     }
-    member_config(member, &now);
+    replica_config(replica, &now);
     return now.is_committed && is_wanted(&now, wanted);
 }
 
-bool member_teaches(const struct member *member)
+bool replica_has_lagging_learner(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    bool teaches = false;
-    ASSERT(replica->peer_count <= member->peers_max);
-    ASSERT(replica->set.member_count <= replica->peer_count);
+    const struct consensus *consensus = &replica->consensus;
+    bool is_replicating = false;
+    ASSERT(consensus->peer_count <= replica->peers_max);
+    ASSERT(consensus->set.member_count <= consensus->peer_count);
 
-    for (int32_t peer = replica->set.member_count; peer < replica->peer_count; peer++) {
-        teaches |= replica->role == REPLICA_LEADER && !replica->progress[peer].is_probing &&
-                   replica->matches[peer] < replica->epochs.offset_end;
+    for (int32_t peer = consensus->set.member_count; peer < consensus->peer_count; peer++) {
+        is_replicating |= consensus->role == CONSENSUS_LEADER &&
+                          !consensus->progress[peer].is_probing &&
+                          consensus->matches[peer] < consensus->epochs.offset_end;
     }
-    return teaches;
+    return is_replicating;
 }
 
-enum pyr_err member_change(struct member *member,
-                           const struct quorum_config *wanted,
-                           int64_t expected_end,
-                           struct pyr_error *reterr)
+enum pyr_err replica_reconfigure(struct replica *replica,
+                                 const struct quorum_config *wanted,
+                                 int64_t expected_end,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
     ASSERT(expected_end >= -1);
 
     enum pyr_err err = quorum_config_check(wanted, reterr);
     if (err == PYR_OK) {
-        err = propose_check(member, reterr);
+        err = propose_check(replica, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    member_level(member);
-    struct member_config now;
-    member_config(member, &now);
-    bool is_there = is_wanted(&now, wanted);
-    if (is_there && now.is_committed) {
+    replica_sync_core(replica);
+    struct replica_config now;
+    replica_config(replica, &now);
+    bool is_present = is_wanted(&now, wanted);
+    if (is_present && now.is_committed) {
         return PYR_OK;
     }
     if (expected_end >= 0 && expected_end != now.offset_end) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "log '%s': its configuration ends at offset %" PRId64 ", not at %" PRId64,
-                       member->partition->name, now.offset_end, expected_end);
+                       replica->partition->name, now.offset_end, expected_end);
     }
-    if (is_there || !replica_may_change(&member->replica)) {
+    if (is_present || !consensus_can_reconfigure(&replica->consensus)) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
-                       member->partition->name);
+                       replica->partition->name);
     }
-    return change_step(member, &now.config, wanted, reterr);
+    return change_step(replica, &now.config, wanted, reterr);
 }

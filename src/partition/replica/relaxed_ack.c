@@ -21,57 +21,60 @@
 #include "partition/shard/internal.h"
 
 /* Return whether the log may still lack writes that it acknowledged before a crash. */
-static bool may_be_suspect(const struct member *member)
+static bool may_be_recovering(const struct replica *replica)
 {
-    ASSERT(member->partition->is_replicated);
+    ASSERT(replica->partition->is_replicated);
 
-    bool is_sure = member_listens(member) && !member->replica.is_asking;
-    return member->replica.perhaps.end > 0 && (!is_sure || replica_is_suspect(&member->replica));
+    bool is_sure = replica_accepts_events(replica) && !replica->consensus.is_checking_rollback;
+    return replica->consensus.possible_log_end.end > 0 &&
+           (!is_sure || consensus_is_recovering(&replica->consensus));
 }
 
-void haste_look(struct member *member, bool is_stopping)
+void relaxed_ack_update(struct replica *replica, bool is_stopping)
 {
-    struct partition *partition = member->partition;
-    struct partition_haste *haste = &partition->haste;
+    struct partition *partition = replica->partition;
+    struct partition_relaxed_ack *relaxed_ack = &partition->relaxed_ack;
     bool is_wanted = partition->options.policy != PARTITION_POLICY_ALWAYS && !is_stopping;
     ASSERT(partition->is_replicated);
-    ASSERT(haste->is_wanted || !haste->is_saved);
+    ASSERT(relaxed_ack->is_wanted || !relaxed_ack->is_saved);
 
-    if (is_wanted == haste->is_wanted || (!is_wanted && may_be_suspect(member))) {
+    if (is_wanted == relaxed_ack->is_wanted || (!is_wanted && may_be_recovering(replica))) {
         return;
     }
-    haste->is_wanted = is_wanted;
-    haste->is_written = false; /* HST-1: the next checkpoint may lack the flag. */
-    haste->is_saved = false;
+    relaxed_ack->is_wanted = is_wanted;
+    relaxed_ack->is_written = false; /* HST-1: the next checkpoint may lack the flag. */
+    relaxed_ack->is_saved = false;
     shard_checkpoint_request(partition->shard);
 }
 
-int64_t member_held_end(const struct member *member)
+int64_t replica_relaxed_ack_end(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->held_most >= 0);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->relaxed_ack_max >= 0);
 
-    if (replica->role != REPLICA_LEADER) {
+    if (consensus->role != CONSENSUS_LEADER) {
         return 0;
     }
-    int64_t end = replica_held_end(replica); /* This decreases when a follower fails. */
-    return end > member->held_most ? end : member->held_most;
+    int64_t end =
+        consensus_quorum_buffered_offset(consensus); /* This decreases when a follower fails. */
+    return end > replica->relaxed_ack_max ? end : replica->relaxed_ack_max;
 }
 
-bool haste_tell(struct member *member)
+bool relaxed_ack_report(struct replica *replica)
 {
-    const struct partition *partition = member->partition;
-    const struct replica *replica = &member->replica;
-    int64_t end = replica->epochs.offset_end;
-    ASSERT(!member_waits(member));
+    const struct partition *partition = replica->partition;
+    const struct consensus *consensus = &replica->consensus;
+    int64_t end = consensus->epochs.offset_end;
+    ASSERT(!replica_has_deferred(replica));
     ASSERT(end <= partition->offset_end); /* MEM-1 */
 
-    bool is_saved = partition->haste.is_saved || MUTANT(haste_unsaved); /* HST-1 */
-    if (partition->options.policy == PARTITION_POLICY_ALWAYS || !is_saved || end <= replica->held ||
-        end <= replica->durable) {
+    bool is_saved = partition->relaxed_ack.is_saved || MUTANT(relaxed_ack_flag_unsaved); /* HST-1 */
+    if (partition->options.policy == PARTITION_POLICY_ALWAYS || !is_saved ||
+        end <= consensus->buffered || end <= consensus->durable) {
         return false;
     }
-    member_tell(member, (struct replica_event){.kind = REPLICA_EVENT_HELD, .offset_end = end},
-                (struct bytes){0});
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_BUFFERED, .offset_end = end},
+                     (struct bytes){0});
     return true;
 }

@@ -34,41 +34,41 @@
 #include "segment/writer.h"
 
 enum {
-    ASKS_PER_PEER = 3,
-    SEEK_BYTES = 8 << 20,    /* More than any single read covers. */
-    LOAN_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
+    REQUESTS_PER_PEER = 3,
+    SEEK_BYTES = 8 << 20,        /* More than any single read covers. */
+    RESPONSE_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
 
-#define MEND_RETRY_NS UINT64_C(10000000000)
+#define REPAIR_RETRY_NS UINT64_C(10000000000)
 
-enum mend_state { MEND_SEEKING, MEND_FINDING, MEND_ASKING, MEND_WRITING };
+enum repair_state { REPAIR_SEEKING, REPAIR_FINDING, REPAIR_ASKING, REPAIR_WRITING };
 
 /* A repair in progress. */
-struct member_mend {
+struct replica_repair {
     struct io_job job;
-    struct member *member;
-    enum mend_state state;
-    bool is_done;    /* The current job has finished. */
-    bool is_written; /* The segment may still be appended to. */
-    int64_t offset;  /* Where the damage was found. */
-    int64_t wrote;   /* End of the last range repaired, or 0. */
+    struct replica *replica;
+    enum repair_state state;
+    bool is_done;         /* The current job has finished. */
+    bool is_written;      /* The segment may still be appended to. */
+    int64_t offset;       /* Where the damage was found. */
+    int64_t repaired_end; /* End of the last range repaired, or 0. */
     struct segment_scrub scrub;
     struct segment_view view;
-    struct segment_mend place;
-    struct bytes_mut room;
+    struct segment_repair place;
+    struct bytes_mut space;
     size_t count; /* Bytes received so far. */
     int64_t next; /* The next offset to request. */
-    uint32_t asks;
+    uint32_t requests;
     uint64_t asked_ns;
     enum pyr_err err;
     struct pyr_error error;
 };
 
-static uint64_t now_of(const struct member *member)
+static uint64_t now_of(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return io_now_mono_ns(member->partition->shard->io);
+    return io_now_mono_ns(replica->partition->shard->io);
 }
 
 /* -- Repairing an unreadable configuration -- */
@@ -95,29 +95,30 @@ static uint64_t now_of(const struct member *member)
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Send a snapshot if the repair request @letter is from a replica without a configuration and the
+/* Send a snapshot if the repair request @msg is from a replica without a configuration and the
  * range is deleted here. Returns whether that was the case. */
-static bool blind_tell(struct member *member, const struct member_letter *letter)
+static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
-    struct partition *partition = member->partition;
-    const struct replica_mend *wanted = &letter->message.as.mend;
-    ASSERT(letter->message.kind == REPLICA_MEND);
+    struct partition *partition = replica->partition;
+    const struct consensus_repair *wanted = &msg->message.as.repair;
+    ASSERT(msg->message.kind == CONSENSUS_REPAIR);
 
     bool is_gone = wanted->offset_end == wanted->offset || /* An empty range asks for a snapshot. */
-                   wanted->offset < member->replica.floor.end;
-    bool is_asked = letter->message.config_end == QUORUM_END_UNKNOWN && is_gone;
-    if (!is_asked || !member->fold.is_known || MUTANT(blind_for_ever)) {
+                   wanted->offset < replica->consensus.log_start.end;
+    bool is_asked = msg->message.config_end == QUORUM_END_UNKNOWN && is_gone;
+    if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever)) {
         return false;
     }
     size_t count = 0;
-    uint8_t *data = fold_encode(&member->fold, &partition->id, &member->replica.epochs, &count);
+    uint8_t *data =
+        partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs, &count);
     if (data) {
-        struct replica_message message = letter->message;
-        message.kind = REPLICA_MEND_ANSWER;
-        message.promise = member->replica.promise_durable;
-        message.config_end = member->replica.config_end;
-        message.as.mend.offset_end = wanted->offset;
-        member_send_to(member, &letter->envelope.from, &message, (struct bytes){data, count});
+        struct consensus_message message = msg->message;
+        message.kind = CONSENSUS_REPAIR_RESPONSE;
+        message.promised_epoch = replica->consensus.promised_epoch_durable;
+        message.config_end = replica->consensus.config_end;
+        message.as.repair.offset_end = wanted->offset;
+        replica_send_to(replica, &msg->envelope.from, &message, (struct bytes){data, count});
         io_free(partition->shard->io, data);
     }
     return true;
@@ -125,438 +126,441 @@ static bool blind_tell(struct member *member, const struct member_letter *letter
 
 /* Save the untrusted @payload as the snapshot if it is valid and extends past the damage. Returns
  * whether it was saved, in which case the state must be rebuilt. Blocks for a write. */
-static bool blind_learn(struct member *member, struct bytes payload)
+static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
 {
-    struct partition *partition = member->partition;
-    struct fold_place place = {0};
-    ASSERT(member_fold_is_quiet(member));
+    struct partition *partition = replica->partition;
+    struct snapshot_info place = {0};
+    ASSERT(replica_snapshot_is_idle(replica));
 
-    bool is_past = fold_inspect(payload, &partition->id, &place) == PYR_OK &&
-                   place.position.end > member->damage; /* BLD-1 */
-    if (!member->is_blind || !is_past) {
+    bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
+                   place.position.end > replica->damage; /* BLD-1 */
+    if (!replica->is_config_unknown || !is_past) {
         return false;
     }
-    char folder[PATH_BYTES_MAX];
-    folder_path(partition->shard->folder, partition->name, folder);
+    char dir[PATH_BYTES_MAX];
+    dir_path(partition->shard->dir, partition->name, dir);
     enum pyr_err err =
-        segment_file_replace(partition->shard->io, folder, FOLD_FILE_NAME, payload, NULL);
-    member->fold_retry_ns = 0;
-    member->counts.blind_told += err == PYR_OK;
+        segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, payload, NULL);
+    replica->state_retry_ns = 0;
+    replica->counts.configs_recovered += err == PYR_OK;
     return err == PYR_OK;
 }
 
 /* -- Repairing local damage -- */
 
-void partition_damaged(struct partition *partition, int64_t offset)
+void partition_report_damage(struct partition *partition, int64_t offset)
 {
-    struct member *member = partition->member;
+    struct replica *replica = partition->replica;
     ASSERT(offset >= 0);
     ASSERT(offset <= partition->offset_end);
 
-    if (member && member->damage < 0) {
-        member->damage = offset;
-        member->mend_ns = 0;
-        member_note(member);
+    if (replica && replica->damage < 0) {
+        replica->damage = offset;
+        replica->repair_ns = 0;
+        replica_schedule(replica);
     }
 }
 
-static void mend_run(struct io_job *job)
+static void repair_run(struct io_job *job)
 {
-    struct member_mend *mend = job->ctx;
-    ASSERT(mend->state != MEND_ASKING);
-    ASSERT(!mend->is_done);
+    struct replica_repair *repair = job->ctx;
+    ASSERT(repair->state != REPAIR_ASKING);
+    ASSERT(!repair->is_done);
 
-    if (mend->state == MEND_SEEKING) {
-        segment_scrub_run(&mend->scrub);
-    } else if (mend->state == MEND_FINDING) {
-        mend->err = segment_mend_find(&mend->view, mend->offset, mend->is_written, &mend->place,
-                                      &mend->error);
+    if (repair->state == REPAIR_SEEKING) {
+        segment_scrub_run(&repair->scrub);
+    } else if (repair->state == REPAIR_FINDING) {
+        repair->err = segment_repair_find(&repair->view, repair->offset, repair->is_written,
+                                          &repair->place, &repair->error);
     } else {
-        const struct bytes batches = {mend->room.data, mend->count};
-        mend->err = segment_mend_write(&mend->view, &mend->place, batches, &mend->error);
+        const struct bytes batches = {repair->space.data, repair->count};
+        repair->err = segment_repair_write(&repair->view, &repair->place, batches, &repair->error);
     }
 }
 
-static void mend_done(struct io_job *job)
+static void repair_done(struct io_job *job)
 {
-    struct member_mend *mend = job->ctx;
-    ASSERT(mend->member->reads > 0);
-    ASSERT(!mend->is_done);
+    struct replica_repair *repair = job->ctx;
+    ASSERT(repair->replica->reads > 0);
+    ASSERT(!repair->is_done);
 
-    mend->is_done = true;
-    mend->member->reads--;
-    member_note(mend->member);
+    repair->is_done = true;
+    repair->replica->reads--;
+    replica_schedule(repair->replica);
 }
 
-static void mend_job(struct member_mend *mend, enum mend_state state)
+static void repair_start_job(struct replica_repair *repair, enum repair_state state)
 {
-    ASSERT(state != MEND_ASKING);
-    ASSERT(mend->member->mend == mend);
+    ASSERT(state != REPAIR_ASKING);
+    ASSERT(repair->replica->repair == repair);
 
-    mend->state = state;
-    mend->is_done = false;
-    mend->member->reads++;
-    mend->job = (struct io_job){.run = mend_run, .done = mend_done, .ctx = mend};
-    io_job_start(mend->member->partition->shard->loop, &mend->job);
+    repair->state = state;
+    repair->is_done = false;
+    repair->replica->reads++;
+    repair->job = (struct io_job){.run = repair_run, .done = repair_done, .ctx = repair};
+    io_job_start(repair->replica->partition->shard->loop, &repair->job);
 }
 
-static void mend_free(struct member *member)
+static void repair_release_buffers(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    struct io *io = member->partition->shard->io;
-    ASSERT(mend->member == member);
+    struct replica_repair *repair = replica->repair;
+    struct io *io = replica->partition->shard->io;
+    ASSERT(repair->replica == replica);
 
-    if (mend->scrub.view.segment) {
-        enum pyr_err err = segment_scrub_apply(&mend->scrub, member->partition->segments, NULL);
+    if (repair->scrub.view.segment) {
+        enum pyr_err err = segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
         (void)err; /* The result is no longer needed. */
     }
-    segment_scrub_deinit(&mend->scrub, io);
-    if (mend->view.segment) {
-        segment_log_view_release(member->partition->segments, &mend->view);
+    segment_scrub_deinit(&repair->scrub, io);
+    if (repair->view.segment) {
+        segment_log_view_release(replica->partition->segments, &repair->view);
     }
-    io_free(io, mend->room.data);
-    io_free(io, mend);
-    member->mend = NULL;
+    io_free(io, repair->space.data);
+    io_free(io, repair);
+    replica->repair = NULL;
 }
 
 /* Give up until the retry time, and notify the owner. */
-static void mend_leave(struct member *member)
+static void repair_give_up(struct replica *replica)
 {
-    mend_free(member);
-    member->mend_ns = now_of(member) + MEND_RETRY_NS;
-    member->counts.mends_vain++;
-    if (member->options.changed) {
-        member->options.changed(member->options.ctx);
+    repair_release_buffers(replica);
+    replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
+    replica->counts.repairs_failed++;
+    if (replica->options.changed) {
+        replica->options.changed(replica->options.ctx);
     }
 }
 
 /* End the repair: the damage is fixed, or was transient. */
-static void mend_forget(struct member *member)
+static void repair_finish(struct replica *replica)
 {
-    member->damage = -1;
-    mend_free(member);
+    replica->damage = -1;
+    repair_release_buffers(replica);
 }
 
 /* Scan for damage from @offset onward. */
-static void mend_seek(struct member *member, int64_t offset)
+static void repair_seek(struct replica *replica, int64_t offset)
 {
-    struct member_mend *mend = member->mend;
-    struct segment_log *segments = member->partition->segments;
-    ASSERT(!mend->view.segment);
-    ASSERT(!mend->room.data);
+    struct replica_repair *repair = replica->repair;
+    struct segment_log *segments = replica->partition->segments;
+    ASSERT(!repair->view.segment);
+    ASSERT(!repair->space.data);
 
-    segment_scrub_begin(&mend->scrub, segments, offset);
-    if (segment_scrub_plan(&mend->scrub, segments, SEEK_BYTES)) {
-        mend_job(mend, MEND_SEEKING);
+    segment_scrub_start(&repair->scrub, segments, offset);
+    if (segment_scrub_plan(&repair->scrub, segments, SEEK_BYTES)) {
+        repair_start_job(repair, REPAIR_SEEKING);
     } else {
-        mend_forget(member);
+        repair_finish(replica);
     }
 }
 
 /* Return whether the log will not be written until it is repaired, so that even its last block can
  * be. That holds for a fully flushed replica without a configuration. */
-static bool is_at_rest(const struct member *member)
+static bool is_quiescent(const struct replica *replica)
 {
-    const struct partition *partition = member->partition;
+    const struct partition *partition = replica->partition;
     ASSERT(partition->is_replicated);
 
-    return member->is_blind && partition->offset_written == flush_end(partition) &&
+    return replica->is_config_unknown && partition->offset_written == flush_end(partition) &&
            !partition->works[WORK_APPEND];
 }
 
 /* Record a successful repair. */
-static void mend_count(struct member *member)
+static void repair_record_success(struct replica *replica)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
 
-    member->counts.mends++;
-    member->mend_ns = 0;       /* Only failed repairs delay the next one. */
-    member->fold_retry_ns = 0; /* The damage may have prevented building the state. */
-    partition->shard->scrub.report.mends++;
+    replica->counts.repairs++;
+    replica->repair_ns = 0;      /* Only failed repairs delay the next one. */
+    replica->state_retry_ns = 0; /* The damage may have prevented building the state. */
+    partition->shard->scrub.report.repairs++;
     partition->scrub.damage_segment = -1;
-    if (member->options.changed) {
-        member->options.changed(member->options.ctx);
+    if (replica->options.changed) {
+        replica->options.changed(replica->options.ctx);
     }
 }
 
-static void mend_sought(struct member *member)
+static void repair_on_seek_done(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    struct segment_log *segments = member->partition->segments;
-    ASSERT(mend->state == MEND_SEEKING);
-    ASSERT(mend->is_done);
+    struct replica_repair *repair = replica->repair;
+    struct segment_log *segments = replica->partition->segments;
+    ASSERT(repair->state == REPAIR_SEEKING);
+    ASSERT(repair->is_done);
 
-    enum pyr_err err = segment_scrub_apply(&mend->scrub, segments, NULL);
-    mend->offset = mend->scrub.damage;
-    bool is_found = err == PYR_ERR_CORRUPT && mend->offset < mend->scrub.offset;
-    if (is_found && mend->offset < mend->wrote) { /* The repaired range is still damaged. */
-        mend_leave(member);
+    enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, NULL);
+    repair->offset = repair->scrub.offset_corrupt;
+    bool is_found = err == PYR_ERR_CORRUPT && repair->offset < repair->scrub.offset;
+    if (is_found &&
+        repair->offset < repair->repaired_end) { /* The repaired range is still damaged. */
+        repair_give_up(replica);
         return;
     }
-    if (mend->wrote > 0) {
-        mend_count(member);
+    if (repair->repaired_end > 0) {
+        repair_record_success(replica);
     }
     if (!is_found || /* Or only the index files are damaged; the next open rebuilds them. */
-        segment_log_view_kept(segments, mend->offset, &mend->view, NULL) != PYR_OK) {
-        mend_forget(member);
+        segment_log_view_retained(segments, repair->offset, &repair->view, NULL) != PYR_OK) {
+        repair_finish(replica);
         return;
     }
-    mend->is_written =
-        mend->view.shape.identity.offset_base == segment_log_synced(segments).segment &&
-        !is_at_rest(member);
-    mend_job(mend, MEND_FINDING);
+    repair->is_written =
+        repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
+        !is_quiescent(replica);
+    repair_start_job(repair, REPAIR_FINDING);
 }
 
 /* Return how many requests to send before giving up. A replica without a configuration also asks
  * the peer that sends it batches, because its initial peers may all be gone. */
-static uint32_t asks_max(const struct member *member)
+static uint32_t requests_max(const struct replica *replica)
 {
-    ASSERT(member->replica.peer_count <= REPLICA_PEERS_MAX);
+    ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
 
-    return ASKS_PER_PEER * ((uint32_t)member->replica.peer_count + member->is_blind);
+    return REQUESTS_PER_PEER *
+           ((uint32_t)replica->consensus.peer_count + replica->is_config_unknown);
 }
 
 /* Request the missing data from the next peer. */
-static void mend_ask(struct member *member)
+static void repair_request(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    const struct replica *replica = &member->replica;
-    ASSERT(mend->state == MEND_ASKING);
-    ASSERT(mend->next <= mend->place.behind.offset);
+    struct replica_repair *repair = replica->repair;
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(repair->state == REPAIR_ASKING);
+    ASSERT(repair->next <= repair->place.after.offset);
 
-    if (mend->asks >= asks_max(member)) {
-        mend_leave(member);
+    if (repair->requests >= requests_max(replica)) {
+        repair_give_up(replica);
         return;
     }
-    int32_t peer = (int32_t)(mend->asks % (asks_max(member) / ASKS_PER_PEER));
-    const struct quorum_member *to =
-        peer < replica->peer_count ? replica_peer(replica, peer) : &member->caller;
-    mend->asks++;
-    mend->asked_ns = now_of(member);
-    if (to->node.value > 0 && !node_id_equal(to->node, replica->self.from.node)) {
-        const struct replica_message message = {
-            .kind = REPLICA_MEND,
-            .epoch = replica->promise,
-            .promise = replica->promise_durable,
-            .config_end = member->is_blind ? QUORUM_END_UNKNOWN : replica->config_end,
-            .as.mend = {.offset = mend->next, .offset_end = mend->place.behind.offset}};
-        member_send_to(member, to, &message, (struct bytes){0});
+    int32_t peer = (int32_t)(repair->requests % (requests_max(replica) / REQUESTS_PER_PEER));
+    const struct replica_id *to =
+        peer < consensus->peer_count ? consensus_peer(consensus, peer) : &replica->presumed_leader;
+    repair->requests++;
+    repair->asked_ns = now_of(replica);
+    if (to->node.value > 0 && !node_id_equal(to->node, consensus->self.from.node)) {
+        const struct consensus_message message = {
+            .kind = CONSENSUS_REPAIR,
+            .epoch = consensus->promised_epoch,
+            .promised_epoch = consensus->promised_epoch_durable,
+            .config_end = replica->is_config_unknown ? QUORUM_END_UNKNOWN : consensus->config_end,
+            .as.repair = {.offset = repair->next, .offset_end = repair->place.after.offset}};
+        replica_send_to(replica, to, &message, (struct bytes){0});
     } else {
-        mend->asked_ns = 0; /* No peer in this slot; try the next at once. */
+        repair->asked_ns = 0; /* No peer in this slot; try the next at once. */
     }
 }
 
 /* Request a snapshot, because batches at @offset would not help. */
-static void mend_ask_fold(struct member *member, int64_t offset)
+static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
-    struct member_mend *mend = member->mend;
-    ASSERT(member->is_blind);
-    ASSERT(!mend->room.data);
+    struct replica_repair *repair = replica->repair;
+    ASSERT(replica->is_config_unknown);
+    ASSERT(!repair->space.data);
 
-    mend->place.before.offset = offset;
-    mend->place.behind.offset = offset;
-    mend->next = offset;
-    mend->state = MEND_ASKING;
-    mend_ask(member);
+    repair->place.before.offset = offset;
+    repair->place.after.offset = offset;
+    repair->next = offset;
+    repair->state = REPAIR_ASKING;
+    repair_request(replica);
 }
 
-static void mend_begin(struct member *member)
+static void repair_start(struct replica *replica)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
-    struct member_mend *mend = io_alloc(io, sizeof *mend, _Alignof(struct member_mend));
-    ASSERT(!member->mend);
+    struct replica_repair *repair = io_alloc(io, sizeof *repair, _Alignof(struct replica_repair));
+    ASSERT(!replica->repair);
 
-    member->mend_ns = now_of(member) + MEND_RETRY_NS;
-    if (!mend || segment_scrub_init(&mend->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
-        io_free(io, mend);
+    replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
+    if (!repair || segment_scrub_init(&repair->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
+        io_free(io, repair);
         return;
     }
-    mend->member = member;
-    member->mend = mend;
-    if (member->lacks_snapshot) {
-        mend_ask_fold(member, member->damage);
+    repair->replica = replica;
+    replica->repair = repair;
+    if (replica->lacks_snapshot) {
+        repair_request_snapshot(replica, replica->damage);
     } else {
-        mend_seek(member, member->damage);
+        repair_seek(replica, replica->damage);
     }
 }
 
-static void mend_found(struct member *member)
+static void repair_on_find_done(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    ASSERT(mend->state == MEND_FINDING);
-    ASSERT(mend->is_done);
+    struct replica_repair *repair = replica->repair;
+    ASSERT(repair->state == REPAIR_FINDING);
+    ASSERT(repair->is_done);
 
-    size_t bytes = mend->place.behind.position - mend->place.before.position;
-    if (mend->err == PYR_OK) {
-        mend->room =
-            (struct bytes_mut){io_alloc_raw(member->partition->shard->io, bytes, 1), bytes};
+    size_t bytes = repair->place.after.position - repair->place.before.position;
+    if (repair->err == PYR_OK) {
+        repair->space =
+            (struct bytes_mut){io_alloc_raw(replica->partition->shard->io, bytes, 1), bytes};
     }
-    if (!mend->room.data && !member->is_blind) {
-        mend_leave(member);
+    if (!repair->space.data && !replica->is_config_unknown) {
+        repair_give_up(replica);
         return;
     }
-    if (!mend->room.data) {
-        mend_ask_fold(member, mend->offset);
+    if (!repair->space.data) {
+        repair_request_snapshot(replica, repair->offset);
         return;
     }
-    mend->next = mend->place.before.offset;
-    mend->state = MEND_ASKING;
-    mend_ask(member);
+    repair->next = repair->place.before.offset;
+    repair->state = REPAIR_ASKING;
+    repair_request(replica);
 }
 
-static void mend_wrote(struct member *member)
+static void repair_on_write_done(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    struct partition *partition = member->partition;
-    ASSERT(mend->state == MEND_WRITING);
-    ASSERT(mend->is_done);
+    struct replica_repair *repair = replica->repair;
+    struct partition *partition = replica->partition;
+    ASSERT(repair->state == REPAIR_WRITING);
+    ASSERT(repair->is_done);
 
-    if (mend->err == PYR_ERR_INVALID && mend->asks < asks_max(member)) {
-        mend->count = 0; /* Another peer may have a good copy. */
-        mend->next = mend->place.before.offset;
-        mend->state = MEND_ASKING;
-        mend_ask(member);
+    if (repair->err == PYR_ERR_INVALID && repair->requests < requests_max(replica)) {
+        repair->count = 0; /* Another peer may have a good copy. */
+        repair->next = repair->place.before.offset;
+        repair->state = REPAIR_ASKING;
+        repair_request(replica);
         return;
     }
-    if (mend->err != PYR_OK) {
-        mend_leave(member);
+    if (repair->err != PYR_OK) {
+        repair_give_up(replica);
         return;
     }
-    segment_log_view_release(partition->segments, &mend->view);
-    io_free(partition->shard->io, mend->room.data);
-    mend->view = (struct segment_view){0};
-    mend->room = (struct bytes_mut){0};
-    mend->count = 0;
-    mend->asks = 0;
-    mend->wrote = mend->place.behind.offset;
-    mend_seek(member, mend->place.before.offset);
+    segment_log_view_release(partition->segments, &repair->view);
+    io_free(partition->shard->io, repair->space.data);
+    repair->view = (struct segment_view){0};
+    repair->space = (struct bytes_mut){0};
+    repair->count = 0;
+    repair->requests = 0;
+    repair->repaired_end = repair->place.after.offset;
+    repair_seek(replica, repair->place.before.offset);
 }
 
-void mend_answer(struct member *member, const struct member_letter *letter)
+void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 {
-    struct member_mend *mend = member->mend;
-    const struct replica_mend *said = &letter->message.as.mend;
-    ASSERT(letter->message.kind == REPLICA_MEND_ANSWER);
-    ASSERT(!mend || mend->member == member);
+    struct replica_repair *repair = replica->repair;
+    const struct consensus_repair *response = &msg->message.as.repair;
+    ASSERT(msg->message.kind == CONSENSUS_REPAIR_RESPONSE);
+    ASSERT(!repair || repair->replica == replica);
 
-    bool is_ours = mend && mend->state == MEND_ASKING && said->offset == mend->next &&
-                   letter->batches.count > 0;
-    if (is_ours && replica_message_has_fold(&letter->message) &&
-        blind_learn(member, letter->batches)) {
-        mend_forget(member); /* The snapshot supersedes the damaged range. */
+    bool is_ours = repair && repair->state == REPAIR_ASKING && response->offset == repair->next &&
+                   msg->batches.count > 0;
+    if (is_ours && consensus_message_has_snapshot(&msg->message) &&
+        accept_peer_snapshot(replica, msg->batches)) {
+        repair_finish(replica); /* The snapshot supersedes the damaged range. */
         return;
     }
-    bool has_batches = is_ours && said->offset_end > mend->next &&
-                       letter->batches.count <= mend->room.count - mend->count;
+    bool has_batches = is_ours && response->offset_end > repair->next &&
+                       msg->batches.count <= repair->space.count - repair->count;
     if (!has_batches) {
         return;
     }
-    memcpy(mend->room.data + mend->count, letter->batches.data, letter->batches.count);
-    mend->count += letter->batches.count;
-    mend->next = said->offset_end;
-    if (mend->count == mend->room.count) {
-        mend_job(mend, MEND_WRITING);
+    memcpy(repair->space.data + repair->count, msg->batches.data, msg->batches.count);
+    repair->count += msg->batches.count;
+    repair->next = response->offset_end;
+    if (repair->count == repair->space.count) {
+        repair_start_job(repair, REPAIR_WRITING);
     } else {
-        mend->asks--; /* Ask the same peer for the rest. */
-        mend_ask(member);
+        repair->requests--; /* Ask the same peer for the rest. */
+        repair_request(replica);
     }
 }
 
 /* -- Serving repair requests -- */
 
-void mend_question(struct member *member, const struct member_letter *letter)
+void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
-    const struct replica_mend *wanted = &letter->message.as.mend;
-    ASSERT(letter->message.kind == REPLICA_MEND);
-    ASSERT(member->partition->is_replicated);
+    const struct consensus_repair *wanted = &msg->message.as.repair;
+    ASSERT(msg->message.kind == CONSENSUS_REPAIR);
+    ASSERT(replica->partition->is_replicated);
 
-    bool makes_sense = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
-                       wanted->offset_end <= member->partition->offset_committed;
-    if (wanted->offset >= 0 && blind_tell(member, letter)) {
+    bool is_valid = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
+                    wanted->offset_end <= replica->partition->offset_committed;
+    if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
         return;
     }
-    if (makes_sense && !member->loan) { /* Otherwise the requester retries or asks another peer. */
-        member->loan = peer_read_create(member, &letter->message, wanted->offset,
-                                        wanted->offset_end, LOAN_BYTES);
-        if (member->loan) {
-            member->loan->to = letter->envelope.from;
-            peer_read_start(member->loan);
+    if (is_valid &&
+        !replica->repair_source) { /* Otherwise the requester retries or asks another peer. */
+        replica->repair_source = peer_read_create(replica, &msg->message, wanted->offset,
+                                                  wanted->offset_end, RESPONSE_BYTES);
+        if (replica->repair_source) {
+            replica->repair_source->to = msg->envelope.from;
+            peer_read_start(replica->repair_source);
         }
     }
 }
 
 /* Send the data that was read for a repair request. */
-static void loan_end(struct member *member)
+static void repair_send_response(struct replica *replica)
 {
-    struct peer_read *loan = member->loan;
-    const struct segment_run *run = &loan->log.reader.run;
-    ASSERT(loan->is_done);
-    ASSERT(loan->message.kind == REPLICA_MEND);
+    struct peer_read *read = replica->repair_source;
+    const struct segment_run *run = &read->log.reader.run;
+    ASSERT(read->is_done);
+    ASSERT(read->message.kind == CONSENSUS_REPAIR);
 
     /* Respond even to non-members: a requester that cannot read its configuration may not know the
      * current peers. */
-    if (loan->log.err == PYR_OK && run->data.count > 0) {
-        struct replica_message message = loan->message;
-        message.kind = REPLICA_MEND_ANSWER;
-        message.promise = member->replica.promise_durable;
-        message.config_end = member->replica.config_end;
-        message.as.mend.offset_end = run->offset_next;
-        member_send_to(member, &loan->to, &message, run->data);
+    if (read->log.err == PYR_OK && run->data.count > 0) {
+        struct consensus_message message = read->message;
+        message.kind = CONSENSUS_REPAIR_RESPONSE;
+        message.promised_epoch = replica->consensus.promised_epoch_durable;
+        message.config_end = replica->consensus.config_end;
+        message.as.repair.offset_end = run->offset_next;
+        replica_send_to(replica, &read->to, &message, run->data);
     }
-    peer_read_free(loan);
-    member->loan = NULL;
+    peer_read_free(read);
+    replica->repair_source = NULL;
 }
 
 /* -- Stepping -- */
 
-void mend_step(struct member *member)
+void repair_step(struct replica *replica)
 {
-    struct member_mend *mend = member->mend;
-    ASSERT(member->failure.code == PYR_OK);
-    ASSERT(!member->is_stopping);
+    struct replica_repair *repair = replica->repair;
+    ASSERT(replica->failure.code == PYR_OK);
+    ASSERT(!replica->is_stopping);
 
-    if (member->loan && member->loan->is_done) {
-        loan_end(member);
+    if (replica->repair_source && replica->repair_source->is_done) {
+        repair_send_response(replica);
     }
-    if (!mend && member->damage >= 0 && now_of(member) >= member->mend_ns) {
-        mend_begin(member);
-    } else if (mend && mend->state == MEND_ASKING) {
-        if (now_of(member) >= mend->asked_ns + member->replica.timeout_ns) {
-            mend_ask(member);
+    if (!repair && replica->damage >= 0 && now_of(replica) >= replica->repair_ns) {
+        repair_start(replica);
+    } else if (repair && repair->state == REPAIR_ASKING) {
+        if (now_of(replica) >= repair->asked_ns + replica->consensus.timeout_ns) {
+            repair_request(replica);
         }
-    } else if (mend && mend->is_done && mend->state == MEND_SEEKING) {
-        mend_sought(member);
-    } else if (mend && mend->is_done && mend->state == MEND_FINDING) {
-        mend_found(member);
-    } else if (mend && mend->is_done) {
-        mend_wrote(member);
+    } else if (repair && repair->is_done && repair->state == REPAIR_SEEKING) {
+        repair_on_seek_done(replica);
+    } else if (repair && repair->is_done && repair->state == REPAIR_FINDING) {
+        repair_on_find_done(replica);
+    } else if (repair && repair->is_done) {
+        repair_on_write_done(replica);
     }
 }
 
-uint64_t mend_due_ns(const struct member *member)
+uint64_t repair_due_ns(const struct replica *replica)
 {
-    const struct member_mend *mend = member->mend;
-    ASSERT(member->partition);
-    ASSERT(!mend || member->damage >= 0);
+    const struct replica_repair *repair = replica->repair;
+    ASSERT(replica->partition);
+    ASSERT(!repair || replica->damage >= 0);
 
-    if (mend) {
-        return mend->state == MEND_ASKING ? mend->asked_ns + member->replica.timeout_ns
-                                          : UINT64_MAX;
+    if (repair) {
+        return repair->state == REPAIR_ASKING ? repair->asked_ns + replica->consensus.timeout_ns
+                                              : UINT64_MAX;
     }
-    return member->damage >= 0 ? member->mend_ns : UINT64_MAX;
+    return replica->damage >= 0 ? replica->repair_ns : UINT64_MAX;
 }
 
-void mend_end(struct member *member)
+void repair_free(struct replica *replica)
 {
-    ASSERT(member->reads == 0);
-    ASSERT(member->is_stopping);
+    ASSERT(replica->reads == 0);
+    ASSERT(replica->is_stopping);
 
-    if (member->mend) {
-        mend_free(member);
+    if (replica->repair) {
+        repair_release_buffers(replica);
     }
-    if (member->loan) {
-        peer_read_free(member->loan);
-        member->loan = NULL;
+    if (replica->repair_source) {
+        peer_read_free(replica->repair_source);
+        replica->repair_source = NULL;
     }
 }

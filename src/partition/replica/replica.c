@@ -18,8 +18,8 @@
 
 enum {
     TIMER_TICKS = 32,   /* Timer granularity, in ticks per election timeout. */
-    REST_TIMEOUTS = 64, /* An idle, watched replica extends its timer by this many timeouts... */
-    REST_TICK_TIMEOUTS = 2, /* ...rounded to a multiple of this many. */
+    IDLE_TIMEOUTS = 64, /* An idle, watched replica extends its timer by this many timeouts... */
+    IDLE_TICK_TIMEOUTS = 2, /* ...rounded to a multiple of this many. */
 };
 
 /* -- Opening and closing -- */
@@ -28,164 +28,167 @@ static void timer_fire(struct io_timer *timer)
 {
     ASSERT(timer->ctx);
 
-    member_note(timer->ctx);
+    replica_schedule(timer->ctx);
 }
 
-/* Return whether @member needs only heartbeats: it is a follower, or a leader whose log is fully
+/* Return whether @replica needs only heartbeats: it is a follower, or a leader whose log is fully
  * replicated. */
-static bool is_resting(const struct member *member)
+static bool is_quiescent(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
-    ASSERT(replica->promise_durable <= replica->promise);
-    ASSERT(replica->committed <= member->partition->offset_end);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
+    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
+    ASSERT(consensus->committed <= replica->partition->offset_end);
 
-    if (replica->role == REPLICA_FOLLOWER) {
-        return replica->leader != QUORUM_NO_MEMBER && !replica->owes_ballot &&
-               !replica_is_suspect(replica) && replica->promise_durable == replica->promise;
+    if (consensus->role == CONSENSUS_FOLLOWER) {
+        return consensus->leader != QUORUM_NO_MEMBER && !consensus->is_vote_pending &&
+               !consensus_is_recovering(consensus) &&
+               consensus->promised_epoch_durable == consensus->promised_epoch;
     }
-    bool is_resting = replica->role == REPLICA_LEADER && replica->opening >= 0 &&
-                      replica->successor == QUORUM_NO_MEMBER && replica->set.half_count == 1 &&
-                      replica->committed == member->partition->offset_end;
-    for (int32_t peer = 0; is_resting && peer < replica->peer_count; peer++) {
-        is_resting = replica->matches[peer] == replica->committed;
+    bool is_quiescent = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
+                        consensus->successor == QUORUM_NO_MEMBER &&
+                        consensus->set.half_count == 1 &&
+                        consensus->committed == replica->partition->offset_end;
+    for (int32_t peer = 0; is_quiescent && peer < consensus->peer_count; peer++) {
+        is_quiescent = consensus->matches[peer] == consensus->committed;
     }
-    return is_resting;
+    return is_quiescent;
 }
 
-/* Return when @member next needs a step even without any event. */
-static uint64_t deadline_of(const struct member *member)
+/* Return when @replica next needs a step even without any event. */
+static uint64_t deadline_of(const struct replica *replica)
 {
-    ASSERT(member->failure.code == PYR_OK);
-    ASSERT(!member->is_stopping);
+    ASSERT(replica->failure.code == PYR_OK);
+    ASSERT(!replica->is_stopping);
 
     /* Time is not reported to the core while effects are deferred, so its deadline would make the
      * timer spin. */
-    if (member_waits(member)) {
-        return effects_patience_ns(member);
+    if (replica_has_deferred(replica)) {
+        return effects_deadline_ns(replica);
     }
-    if (member->is_blind) {
-        return member->damage >= 0 ? mend_due_ns(member) : member->fold_retry_ns;
+    if (replica->is_config_unknown) {
+        return replica->damage >= 0 ? repair_due_ns(replica) : replica->state_retry_ns;
     }
-    uint64_t core_ns = replica_deadline_ns(&member->replica);
-    bool may_rest = core_ns != UINT64_MAX && member->options.is_watched && is_resting(member) &&
-                    member->options.is_watched(member->options.ctx);
-    if (may_rest) { /* Round the deadline so that idle replicas wake together. */
-        uint64_t tick_ns = REST_TICK_TIMEOUTS * member->replica.timeout_ns;
-        core_ns = (core_ns + REST_TIMEOUTS * member->replica.timeout_ns) / tick_ns * tick_ns;
+    uint64_t core_ns = consensus_deadline_ns(&replica->consensus);
+    bool may_sleep = core_ns != UINT64_MAX && replica->options.is_watched &&
+                     is_quiescent(replica) && replica->options.is_watched(replica->options.ctx);
+    if (may_sleep) { /* Round the deadline so that idle replicas wake together. */
+        uint64_t tick_ns = IDLE_TICK_TIMEOUTS * replica->consensus.timeout_ns;
+        core_ns = (core_ns + IDLE_TIMEOUTS * replica->consensus.timeout_ns) / tick_ns * tick_ns;
     }
-    uint64_t fold_ns = member_fold_due_ns(member);
-    uint64_t start_ns = member_start_due_ns(member);
-    fold_ns = fold_ns < start_ns ? fold_ns : start_ns;
-    uint64_t mend_ns = mend_due_ns(member);
-    fold_ns = fold_ns < mend_ns ? fold_ns : mend_ns;
-    return core_ns < fold_ns ? core_ns : fold_ns;
+    uint64_t state_ns = replica_state_due_ns(replica);
+    uint64_t start_ns = replica_start_due_ns(replica);
+    state_ns = state_ns < start_ns ? state_ns : start_ns;
+    uint64_t repair_ns = repair_due_ns(replica);
+    state_ns = state_ns < repair_ns ? state_ns : repair_ns;
+    return core_ns < state_ns ? core_ns : state_ns;
 }
 
-static void timer_set(struct member *member)
+static void timer_set(struct replica *replica)
 {
-    struct io_loop *loop = member->partition->shard->loop;
-    uint64_t deadline_ns = deadline_of(member);
-    ASSERT(member->timer.fire == timer_fire);
+    struct io_loop *loop = replica->partition->shard->loop;
+    uint64_t deadline_ns = deadline_of(replica);
+    ASSERT(replica->timer.fire == timer_fire);
 
     /* Coalesce timers, so that thousands of replicas do not each wake the shard. */
     if (deadline_ns != UINT64_MAX) {
-        uint64_t tick_ns = member->replica.timeout_ns / TIMER_TICKS + 1;
+        uint64_t tick_ns = replica->consensus.timeout_ns / TIMER_TICKS + 1;
         deadline_ns = (deadline_ns + tick_ns - 1) / tick_ns * tick_ns;
     }
-    uint64_t feed_ns = member_listens(member) ? feed_due_ns(member) : UINT64_MAX;
-    deadline_ns = deadline_ns < feed_ns ? deadline_ns : feed_ns;
+    uint64_t replicator_ns =
+        replica_accepts_events(replica) ? replicator_due_ns(replica) : UINT64_MAX;
+    deadline_ns = deadline_ns < replicator_ns ? deadline_ns : replicator_ns;
     if (deadline_ns == UINT64_MAX) {
-        io_timer_stop(loop, &member->timer);
+        io_timer_stop(loop, &replica->timer);
         return;
     }
     /* A later deadline is picked up when the earlier timer fires. */
-    if (!member->timer.is_started || deadline_ns < member->timer.deadline_ns) {
-        io_timer_start(loop, &member->timer, deadline_ns);
+    if (!replica->timer.is_started || deadline_ns < replica->timer.deadline_ns) {
+        io_timer_start(loop, &replica->timer, deadline_ns);
     }
 }
 
-static void member_free(struct member *member)
+static void replica_free(struct replica *replica)
 {
-    struct io *io = member->partition->shard->io;
-    ASSERT(member->reads == 0);
-    ASSERT(!member->timer.is_started);
-    ASSERT(!list_is_linked(&member->news));
+    struct io *io = replica->partition->shard->io;
+    ASSERT(replica->reads == 0);
+    ASSERT(!replica->timer.is_started);
+    ASSERT(!list_is_linked(&replica->schedule_link));
 
-    io_free(io, member->held);
-    io_free(io, member->rows);
-    io_free(io, member->progress);
-    io_free(io, member->feeds);
-    membership_deinit(&member->membership);
-    io_free(io, member);
+    io_free(io, replica->deferred_data);
+    io_free(io, replica->rows);
+    io_free(io, replica->progress);
+    io_free(io, replica->streams);
+    membership_deinit(&replica->membership);
+    io_free(io, replica);
 }
 
-static void core_init(struct member *member, uint32_t rows)
+static void core_init(struct replica *replica, uint32_t rows)
 {
-    struct partition *partition = member->partition;
-    const struct member_options *options = &member->options;
+    struct partition *partition = replica->partition;
+    const struct replica_options *options = &replica->options;
     ASSERT(partition->is_replicated);
 
-    struct replica_start start = {
+    struct consensus_start start = {
         .self = {.log = partition->id,
                  .from = options->self,
                  .incarnation = options->incarnation,
-                 .run = options->run},
-        .epochs = {.rows = member->rows, .count_max = rows},
+                 .boot_id = options->boot_id},
+        .epochs = {.rows = replica->rows, .count_max = rows},
         .committed = partition->offset_committed,
-        .floor = member_floor(partition),
-        .promise = partition->epoch,
-        .config = &member->config,
+        .log_start = replica_first_position(partition),
+        .promised_epoch = partition->epoch,
+        .config = &replica->config,
         .timeout_ns = options->timeout_ns,
         .seed = options->seed,
         .now_ns = io_now_mono_ns(partition->shard->io),
         .effects = partition->shard->effects,
-        .progress = member->progress,
-        .progress_max = member->peers_max,
-        .asks_first = true,
-        .has_company = options->has_company,
-        .had = partition->had,
-        .is_suspect = partition->haste.is_wanted,
+        .progress = replica->progress,
+        .progress_max = replica->peers_max,
+        .checks_rollback = true,
+        .has_other_nodes = options->has_peers,
+        .previous_log_end = partition->previous_log_end,
+        .is_recovering = partition->relaxed_ack.is_wanted,
     };
-    member_epochs_fill(partition, &start.epochs);
-    replica_init(&member->replica, &start);
-    feed_renumber(member);
+    replica_epochs_fill(partition, &start.epochs);
+    consensus_init(&replica->consensus, &start);
+    replicator_renumber(replica);
 }
 
-/* Allocate the arrays of the zeroed @member. Returns false if out of memory. */
-static bool member_allocate(struct member *member,
-                            struct partition *partition,
-                            const struct quorum_config *config,
-                            uint32_t rows)
+/* Allocate the arrays of the zeroed @replica. Returns false if out of memory. */
+static bool replica_allocate(struct replica *replica,
+                             struct partition *partition,
+                             const struct quorum_config *config,
+                             uint32_t rows)
 {
     struct shard *shard = partition->shard;
     struct io *io = shard->io;
-    ASSERT(!member->rows && !member->progress && !member->feeds);
+    ASSERT(!replica->rows && !replica->progress && !replica->streams);
 
-    member->partition = partition;
-    member->config = *config;
-    member->peers_max = config->rules.voter_count + config->learner_count;
-    member->rows = io_alloc(io, rows * sizeof *member->rows, _Alignof(struct epoch_row));
-    member->progress = io_alloc(io, (size_t)member->peers_max * sizeof *member->progress,
-                                _Alignof(struct replica_progress));
-    member->feeds = io_alloc(io, (size_t)member->peers_max * sizeof *member->feeds,
-                             _Alignof(struct member_feed));
+    replica->partition = partition;
+    replica->config = *config;
+    replica->peers_max = config->rules.voter_count + config->learner_count;
+    replica->rows = io_alloc(io, rows * sizeof *replica->rows, _Alignof(struct epoch_row));
+    replica->progress = io_alloc(io, (size_t)replica->peers_max * sizeof *replica->progress,
+                                 _Alignof(struct consensus_progress));
+    replica->streams = io_alloc(io, (size_t)replica->peers_max * sizeof *replica->streams,
+                                _Alignof(struct follower_stream));
     if (!shard->effects) {
-        shard->effects = io_alloc(io, REPLICA_EFFECTS_MAX * sizeof *shard->effects,
+        shard->effects = io_alloc(io, CONSENSUS_EFFECTS_MAX * sizeof *shard->effects,
                                   _Alignof(struct replica_effect));
     }
-    return member->rows && member->progress && member->feeds && shard->effects;
+    return replica->rows && replica->progress && replica->streams && shard->effects;
 }
 
 static const struct partition_hooks replica_hooks = {
-    .wake = member_note,
-    .collect_peer_acks = heard_gather,
+    .wake = replica_schedule,
+    .collect_peer_acks = peer_acks_collect,
 };
 
-enum pyr_err member_open(struct partition *partition,
-                         const struct member_options *options,
-                         struct member **ret_member,
-                         struct pyr_error *reterr)
+enum pyr_err replica_open(struct partition *partition,
+                          const struct replica_options *options,
+                          struct replica **ret_replica,
+                          struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
 
@@ -195,349 +198,352 @@ enum pyr_err member_open(struct partition *partition,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    struct member *member = io_alloc(io, sizeof *member, _Alignof(struct member));
-    uint32_t rows = member_epochs_count(partition);
-    bool has_memory = member && member_allocate(member, partition, options->config, rows);
+    struct replica *replica = io_alloc(io, sizeof *replica, _Alignof(struct replica));
+    uint32_t rows = replica_epochs_count(partition);
+    bool has_memory = replica && replica_allocate(replica, partition, options->config, rows);
     if (!has_memory) {
-        if (member) {
-            member_free(member);
+        if (replica) {
+            replica_free(replica);
         }
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica", partition->name);
     }
-    member->options = *options;
-    member->timer =
-        (struct io_timer){.fire = timer_fire, .ctx = member, .deadline_ns = IO_TIME_NEVER};
-    member->start_retry_ns = UINT64_MAX;
-    member->damage = -1;
-    core_init(member, rows);
-    membership_init(&member->membership, io);
-    fold_init(&member->fold, io);
-    member->fold.membership = &member->membership;
-    member_fold_build(member);
-    err = config_open(member, reterr);
+    replica->options = *options;
+    replica->timer =
+        (struct io_timer){.fire = timer_fire, .ctx = replica, .deadline_ns = IO_TIME_NEVER};
+    replica->start_retry_ns = UINT64_MAX;
+    replica->damage = -1;
+    core_init(replica, rows);
+    membership_init(&replica->membership, io);
+    partition_state_init(&replica->state, io);
+    replica->state.membership = &replica->membership;
+    replica_state_build(replica);
+    err = config_open(replica, reterr);
     if (err != PYR_OK) {
-        fold_forget(&member->fold);
-        member_free(member);
+        partition_state_clear(&replica->state);
+        replica_free(replica);
         return err;
     }
-    partition->fold = &member->fold;
-    partition->member = member;
+    partition->state = &replica->state;
+    partition->replica = replica;
     partition->hooks = &replica_hooks;
-    timer_set(member);
-    member_note(member);
-    *ret_member = member;
+    timer_set(replica);
+    replica_schedule(replica);
+    *ret_replica = replica;
     return PYR_OK;
 }
 
-static void member_halt(struct member *member)
+static void replica_halt(struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    member->is_stopping = true;
-    io_timer_stop(member->partition->shard->loop, &member->timer);
+    replica->is_stopping = true;
+    io_timer_stop(replica->partition->shard->loop, &replica->timer);
 }
 
-void member_stop(struct member *member)
+void replica_stop(struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    if (!member->is_stopping) {
-        haste_look(member, true);
-        member_fold_stop(member);
-        member_halt(member);
+    if (!replica->is_stopping) {
+        relaxed_ack_update(replica, true);
+        replica_state_stop(replica);
+        replica_halt(replica);
     }
 }
 
-bool member_is_quiet(const struct member *member)
+bool replica_is_idle(const struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->reads <= REPLICA_PEERS_MAX);
+    ASSERT(replica->partition);
+    ASSERT(replica->reads <= CONSENSUS_PEERS_MAX);
 
-    return member->reads == 0 && member_fold_is_quiet(member) && carry_is_quiet(member);
+    return replica->reads == 0 && replica_snapshot_is_idle(replica) &&
+           copy_forward_is_idle(replica);
 }
 
-void member_close(struct member *member)
+void replica_close(struct replica *replica)
 {
-    if (!member) {
+    if (!replica) {
         return;
     }
-    ASSERT(member_is_quiet(member));
-    ASSERT(!member->asking); /* Callers must end their quorum reads first. */
-    member_halt(member);
-    while (feed_tell(member)) { /* Free data that was read but not sent. */
+    ASSERT(replica_is_idle(replica));
+    ASSERT(!replica->quorum_reads); /* Callers must end their quorum reads first. */
+    replica_halt(replica);
+    while (replicator_send(replica)) { /* Free data that was read but not sent. */
     }
-    feed_strays_free(member);
-    carry_end(member);
-    mend_end(member);
-    member_unreserve(member);
-    effects_drop(member);
-    member_fold_end(member);
-    member->partition->member = NULL;
-    if (list_is_linked(&member->news)) {
-        list_remove(&member->news);
+    replicator_free_orphaned_reads(replica);
+    copy_forward_stop(replica);
+    repair_free(replica);
+    replica_unreserve(replica);
+    effects_drop(replica);
+    replica_state_free(replica);
+    replica->partition->replica = NULL;
+    if (list_is_linked(&replica->schedule_link)) {
+        list_remove(&replica->schedule_link);
     }
-    member_free(member);
+    replica_free(replica);
 }
 
-enum pyr_err member_health(const struct member *member, struct pyr_error *reterr)
+enum pyr_err replica_health(const struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    if (member->failure.code != PYR_OK) {
-        return err_set(reterr, member->failure.code, "%s", member->failure.message);
+    if (replica->failure.code != PYR_OK) {
+        return err_set(reterr, replica->failure.code, "%s", replica->failure.message);
     }
     return PYR_OK;
 }
 
-void member_fail(struct member *member, const struct pyr_error *error)
+void replica_fail(struct replica *replica, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    if (member->failure.code == PYR_OK) {
-        member->failure = *error;
-        effects_drop(member);
-        io_timer_stop(member->partition->shard->loop, &member->timer);
-        member_show(member);
+    if (replica->failure.code == PYR_OK) {
+        replica->failure = *error;
+        effects_drop(replica);
+        io_timer_stop(replica->partition->shard->loop, &replica->timer);
+        replica_notify_owner(replica);
     }
 }
 
 /* -- Steps -- */
 
 /* Return whether this leader has appends that the core does not know about. */
-static bool is_ahead(const struct member *member)
+static bool is_ahead(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
 
-    return replica->role == REPLICA_LEADER && !member_waits(member) &&
-           replica->epochs.offset_end != member->partition->offset_end;
+    return consensus->role == CONSENSUS_LEADER && !replica_has_deferred(replica) &&
+           consensus->epochs.offset_end != replica->partition->offset_end;
 }
 
 /* Pass @event to the core and carry out the effects. */
-static void core_step(struct member *member, struct replica_event *event, struct bytes batches)
+static void core_step(struct replica *replica, struct consensus_event *event, struct bytes batches)
 {
-    ASSERT(!member_waits(member) || event->kind == REPLICA_EVENT_DURABLE);
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(!replica_has_deferred(replica) || event->kind == CONSENSUS_EVENT_DURABLE);
+    ASSERT(replica->failure.code == PYR_OK);
 
-    if (!member_epochs_grow(member)) {
+    if (!replica_epochs_grow(replica)) {
         return;
     }
-    event->now_ns = io_now_mono_ns(member->partition->shard->io);
-    replica_step(&member->replica, event);
-    if (event->kind == REPLICA_EVENT_CONFIG) {
-        feed_renumber(member); /* The effects use the new peer numbers. */
+    event->now_ns = io_now_mono_ns(replica->partition->shard->io);
+    consensus_step(&replica->consensus, event);
+    if (event->kind == CONSENSUS_EVENT_CONFIG) {
+        replicator_renumber(replica); /* The effects use the new peer numbers. */
     }
-    effects_run(member, batches);
-    bool is_behind = member_waits(member) || member->replica.role == REPLICA_STOPPED ||
-                     member->failure.code != PYR_OK;
+    effects_run(replica, batches);
+    bool is_behind = replica_has_deferred(replica) ||
+                     replica->consensus.role == CONSENSUS_STOPPED ||
+                     replica->failure.code != PYR_OK;
     ASSERT(is_behind ||
-           member->replica.epochs.offset_end <= member->partition->offset_end); /* MEM-1 */
+           replica->consensus.epochs.offset_end <= replica->partition->offset_end); /* MEM-1 */
 }
 
-void member_level(struct member *member)
+void replica_sync_core(struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->failure.code != PYR_OK || member->replica.role != REPLICA_LEADER ||
-           member_waits(member) ||
-           member->replica.epochs.offset_end <= member->partition->offset_end);
+    ASSERT(replica->partition);
+    ASSERT(replica->failure.code != PYR_OK || replica->consensus.role != CONSENSUS_LEADER ||
+           replica_has_deferred(replica) ||
+           replica->consensus.epochs.offset_end <= replica->partition->offset_end);
 
-    while (member->failure.code == PYR_OK && (is_ahead(member) || config_is_news(member))) {
-        struct replica_event event = {.kind = REPLICA_EVENT_APPENDED,
-                                      .offset_end = member->partition->offset_end,
-                                      .durable = partition_durable_end(member->partition)};
+    while (replica->failure.code == PYR_OK && (is_ahead(replica) || config_has_changed(replica))) {
+        struct consensus_event event = {.kind = CONSENSUS_EVENT_APPENDED,
+                                        .offset_end = replica->partition->offset_end,
+                                        .durable = partition_durable_end(replica->partition)};
         if (MUTANT(append_counts_itself)) {
             event.durable = event.offset_end;
         }
-        if (!is_ahead(member)) {
-            event = config_event(member);
+        if (!is_ahead(replica)) {
+            event = config_event(replica);
         }
-        core_step(member, &event, (struct bytes){0});
+        core_step(replica, &event, (struct bytes){0});
     }
 }
 
-void member_tell(struct member *member, struct replica_event event, struct bytes batches)
+void replica_dispatch(struct replica *replica, struct consensus_event event, struct bytes batches)
 {
-    ASSERT(member->failure.code == PYR_OK);
-    ASSERT(event.kind != REPLICA_EVENT_APPENDED);
+    ASSERT(replica->failure.code == PYR_OK);
+    ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
-    member_level(member); /* MEM-1: the event may end its leadership. */
-    if (member->failure.code == PYR_OK) {
-        core_step(member, &event, batches);
+    replica_sync_core(replica); /* MEM-1: the event may end its leadership. */
+    if (replica->failure.code == PYR_OK) {
+        core_step(replica, &event, batches);
     }
-    if (config_is_news(member)) {
-        member_level(member); /* MEM-6 */
+    if (config_has_changed(replica)) {
+        replica_sync_core(replica); /* MEM-6 */
     }
 }
 
 /* Report new durable progress to the core. Returns false if there is none. */
-static bool tell_durable(struct member *member)
+static bool report_durable(struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    int64_t durable = partition_durable_end(member->partition);
-    int32_t promise = partition_promise_durable(member->partition);
-    ASSERT(promise <= replica->promise);
-    ASSERT(durable <= member->partition->offset_end);
+    const struct consensus *consensus = &replica->consensus;
+    int64_t durable = partition_durable_end(replica->partition);
+    int32_t promise = partition_promise_durable(replica->partition);
+    ASSERT(promise <= consensus->promised_epoch);
+    ASSERT(durable <= replica->partition->offset_end);
 
     /* The log may be ahead of the core; APPENDED must be reported first. */
-    int64_t end = replica->epochs.offset_end;
+    int64_t end = consensus->epochs.offset_end;
     durable = durable < end ? durable : end;
-    bool is_news = durable > replica->durable || promise > replica->promise_durable;
-    if (!is_news || !effects_allow_durable(member)) {
+    bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
+    if (!has_event || !effects_allow_durable(replica)) {
         return false;
     }
-    member_tell(member,
-                (struct replica_event){.kind = REPLICA_EVENT_DURABLE,
-                                       .offset_end = durable,
-                                       .epoch = promise},
-                (struct bytes){0});
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
+                                              .offset_end = durable,
+                                              .epoch = promise},
+                     (struct bytes){0});
     return true;
 }
 
 /* Report new local appends and configurations to the core. Returns false if there are none. */
-static bool tell_appended(struct member *member)
+static bool report_appended(struct replica *replica)
 {
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(replica->failure.code == PYR_OK);
 
-    bool is_news = is_ahead(member) || config_is_news(member);
-    member_level(member);
-    return is_news;
+    bool has_event = is_ahead(replica) || config_has_changed(replica);
+    replica_sync_core(replica);
+    return has_event;
 }
 
-static bool tell_time(struct member *member)
+static bool report_time(struct replica *replica)
 {
-    uint64_t deadline_ns = replica_deadline_ns(&member->replica);
-    uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
+    uint64_t deadline_ns = consensus_deadline_ns(&replica->consensus);
+    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
     if (now_ns < deadline_ns) {
         return false;
     }
-    member_ask(member); /* Unreported heartbeats may postpone the deadline. */
-    if (now_ns < replica_deadline_ns(&member->replica) || member->failure.code != PYR_OK) {
+    replica_poll_heartbeats(replica); /* Unreported heartbeats may postpone the deadline. */
+    if (now_ns < consensus_deadline_ns(&replica->consensus) || replica->failure.code != PYR_OK) {
         return true;
     }
-    const struct shard *shard = member->partition->shard;
-    member_tell(
-        member,
-        (struct replica_event){.kind = REPLICA_EVENT_TIME,
-                               .waiting_ns = shard_waiting_ns(shard),
-                               .is_full = shard_full_ns(shard) > member->replica.timeout_ns},
-        (struct bytes){0});
-    return replica_deadline_ns(&member->replica) != deadline_ns;
+    const struct shard *shard = replica->partition->shard;
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                              .flush_age_ns = shard_waiting_ns(shard),
+                                              .is_disk_full = shard_full_ns(shard) >
+                                                              replica->consensus.timeout_ns},
+                     (struct bytes){0});
+    return consensus_deadline_ns(&replica->consensus) != deadline_ns;
 }
 
-void member_heed(struct member *member)
+void replica_after_event(struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->partition->is_replicated);
+    ASSERT(replica->partition);
+    ASSERT(replica->partition->is_replicated);
 
-    member_note(member);
-    member_show(member);
+    replica_schedule(replica);
+    replica_notify_owner(replica);
 }
 
 /* Report the next pending event to the core. Returns false if there is none. */
-static bool tell_next(struct member *member)
+static bool report_next(struct replica *replica)
 {
-    ASSERT(member->failure.code == PYR_OK);
-    ASSERT(member->partition->is_replicated);
+    ASSERT(replica->failure.code == PYR_OK);
+    ASSERT(replica->partition->is_replicated);
 
-    if (!member_waits(member) && tell_appended(member)) {
+    if (!replica_has_deferred(replica) && report_appended(replica)) {
         return true;
     }
-    if (member->failure.code == PYR_OK && tell_durable(member)) {
+    if (replica->failure.code == PYR_OK && report_durable(replica)) {
         return true;
     }
-    return member->failure.code == PYR_OK && !member_waits(member) &&
-           (haste_tell(member) || feed_tell(member) || tell_time(member));
+    return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
+           (relaxed_ack_report(replica) || replicator_send(replica) || report_time(replica));
 }
 
-static void member_go_on(struct member *member)
+static void process_events(struct replica *replica)
 {
-    ASSERT(member->partition->is_replicated);
+    ASSERT(replica->partition->is_replicated);
 
-    haste_look(member, false);
-    bool is_news = true;
-    while (is_news && member->failure.code == PYR_OK && member->replica.role != REPLICA_STOPPED) {
-        if (member_waits(member)) {
-            effects_resume(member);
+    relaxed_ack_update(replica, false);
+    bool has_event = true;
+    while (has_event && replica->failure.code == PYR_OK &&
+           replica->consensus.role != CONSENSUS_STOPPED) {
+        if (replica_has_deferred(replica)) {
+            effects_resume(replica);
         }
-        if (member->failure.code == PYR_OK && member_waits(member) &&
-            io_now_mono_ns(member->partition->shard->io) >= effects_patience_ns(member)) {
-            effects_shorten(member);
+        if (replica->failure.code == PYR_OK && replica_has_deferred(replica) &&
+            io_now_mono_ns(replica->partition->shard->io) >= effects_deadline_ns(replica)) {
+            effects_abandon_append(replica);
         }
-        is_news = member->failure.code == PYR_OK && tell_next(member);
+        has_event = replica->failure.code == PYR_OK && report_next(replica);
     }
-    feed_strays_free(member);
-    if (!member->is_stopping && member->failure.code == PYR_OK) {
-        feed_time(member);
-        timer_set(member);
-        if (member_waits(member)) {
-            member_note(member);
+    replicator_free_orphaned_reads(replica);
+    if (!replica->is_stopping && replica->failure.code == PYR_OK) {
+        replicator_sample_latency(replica);
+        timer_set(replica);
+        if (replica_has_deferred(replica)) {
+            replica_schedule(replica);
         }
     }
-    member_show(member);
+    replica_notify_owner(replica);
 }
 
 /* Step a replica whose configuration is unknown: repair the damage, then reread the log. */
-static void blind_step(struct member *member)
+static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;
-    ASSERT(member->is_blind);
-    ASSERT(member->replica.role == REPLICA_FOLLOWER);
+    ASSERT(replica->is_config_unknown);
+    ASSERT(replica->consensus.role == CONSENSUS_FOLLOWER);
 
-    mend_step(member);
-    uint64_t now_ns = io_now_mono_ns(member->partition->shard->io);
-    if (member->damage < 0 && now_ns >= member->fold_retry_ns) {
-        fold_forget(&member->fold);
-        member_fold_build(member);
-        if (config_open(member, &error) != PYR_OK) {
-            member_fail(member, &error);
+    repair_step(replica);
+    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    if (replica->damage < 0 && now_ns >= replica->state_retry_ns) {
+        partition_state_clear(&replica->state);
+        replica_state_build(replica);
+        if (config_open(replica, &error) != PYR_OK) {
+            replica_fail(replica, &error);
             return;
         }
-        member_note(member);
+        replica_schedule(replica);
     }
-    timer_set(member);
+    timer_set(replica);
 }
 
-void member_step(struct member *member)
+void replica_step(struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    member->counts.steps++;
+    replica->counts.steps++;
     struct pyr_error error;
-    if (member->failure.code == PYR_OK &&
-        shard_health(member->partition->shard, &error) != PYR_OK) {
-        member_fail(member, &error);
+    if (replica->failure.code == PYR_OK &&
+        shard_health(replica->partition->shard, &error) != PYR_OK) {
+        replica_fail(replica, &error);
     }
-    if (member->failure.code == PYR_OK && !member->is_stopping && member->is_blind) {
-        blind_step(member);
+    if (replica->failure.code == PYR_OK && !replica->is_stopping && replica->is_config_unknown) {
+        step_without_config(replica);
         return;
     }
-    if (member->failure.code == PYR_OK && !member->is_stopping) {
-        member_go_on(member);
+    if (replica->failure.code == PYR_OK && !replica->is_stopping) {
+        process_events(replica);
     }
-    if (member->failure.code == PYR_OK && !member->is_stopping) {
-        member_fold_step(member);
-        member_start_step(member);
-        carry_step(member);
-        mend_step(member);
-        if (member->damage >= 0) {
-            timer_set(member);
+    if (replica->failure.code == PYR_OK && !replica->is_stopping) {
+        replica_state_step(replica);
+        replica_start_step(replica);
+        copy_forward_step(replica);
+        repair_step(replica);
+        if (replica->damage >= 0) {
+            timer_set(replica);
         }
     }
 }
 
 /* -- Accessors -- */
 
-const struct replica *member_replica(const struct member *member)
+const struct consensus *replica_consensus(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return &member->replica;
+    return &replica->consensus;
 }
 
-const struct member_counts *member_counts(const struct member *member)
+const struct replica_counts *replica_counts(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return &member->counts;
+    return &replica->counts;
 }

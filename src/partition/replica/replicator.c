@@ -19,89 +19,92 @@
 #include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
 
-enum { FEED_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batch is larger. */
+enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batch is larger. */
 
 /* -- Throttling -- */
 
-static uint64_t now_ns_of(const struct member *member)
+static uint64_t now_ns_of(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return io_now_mono_ns(member->partition->shard->io);
+    return io_now_mono_ns(replica->partition->shard->io);
 }
 
-void feed_time(struct member *member)
+void replicator_sample_latency(struct replica *replica)
 {
-    const struct partition *partition = member->partition;
+    const struct partition *partition = replica->partition;
     ASSERT(partition->offset_committed <= partition->offset_end);
-    ASSERT(member->timed_end >= 0);
+    ASSERT(replica->timed_end >= 0);
 
-    if (member->replica.role != REPLICA_LEADER) {
-        member->timed_end = 0;
+    if (replica->consensus.role != CONSENSUS_LEADER) {
+        replica->timed_end = 0;
         return;
     }
-    if (member->timed_end > 0 && partition->offset_committed >= member->timed_end) {
-        uint64_t now_ns = now_ns_of(member);
-        pace_commit(&partition->shard->pace, now_ns - member->timed_ns, now_ns);
-        member->timed_end = 0;
+    if (replica->timed_end > 0 && partition->offset_committed >= replica->timed_end) {
+        uint64_t now_ns = now_ns_of(replica);
+        throttle_on_commit(&partition->shard->throttle, now_ns - replica->timed_ns, now_ns);
+        replica->timed_end = 0;
     }
-    if (member->timed_end == 0 && partition->offset_committed < partition->offset_end) {
-        member->timed_end = partition->offset_end;
-        member->timed_ns = now_ns_of(member);
+    if (replica->timed_end == 0 && partition->offset_committed < partition->offset_end) {
+        replica->timed_end = partition->offset_end;
+        replica->timed_ns = now_ns_of(replica);
     }
 }
 
 /* Return whether a locally durable append has been waiting a full election timeout for
  * followers. */
-static bool is_stalled(const struct member *member, uint64_t now_ns)
+static bool is_stalled(const struct replica *replica, uint64_t now_ns)
 {
-    ASSERT(member->replica.role == REPLICA_LEADER);
-    ASSERT(member->timed_ns <= now_ns);
+    ASSERT(replica->consensus.role == CONSENSUS_LEADER);
+    ASSERT(replica->timed_ns <= now_ns);
 
-    return member->timed_end > 0 && member->replica.durable >= member->timed_end &&
-           now_ns - member->timed_ns > member->replica.timeout_ns;
+    return replica->timed_end > 0 && replica->consensus.durable >= replica->timed_end &&
+           now_ns - replica->timed_ns > replica->consensus.timeout_ns;
 }
 
 /* Charge @bytes, sent as @sent, to the follower's throttle. */
-static void feed_pace(struct member *member,
-                      struct member_feed *feed,
-                      const struct replica_batches *sent,
-                      size_t bytes)
+static void charge_throttle(struct replica *replica,
+                            struct follower_stream *stream,
+                            const struct consensus_batches *sent,
+                            size_t bytes)
 {
-    const struct partition *partition = member->partition;
+    const struct partition *partition = replica->partition;
     ASSERT(sent->offset_end <= partition->offset_end);
 
-    feed->rests_ns = 0;
+    stream->throttled_until_ns = 0;
     if (sent->offset_end >= partition->offset_committed) {
-        feed->debt = (struct pace_debt){0};
+        stream->debt = (struct throttle_debt){0};
         return;
     }
-    uint64_t now_ns = now_ns_of(member);
-    pace_debt_pay(&feed->debt, sent->offset_end - sent->before.end, partition->offset_end);
-    if (!pace_debt_is_due(&feed->debt, partition->offset_end) && !is_stalled(member, now_ns)) {
-        feed->rests_ns = pace_book(&partition->shard->pace, bytes, now_ns);
-        member->counts.rests += feed->rests_ns > now_ns;
+    uint64_t now_ns = now_ns_of(replica);
+    throttle_debt_pay(&stream->debt, sent->offset_end - sent->before.end, partition->offset_end);
+    if (!throttle_debt_is_due(&stream->debt, partition->offset_end) &&
+        !is_stalled(replica, now_ns)) {
+        stream->throttled_until_ns = throttle_schedule(&partition->shard->throttle, bytes, now_ns);
+        replica->counts.throttles += stream->throttled_until_ns > now_ns;
     }
 }
 
-static bool feed_rests(const struct member *member, const struct member_feed *feed)
+static bool is_throttled(const struct replica *replica, const struct follower_stream *stream)
 {
-    ASSERT(feed->next.kind == REPLICA_APPEND);
-    ASSERT(!feed->read);
+    ASSERT(stream->next.kind == CONSENSUS_APPEND);
+    ASSERT(!stream->read);
 
-    return feed->rests_ns > 0 && feed->rests_ns > now_ns_of(member) &&
-           !pace_debt_is_due(&feed->debt, member->partition->offset_end);
+    return stream->throttled_until_ns > 0 && stream->throttled_until_ns > now_ns_of(replica) &&
+           !throttle_debt_is_due(&stream->debt, replica->partition->offset_end);
 }
 
-uint64_t feed_due_ns(const struct member *member)
+uint64_t replicator_due_ns(const struct replica *replica)
 {
     uint64_t due_ns = UINT64_MAX;
-    ASSERT(member->feeds_busy >> REPLICA_PEERS_MAX == 0);
+    ASSERT(replica->streams_busy >> CONSENSUS_PEERS_MAX == 0);
 
-    for (int32_t number = 0; member->feeds_busy >> number > 0; number++) {
-        const struct member_feed *feed = &member->feeds[number];
-        bool is_resting = feed->next.kind == REPLICA_APPEND && !feed->read && feed->rests_ns > 0;
-        due_ns = is_resting && feed->rests_ns < due_ns ? feed->rests_ns : due_ns;
+    for (int32_t number = 0; replica->streams_busy >> number > 0; number++) {
+        const struct follower_stream *stream = &replica->streams[number];
+        bool is_waiting = stream->next.kind == CONSENSUS_APPEND && !stream->read &&
+                          stream->throttled_until_ns > 0;
+        due_ns =
+            is_waiting && stream->throttled_until_ns < due_ns ? stream->throttled_until_ns : due_ns;
     }
     return due_ns;
 }
@@ -109,47 +112,47 @@ uint64_t feed_due_ns(const struct member *member)
 /* -- Sending -- */
 
 /* Record for the core that batches up to @offset_end were sent to peer @number. @bytes may be 0. */
-static void feed_sent(struct member *member,
-                      int32_t number,
-                      const struct replica_message *message,
-                      int64_t offset_end,
-                      size_t bytes)
+static void record_sent(struct replica *replica,
+                        int32_t number,
+                        const struct consensus_message *message,
+                        int64_t offset_end,
+                        size_t bytes)
 {
-    struct member_feed *feed = &member->feeds[number];
-    ASSERT(!feed->is_sent);
+    struct follower_stream *stream = &replica->streams[number];
+    ASSERT(!stream->is_sent);
     ASSERT(offset_end >= message->as.batches.before.end);
 
-    feed->is_sent = true;
-    feed->epoch = message->epoch;
-    feed->offset_end = offset_end;
-    feed->bytes = bytes;
+    stream->is_sent = true;
+    stream->epoch = message->epoch;
+    stream->offset_end = offset_end;
+    stream->bytes = bytes;
 }
 
-static void feed_send(struct member *member,
-                      int32_t number,
-                      const struct replica_message *wanted,
-                      struct bytes batches,
-                      int64_t offset_end)
+static void send_batches(struct replica *replica,
+                         int32_t number,
+                         const struct consensus_message *wanted,
+                         struct bytes batches,
+                         int64_t offset_end)
 {
-    struct replica_message message = *wanted;
+    struct consensus_message message = *wanted;
     ASSERT(offset_end > message.as.batches.before.end);
     ASSERT(offset_end <= message.as.batches.offset_end);
 
     message.as.batches.offset_end = offset_end;
-    message.as.batches.committed = member->replica.committed;
-    member_send(member, number, &message, batches);
-    member->counts.letters_fed++;
-    feed_pace(member, &member->feeds[number], &message.as.batches, batches.count);
-    feed_sent(member, number, &message, offset_end, batches.count);
+    message.as.batches.committed = replica->consensus.committed;
+    replica_send(replica, number, &message, batches);
+    replica->counts.batch_msgs_sent++;
+    charge_throttle(replica, &replica->streams[number], &message.as.batches, batches.count);
+    record_sent(replica, number, &message, offset_end, batches.count);
 }
 
 /* Send from the cache. Returns false if the offset is not cached. */
-static bool feed_cached(struct member *member,
-                        int32_t number,
-                        const struct replica_message *message)
+static bool send_from_cache(struct replica *replica,
+                            int32_t number,
+                            const struct consensus_message *message)
 {
-    const struct replica_batches *wanted = &message->as.batches;
-    struct partition *partition = member->partition;
+    const struct consensus_batches *wanted = &message->as.batches;
+    struct partition *partition = replica->partition;
     ASSERT(wanted->offset_end <= partition->offset_end);
     ASSERT(wanted->before.end < wanted->offset_end);
 
@@ -158,169 +161,172 @@ static bool feed_cached(struct member *member,
         ASSERT(wanted->before.end < partition->offset_written); /* PAR-9 */
         return false;
     }
-    struct member_feed *feed = &member->feeds[number];
+    struct follower_stream *stream = &replica->streams[number];
     struct bytes batches =
-        cache_chunk_part(chunk, wanted->before.end, wanted->offset_end, &feed->place);
-    int64_t offset_end = feed->place.offset;
-    size_t bytes_max = feed->rests_ns > 0 ? PACE_PIECE_BYTES : FEED_BYTES_MAX;
+        cache_chunk_slice(chunk, wanted->before.end, wanted->offset_end, &stream->cursor);
+    int64_t offset_end = stream->cursor.offset;
+    size_t bytes_max = stream->throttled_until_ns > 0 ? THROTTLE_CHUNK_BYTES : SEND_BYTES_MAX;
     if (batches.count > bytes_max) {
         offset_end = batches_limit(&batches, bytes_max);
-        feed->place = (struct cache_place){0};
+        stream->cursor = (struct cache_cursor){0};
     }
-    feed_send(member, number, message, batches, offset_end);
+    send_batches(replica, number, message, batches, offset_end);
     cache_chunk_release(chunk);
     return true;
 }
 
 /* -- Reading -- */
 
-/* Estimate, from the record sizes in @view, whether @offset is more than FEED_FAR_BYTES behind the
+/* Estimate, from the record sizes in @view, whether @offset is more than FOLLOWER_FAR_BEHIND_BYTES behind the
  * log end. */
-static bool is_far(const struct member *member, const struct segment_view *view, int64_t offset)
+static bool is_far_behind(const struct replica *replica,
+                          const struct segment_view *view,
+                          int64_t offset)
 {
-    int64_t records = view->shape.end.offset - view->shape.identity.offset_base;
-    int64_t behind = member->partition->offset_end - offset;
+    int64_t records = view->info.end.offset - view->info.identity.offset_base;
+    int64_t behind = replica->partition->offset_end - offset;
 
-    return view->shape.end.position > 0 &&
-           behind > (int64_t)FEED_FAR_BYTES * records / view->shape.end.position;
+    return view->info.end.position > 0 &&
+           behind > (int64_t)FOLLOWER_FAR_BEHIND_BYTES * records / view->info.end.position;
 }
 
 /* Send the queued batches to peer @number, or start reading them. */
-static void feed_go(struct member *member, int32_t number)
+static void send_or_read(struct replica *replica, int32_t number)
 {
-    struct member_feed *feed = &member->feeds[number];
-    const struct replica *replica = &member->replica;
-    struct replica_message message = feed->next;
-    ASSERT(!feed->read && !feed->is_sent);
-    ASSERT(message.kind == REPLICA_APPEND);
+    struct follower_stream *stream = &replica->streams[number];
+    const struct consensus *consensus = &replica->consensus;
+    struct consensus_message message = stream->next;
+    ASSERT(!stream->read && !stream->is_sent);
+    ASSERT(message.kind == CONSENSUS_APPEND);
 
-    feed->next.kind = REPLICA_MESSAGE_NONE;
-    bool is_led = replica->role == REPLICA_LEADER && replica->promise == message.epoch;
-    if (!is_led || member->is_stopping) {
+    stream->next.kind = CONSENSUS_MESSAGE_NONE;
+    bool is_led = consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message.epoch;
+    if (!is_led || replica->is_stopping) {
         return;
     }
     /* Include appends made since it was queued. */
-    if (message.as.batches.epoch == replica->promise) {
-        message.as.batches.offset_end = replica->epochs.offset_end;
+    if (message.as.batches.epoch == consensus->promised_epoch) {
+        message.as.batches.offset_end = consensus->epochs.offset_end;
     }
-    if (feed_cached(member, number, &message)) {
+    if (send_from_cache(replica, number, &message)) {
         return;
     }
     int64_t offset = message.as.batches.before.end;
-    feed->read =
-        peer_read_create(member, &message, offset, message.as.batches.offset_end, PACE_PIECE_BYTES);
-    if (!feed->read) {
-        member->counts.segment_read_errors++;
-        feed_sent(member, number, &message, offset, 0);
+    stream->read = peer_read_create(replica, &message, offset, message.as.batches.offset_end,
+                                    THROTTLE_CHUNK_BYTES);
+    if (!stream->read) {
+        replica->counts.segment_read_errors++;
+        record_sent(replica, number, &message, offset, 0);
         return;
     }
-    struct log_read *read = &feed->read->log;
-    read->reader.bypasses_page_cache = is_far(member, &read->view, offset);
-    member->counts.segment_reads++;
-    peer_read_start(feed->read);
+    struct log_read *read = &stream->read->log;
+    read->reader.bypasses_page_cache = is_far_behind(replica, &read->view, offset);
+    replica->counts.segment_reads++;
+    peer_read_start(stream->read);
 }
 
 /* Send the result of the segment read for peer @number. */
-static void read_end(struct member *member, int32_t number)
+static void send_read_result(struct replica *replica, int32_t number)
 {
-    struct peer_read *read = member->feeds[number].read;
-    const struct replica_message *message = &read->message;
-    const struct replica *replica = &member->replica;
+    struct peer_read *read = replica->streams[number].read;
+    const struct consensus_message *message = &read->message;
+    const struct consensus *consensus = &replica->consensus;
     int64_t place = message->as.batches.before.end;
     ASSERT(read->is_done);
-    ASSERT(!member->feeds[number].is_sent);
+    ASSERT(!replica->streams[number].is_sent);
 
-    bool is_led = replica->role == REPLICA_LEADER && replica->promise == message->epoch;
-    member->feeds[number].read = NULL;
+    bool is_led =
+        consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message->epoch;
+    replica->streams[number].read = NULL;
     const struct segment_run *run = &read->log.reader.run;
     if (read->log.err == PYR_ERR_CORRUPT) {
-        partition_damaged(member->partition, place);
+        partition_report_damage(replica->partition, place);
     }
     /* Otherwise `next` holds the request of a newer epoch. */
-    bool is_wanted = is_led && !member->is_stopping;
+    bool is_wanted = is_led && !replica->is_stopping;
     if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
-        feed_send(member, number, message, run->data, run->offset_next);
+        send_batches(replica, number, message, run->data, run->offset_next);
     } else if (is_wanted) {
-        member->counts.segment_read_errors++;
-        feed_sent(member, number, message, place, 0);
+        replica->counts.segment_read_errors++;
+        record_sent(replica, number, message, place, 0);
     }
     peer_read_free(read);
 }
 
 /* -- Renumbering peers -- */
 
-/* Reset @feed for @owner. A running read is orphaned and freed when it finishes. */
-static void feed_reset(struct member *member,
-                       struct member_feed *feed,
-                       const struct quorum_member *owner)
+/* Reset @stream for @owner. A running read is orphaned and freed when it finishes. */
+static void stream_reset(struct replica *replica,
+                         struct follower_stream *stream,
+                         const struct replica_id *owner)
 {
-    struct peer_read *read = feed->read;
-    ASSERT(!read || read->member == member);
+    struct peer_read *read = stream->read;
+    ASSERT(!read || read->replica == replica);
     ASSERT(!read || !read->next);
 
     if (read) {
-        read->next = member->strays;
-        member->strays = read;
+        read->next = replica->orphaned_reads;
+        replica->orphaned_reads = read;
     }
-    *feed = (struct member_feed){.owner = *owner};
+    *stream = (struct follower_stream){.owner = *owner};
 }
 
-static bool is_peer(const struct member *member, const struct quorum_member *owner)
+static bool is_peer(const struct replica *replica, const struct replica_id *owner)
 {
-    int32_t number = replica_find(&member->replica, owner);
-    ASSERT(member->partition);
+    int32_t number = consensus_find(&replica->consensus, owner);
+    ASSERT(replica->partition);
     ASSERT(number >= QUORUM_NO_MEMBER);
 
-    return number != QUORUM_NO_MEMBER && number < member->replica.peer_count;
+    return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
 }
 
 /* Return the index, from @first on, of the stream of @owner, or else of one that no current peer
  * uses. One always exists. */
-static int32_t feed_find(const struct member *member,
-                         int32_t first,
-                         const struct quorum_member *owner)
+static int32_t stream_find(const struct replica *replica,
+                           int32_t first,
+                           const struct replica_id *owner)
 {
     int32_t free = QUORUM_NO_MEMBER;
-    ASSERT(first < member->peers_max);
+    ASSERT(first < replica->peers_max);
 
-    for (int32_t number = first; number < member->peers_max; number++) {
-        const struct quorum_member *other = &member->feeds[number].owner;
-        if (quorum_member_equal(other, owner)) {
+    for (int32_t number = first; number < replica->peers_max; number++) {
+        const struct replica_id *other = &replica->streams[number].owner;
+        if (replica_id_equal(other, owner)) {
             return number;
         }
-        free = free == QUORUM_NO_MEMBER && !is_peer(member, other) ? number : free;
+        free = free == QUORUM_NO_MEMBER && !is_peer(replica, other) ? number : free;
     }
     ASSERT(free != QUORUM_NO_MEMBER);
     return free;
 }
 
-void feed_renumber(struct member *member)
+void replicator_renumber(struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(replica->peer_count > 0);
-    ASSERT(replica->peer_count <= member->peers_max);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(consensus->peer_count > 0);
+    ASSERT(consensus->peer_count <= replica->peers_max);
 
-    member->feeds_busy = 0;
-    for (int32_t number = 0; number < member->peers_max; number++) {
-        static const struct quorum_member nobody = {{0}, {{0}}};
-        bool is_used = number < replica->peer_count;
-        const struct quorum_member *owner = is_used ? replica_peer(replica, number) : &nobody;
-        int32_t from = is_used ? feed_find(member, number, owner) : number;
-        struct member_feed feed = member->feeds[from];
-        member->feeds[from] = member->feeds[number];
-        member->feeds[number] = feed;
-        if (!quorum_member_equal(&feed.owner, owner)) {
-            feed_reset(member, &member->feeds[number], owner);
+    replica->streams_busy = 0;
+    for (int32_t number = 0; number < replica->peers_max; number++) {
+        static const struct replica_id none = {{0}, {{0}}};
+        bool is_used = number < consensus->peer_count;
+        const struct replica_id *owner = is_used ? consensus_peer(consensus, number) : &none;
+        int32_t from = is_used ? stream_find(replica, number, owner) : number;
+        struct follower_stream stream = replica->streams[from];
+        replica->streams[from] = replica->streams[number];
+        replica->streams[number] = stream;
+        if (!replica_id_equal(&stream.owner, owner)) {
+            stream_reset(replica, &replica->streams[number], owner);
         }
-        bool is_busy = feed.read || feed.is_sent || feed.next.kind == REPLICA_APPEND;
-        member->feeds_busy |= (uint32_t)is_busy << number;
+        bool is_busy = stream.read || stream.is_sent || stream.next.kind == CONSENSUS_APPEND;
+        replica->streams_busy |= (uint32_t)is_busy << number;
     }
 }
 
-void feed_strays_free(struct member *member)
+void replicator_free_orphaned_reads(struct replica *replica)
 {
-    struct peer_read **place = &member->strays;
-    ASSERT(member->partition);
+    struct peer_read **place = &replica->orphaned_reads;
+    ASSERT(replica->partition);
 
     while (*place) {
         struct peer_read *read = *place;
@@ -335,76 +341,76 @@ void feed_strays_free(struct member *member)
 
 /* -- Entry points -- */
 
-void feed_begin(struct member *member, const struct replica_effect *effect)
+void replicator_queue(struct replica *replica, const struct replica_effect *effect)
 {
-    ASSERT(effect->kind == REPLICA_EFFECT_BATCHES);
+    ASSERT(effect->kind == CONSENSUS_EFFECT_SEND_BATCHES);
     ASSERT(effect->members > 0);
 
     for (int32_t number = 0; effect->members >> number > 0; number++) {
         if ((effect->members >> number & 1) > 0) {
-            ASSERT(!member->feeds[number].is_sent);
-            member->feeds[number].next = effect->message;
+            ASSERT(!replica->streams[number].is_sent);
+            replica->streams[number].next = effect->message;
         }
     }
-    member->feeds_busy |= effect->members;
-    member_note(member);
+    replica->streams_busy |= effect->members;
+    replica_schedule(replica);
 }
 
 /* Advance replication to peer @number. Returns whether a SENT event is due. */
-static bool feed_look(struct member *member, int32_t number)
+static bool stream_poll(struct replica *replica, int32_t number)
 {
-    struct member_feed *feed = &member->feeds[number];
-    ASSERT(number < member->peers_max);
+    struct follower_stream *stream = &replica->streams[number];
+    ASSERT(number < replica->peers_max);
 
-    if (feed->read && feed->read->is_done) {
-        read_end(member, number);
+    if (stream->read && stream->read->is_done) {
+        send_read_result(replica, number);
     }
-    if (!feed->read && !feed->is_sent && feed->next.kind == REPLICA_APPEND) {
-        if (feed_rests(member, feed)) {
+    if (!stream->read && !stream->is_sent && stream->next.kind == CONSENSUS_APPEND) {
+        if (is_throttled(replica, stream)) {
             return false;
         }
-        feed_go(member, number);
+        send_or_read(replica, number);
     }
-    if (!feed->read && !feed->is_sent) {
-        member->feeds_busy &= ~(UINT32_C(1) << number);
+    if (!stream->read && !stream->is_sent) {
+        replica->streams_busy &= ~(UINT32_C(1) << number);
     }
-    return feed->is_sent;
+    return stream->is_sent;
 }
 
 /* Add peer @number to the event @sent, if it was sent the same range. */
-static void sent_join(struct member *member, int32_t number, struct replica_event *sent)
+static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
-    struct member_feed *feed = &member->feeds[number];
-    ASSERT(feed->is_sent);
-    ASSERT(number < REPLICA_PEERS_MAX);
+    struct follower_stream *stream = &replica->streams[number];
+    ASSERT(stream->is_sent);
+    ASSERT(number < CONSENSUS_PEERS_MAX);
 
     if (sent->members == 0) {
-        sent->epoch = feed->epoch;
-        sent->offset_end = feed->offset_end;
-        sent->bytes = feed->bytes;
+        sent->epoch = stream->epoch;
+        sent->offset_end = stream->offset_end;
+        sent->bytes = stream->bytes;
     }
-    bool is_same = feed->epoch == sent->epoch && feed->offset_end == sent->offset_end &&
-                   feed->bytes == sent->bytes;
+    bool is_same = stream->epoch == sent->epoch && stream->offset_end == sent->offset_end &&
+                   stream->bytes == sent->bytes;
     if (is_same) {
         sent->members |= UINT32_C(1) << number;
-        feed->is_sent = false;
+        stream->is_sent = false;
     }
 }
 
-bool feed_tell(struct member *member)
+bool replicator_send(struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->feeds_busy >> REPLICA_PEERS_MAX == 0);
+    ASSERT(replica->partition);
+    ASSERT(replica->streams_busy >> CONSENSUS_PEERS_MAX == 0);
 
-    struct replica_event sent = {.kind = REPLICA_EVENT_SENT};
-    for (int32_t number = 0; member->feeds_busy >> number > 0; number++) {
-        bool is_busy = (member->feeds_busy >> number & 1) > 0;
-        if (is_busy && feed_look(member, number)) {
-            sent_join(member, number, &sent);
+    struct consensus_event sent = {.kind = CONSENSUS_EVENT_SENT};
+    for (int32_t number = 0; replica->streams_busy >> number > 0; number++) {
+        bool is_busy = (replica->streams_busy >> number & 1) > 0;
+        if (is_busy && stream_poll(replica, number)) {
+            sent_join(replica, number, &sent);
         }
     }
-    if (sent.members > 0 && !member->is_stopping) {
-        member_tell(member, sent, (struct bytes){0});
+    if (sent.members > 0 && !replica->is_stopping) {
+        replica_dispatch(replica, sent, (struct bytes){0});
     }
     return sent.members > 0;
 }

@@ -19,206 +19,211 @@
 
 /* -- Scheduling -- */
 
-void member_note(struct member *member)
+void replica_schedule(struct replica *replica)
 {
-    struct shard *shard = member->partition->shard;
-    ASSERT(member->partition->is_replicated);
+    struct shard *shard = replica->partition->shard;
+    ASSERT(replica->partition->is_replicated);
 
-    if (!list_is_linked(&member->news)) {
-        list_push_back(&shard->news, &member->news); /* MEM-4 */
+    if (!list_is_linked(&replica->schedule_link)) {
+        list_push_back(&shard->scheduled, &replica->schedule_link); /* MEM-4 */
     }
 }
 
-void shard_members_step(struct shard *shard)
+void shard_replicas_step(struct shard *shard)
 {
-    ASSERT(shard->news.ends.next);
+    ASSERT(shard->scheduled.sentinel.next);
 
     /* Stop at the current last entry: a replica with deferred effects reschedules itself. */
-    const struct list_node *last = list_last(&shard->news);
-    struct list_node *node = last ? list_pop_front(&shard->news) : NULL;
+    const struct list_node *last = list_last(&shard->scheduled);
+    struct list_node *node = last ? list_pop_front(&shard->scheduled) : NULL;
     while (node) {
-        member_step(container_of(node, struct member, news));
-        node = node != last ? list_pop_front(&shard->news) : NULL;
+        replica_step(container_of(node, struct replica, schedule_link));
+        node = node != last ? list_pop_front(&shard->scheduled) : NULL;
     }
 }
 
 /* -- Status reported to the owner -- */
 
-static bool is_following(const struct member *member)
+static bool is_following(const struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
 
-    return member_listens(member) && replica->role == REPLICA_FOLLOWER &&
-           replica->leader != QUORUM_NO_MEMBER && replica->promise_durable == replica->promise;
+    return replica_accepts_events(replica) && consensus->role == CONSENSUS_FOLLOWER &&
+           consensus->leader != QUORUM_NO_MEMBER &&
+           consensus->promised_epoch_durable == consensus->promised_epoch;
 }
 
-bool member_leads(const struct member *member, int32_t *ret_epoch)
+bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    *ret_epoch = member->replica.promise;
+    *ret_epoch = replica->consensus.promised_epoch;
     /* A leader's only deferred effect is its epoch start batch. Until that is appended, it sends no
      * heartbeats. */
-    return member->replica.role == REPLICA_LEADER && member->failure.code == PYR_OK &&
-           !member_waits(member);
+    return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
+           !replica_has_deferred(replica);
 }
 
-bool member_follows(const struct member *member, const struct quorum_member *leader, int32_t epoch)
+bool replica_follows(const struct replica *replica, const struct replica_id *leader, int32_t epoch)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
 
-    return is_following(member) && replica->promise == epoch &&
-           quorum_member_equal(replica_peer(replica, replica->leader), leader);
+    return is_following(replica) && consensus->promised_epoch == epoch &&
+           replica_id_equal(consensus_peer(consensus, consensus->leader), leader);
 }
 
-void member_show(struct member *member)
+void replica_notify_owner(struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->look.committed <= member->partition->offset_committed); /* PAR-3 */
+    ASSERT(replica->partition);
+    ASSERT(replica->observed.committed <= replica->partition->offset_committed); /* PAR-3 */
 
-    member->held_most = member_held_end(member);
-    if (!member->options.changed) {
+    replica->relaxed_ack_max = replica_relaxed_ack_end(replica);
+    if (!replica->options.changed) {
         return;
     }
-    struct member_look look = {.failure = member->failure.code,
-                               .follows = is_following(member),
-                               .is_suspect = replica_is_suspect(&member->replica),
-                               .committed = member->partition->offset_committed,
-                               .acknowledged = propose_acknowledged_end(member)};
-    look.leads = member_leads(member, &look.epoch);
-    look.leader = look.follows ? member->replica.leader : QUORUM_NO_MEMBER;
-    const struct member_look *last = &member->look;
-    bool is_same = look.failure == last->failure && look.follows == last->follows &&
-                   look.committed == last->committed && look.acknowledged == last->acknowledged &&
-                   look.leads == last->leads && look.epoch == last->epoch &&
-                   look.leader == last->leader && look.is_suspect == last->is_suspect;
+    struct replica_observed observed = {.failure = replica->failure.code,
+                                        .follows = is_following(replica),
+                                        .is_recovering =
+                                            consensus_is_recovering(&replica->consensus),
+                                        .committed = replica->partition->offset_committed,
+                                        .acknowledged = propose_acknowledged_end(replica)};
+    observed.leads = replica_leads(replica, &observed.epoch);
+    observed.leader = observed.follows ? replica->consensus.leader : QUORUM_NO_MEMBER;
+    const struct replica_observed *last = &replica->observed;
+    bool is_same = observed.failure == last->failure && observed.follows == last->follows &&
+                   observed.committed == last->committed &&
+                   observed.acknowledged == last->acknowledged && observed.leads == last->leads &&
+                   observed.epoch == last->epoch && observed.leader == last->leader &&
+                   observed.is_recovering == last->is_recovering;
     if (!is_same) {
-        member->look = look;
-        member->options.changed(member->options.ctx);
+        replica->observed = observed;
+        replica->options.changed(replica->options.ctx);
     }
 }
 
 /* -- Heartbeats -- */
 
-static void ask_leader(struct member *member)
+static void poll_leader_heartbeat(struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(replica->role == REPLICA_FOLLOWER);
-    ASSERT(replica->leader != QUORUM_NO_MEMBER);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->leader != QUORUM_NO_MEMBER);
 
-    uint64_t heard_ns = member->options.heard_ns(
-        member->options.ctx, replica_peer(replica, replica->leader), replica->promise);
-    if (heard_ns > replica->live_ns) {
-        member_tell(member,
-                    (struct replica_event){.kind = REPLICA_EVENT_LIVE,
-                                           .member = replica->leader,
-                                           .epoch = replica->promise,
-                                           .heard_ns = heard_ns},
-                    (struct bytes){0});
+    uint64_t heard_ns = replica->options.last_heartbeat_ns(
+        replica->options.ctx, consensus_peer(consensus, consensus->leader),
+        consensus->promised_epoch);
+    if (heard_ns > consensus->leader_contact_ns) {
+        replica_dispatch(replica,
+                         (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
+                                                  .member = consensus->leader,
+                                                  .epoch = consensus->promised_epoch,
+                                                  .received_ns = heard_ns},
+                         (struct bytes){0});
     }
 }
 
-static void ask_voters(struct member *member)
+static void poll_voter_confirmations(struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(replica->role == REPLICA_LEADER);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(consensus->role == CONSENSUS_LEADER);
 
-    for (int32_t voter = 0; voter < replica->set.member_count; voter++) {
-        if (voter == replica->number) {
+    for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
+        if (voter == consensus->number) {
             continue;
         }
-        uint64_t sent_ns = member->options.confirmed_ns(
-            member->options.ctx, replica_peer(replica, voter), replica->promise);
-        if (sent_ns > replica->confirmed_ns[voter]) {
-            member_tell(member,
-                        (struct replica_event){.kind = REPLICA_EVENT_CONFIRMED,
-                                               .member = voter,
-                                               .epoch = replica->promise,
-                                               .sent_ns = sent_ns},
-                        (struct bytes){0});
+        uint64_t sent_ns = replica->options.confirmed_ns(
+            replica->options.ctx, consensus_peer(consensus, voter), consensus->promised_epoch);
+        if (sent_ns > consensus->confirmed_ns[voter]) {
+            replica_dispatch(replica,
+                             (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIRMED,
+                                                      .member = voter,
+                                                      .epoch = consensus->promised_epoch,
+                                                      .sent_ns = sent_ns},
+                             (struct bytes){0});
         }
     }
 }
 
-void member_ask(struct member *member)
+void replica_poll_heartbeats(struct replica *replica)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
-    ASSERT(member->partition->is_replicated);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
+    ASSERT(replica->partition->is_replicated);
 
-    if (!member_listens(member)) {
+    if (!replica_accepts_events(replica)) {
         return;
     }
-    if (replica->role == REPLICA_LEADER && member->options.confirmed_ns) {
-        ask_voters(member);
-    } else if (replica->role == REPLICA_FOLLOWER && replica->leader != QUORUM_NO_MEMBER &&
-               member->options.heard_ns) {
-        ask_leader(member);
+    if (consensus->role == CONSENSUS_LEADER && replica->options.confirmed_ns) {
+        poll_voter_confirmations(replica);
+    } else if (consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
+               replica->options.last_heartbeat_ns) {
+        poll_leader_heartbeat(replica);
     }
 }
 
-bool member_heard(struct member *member,
-                  const struct quorum_member *from,
-                  int32_t epoch,
-                  int64_t committed)
+bool replica_on_heartbeat(struct replica *replica,
+                          const struct replica_id *from,
+                          int32_t epoch,
+                          int64_t committed)
 {
-    int32_t number = replica_find(&member->replica, from);
-    ASSERT(member->partition);
-    ASSERT(number <= REPLICA_STRANGER_ASKING);
+    int32_t number = consensus_find(&replica->consensus, from);
+    ASSERT(replica->partition);
+    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
-    if (member->failure.code == PYR_OK && epoch > member->replica.promise) {
-        effects_shorten(member); /* A newer epoch has appeared. */
+    if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
+        effects_abandon_append(replica); /* A newer epoch has appeared. */
     }
-    if (member_waits(member)) {
-        effects_commit(member, number, epoch, committed);
-        member_show(member);
+    if (replica_has_deferred(replica)) {
+        effects_commit(replica, number, epoch, committed);
+        replica_notify_owner(replica);
     }
-    if (number == QUORUM_NO_MEMBER || !member_listens(member)) {
+    if (number == QUORUM_NO_MEMBER || !replica_accepts_events(replica)) {
         return false;
     }
-    member_tell(member,
-                (struct replica_event){.kind = REPLICA_EVENT_LIVE,
-                                       .member = number,
-                                       .epoch = epoch,
-                                       .committed = committed},
-                (struct bytes){0});
-    member_heed(member);
-    return member_follows(member, from, epoch);
+    replica_dispatch(replica,
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
+                                              .member = number,
+                                              .epoch = epoch,
+                                              .committed = committed},
+                     (struct bytes){0});
+    replica_after_event(replica);
+    return replica_follows(replica, from, epoch);
 }
 
-void member_confirmed(struct member *member,
-                      const struct quorum_member *by,
-                      int32_t epoch,
-                      uint64_t sent_ns)
+void replica_on_heartbeat_confirmed(struct replica *replica,
+                                    const struct replica_id *by,
+                                    int32_t epoch,
+                                    uint64_t sent_ns)
 {
-    int32_t number = replica_find(&member->replica, by);
-    ASSERT(member->partition);
-    ASSERT(number <= REPLICA_STRANGER_ASKING);
+    int32_t number = consensus_find(&replica->consensus, by);
+    ASSERT(replica->partition);
+    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
-    if (number != QUORUM_NO_MEMBER && member_listens(member)) {
-        member_tell(member,
-                    (struct replica_event){.kind = REPLICA_EVENT_CONFIRMED,
-                                           .member = number,
-                                           .epoch = epoch,
-                                           .sent_ns = sent_ns},
-                    (struct bytes){0});
-        member_heed(member);
+    if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
+        replica_dispatch(replica,
+                         (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIRMED,
+                                                  .member = number,
+                                                  .epoch = epoch,
+                                                  .sent_ns = sent_ns},
+                         (struct bytes){0});
+        replica_after_event(replica);
     }
 }
 
-void member_hand_over(struct member *member, const struct quorum_member *to)
+void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
 {
-    int32_t number = replica_find(&member->replica, to);
-    ASSERT(member->partition);
-    ASSERT(number <= REPLICA_STRANGER_ASKING);
+    int32_t number = consensus_find(&replica->consensus, to);
+    ASSERT(replica->partition);
+    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
-    if (number != QUORUM_NO_MEMBER && member_listens(member)) {
-        member_tell(member,
-                    (struct replica_event){.kind = REPLICA_EVENT_HAND_OVER, .member = number},
-                    (struct bytes){0});
-        member_heed(member);
+    if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
+        replica_dispatch(
+            replica,
+            (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = number},
+            (struct bytes){0});
+        replica_after_event(replica);
     }
 }
 
@@ -226,7 +231,7 @@ void member_hand_over(struct member *member, const struct quorum_member *to)
  * while the voters' clocks ran, so earlier confirmations no longer support a lease. */
 static uint64_t woke_ns(struct shard *shard)
 {
-    uint64_t slept_ns = io_slept_ns(shard->io);
+    uint64_t slept_ns = io_suspended_ns(shard->io);
     ASSERT(shard->io);
 
     if (slept_ns > shard->slept_ns + SLEPT_NS_MIN && !MUTANT(lease_over_suspend)) {
@@ -236,13 +241,13 @@ static uint64_t woke_ns(struct shard *shard)
     return shard->woke_ns;
 }
 
-bool member_lease_holds(struct member *member)
+bool replica_lease_holds(struct replica *replica)
 {
-    struct shard *shard = member->partition->shard;
+    struct shard *shard = replica->partition->shard;
 
-    member_ask(member);
+    replica_poll_heartbeats(replica);
     uint64_t since_ns = woke_ns(shard);
-    return member->failure.code == PYR_OK &&
-           replica_lease_holds(&member->replica, io_now_mono_ns(shard->io)) &&
-           (since_ns == 0 || replica_barrier_holds(&member->replica, since_ns));
+    return replica->failure.code == PYR_OK &&
+           consensus_has_lease(&replica->consensus, io_now_mono_ns(shard->io)) &&
+           (since_ns == 0 || consensus_read_barrier_passed(&replica->consensus, since_ns));
 }

@@ -21,11 +21,11 @@
 #include "segment/writer.h"
 
 /* A snapshot write in progress. */
-struct fold_save {
+struct snapshot_write {
     struct io_job job;
-    struct member *member;
+    struct replica *replica;
     struct io *io;
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     uint8_t *data;
     size_t count;
     int64_t offset; /* The offset that the snapshot covers. */
@@ -44,7 +44,7 @@ static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
         return NULL;
     }
     int error = io_bytes(io, file, &bytes);
-    bool is_ours = error == 0 && bytes > 0 && bytes <= (int64_t)fold_encoded_bytes_max();
+    bool is_ours = error == 0 && bytes > 0 && bytes <= (int64_t)partition_state_encoded_bytes_max();
     uint8_t *data = is_ours ? io_alloc(io, (size_t)bytes, 1) : NULL;
     if (data) {
         error = io_read_whole(io, file, (struct bytes_mut){data, (size_t)bytes}, 0, ret_count);
@@ -60,80 +60,82 @@ static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
 /* Read the snapshot file, or return NULL. The caller must free the result with io_free(). */
 static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_count)
 {
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(partition->shard);
 
-    folder_path(partition->shard->folder, partition->name, folder);
-    return segment_path_join(path, folder, FOLD_FILE_NAME)
+    dir_path(partition->shard->dir, partition->name, dir);
+    return segment_path_join(path, dir, SNAPSHOT_FILE_NAME)
                ? file_read(partition->shard->io, path, ret_count)
                : NULL;
 }
 
-static bool has_place(const struct member *member, struct quorum_position place)
+static bool log_contains(const struct replica *replica, struct quorum_position position)
 {
-    const struct epoch_table *epochs = &member->replica.epochs;
+    const struct epoch_table *epochs = &replica->consensus.epochs;
 
-    return place.end <= epochs->offset_end && epochs_before(epochs, place.end) == place.epoch;
+    return position.end <= epochs->offset_end &&
+           epochs_before(epochs, position.end) == position.epoch;
 }
 
 /* Start waiting for the log to reach the snapshot in @data, using its configuration meanwhile.
  * Returns PYR_ERR_BUSY on success, PYR_ERR_CORRUPT if the snapshot is invalid or not ahead of the
  * log, or PYR_ERR_NO_MEMORY. */
-static enum pyr_err snapshot_await(struct member *member, struct bytes data)
+static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 {
-    struct partition *partition = member->partition;
-    struct fold_place place = {0};
-    ASSERT(!member->fold.is_known);
+    struct partition *partition = replica->partition;
+    struct snapshot_info position = {0};
+    ASSERT(!replica->state.is_known);
 
-    bool is_ahead = fold_inspect(data, &partition->id, &place) == PYR_OK &&
-                    place.position.end > partition->offset_start &&
-                    !has_place(member, place.position);
-    struct membership *membership = &member->membership;
+    bool is_ahead = partition_state_inspect(data, &partition->id, &position) == PYR_OK &&
+                    position.position.end > partition->offset_start &&
+                    !log_contains(replica, position.position);
+    struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
         /* The local log differs from its peers' there. */
-        int64_t end = member->replica.epochs.offset_end;
-        end = place.position.end > end ? place.position.end : end;
-        bool has_members = place.has_members && !MUTANT(blind_by_old_members); /* BLD-1 */
-        if (membership_begin(membership, has_members ? &place.members : NULL, end,
-                             place.position.end) != PYR_OK) {
+        int64_t end = replica->consensus.epochs.offset_end;
+        end = position.position.end > end ? position.position.end : end;
+        bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
+        if (membership_start(membership, has_members ? &position.members : NULL, end,
+                             position.position.end) != PYR_OK) {
             return PYR_ERR_NO_MEMORY;
         }
     }
     if (is_ahead) {
-        member_fold_await(member, place.position);
+        replica_snapshot_await(replica, position.position);
     }
     return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
 }
 
 /* Initialize the state from the snapshot if the log contains its position, or else empty if the log
  * starts at 0. Otherwise wait for the log to reach the snapshot. */
-static enum pyr_err snapshot_load(struct member *member)
+static enum pyr_err snapshot_load(struct replica *replica)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
-    ASSERT(!member->fold.is_known);
+    ASSERT(!replica->state.is_known);
     ASSERT(partition->offset_start <= partition->offset_committed);
 
     size_t count = 0;
     uint8_t *data = snapshot_read(partition, &count);
     enum pyr_err err = PYR_ERR_NOT_FOUND;
     if (data) {
-        err = fold_decode(&member->fold, (struct bytes){data, count}, &partition->id,
-                          &member->replica.epochs, partition->offset_committed);
+        err = partition_state_decode(&replica->state, (struct bytes){data, count}, &partition->id,
+                                     &replica->consensus.epochs, partition->offset_committed);
     }
-    if (err == PYR_OK && member->fold.conditions.offset_end < partition->offset_start) {
-        fold_forget(&member->fold); /* Only a manually placed file can be this old (STR-2). */
+    if (err == PYR_OK && replica->state.conditions.offset_end < partition->offset_start) {
+        partition_state_clear(
+            &replica->state); /* Only a manually placed file can be this old (STR-2). */
         err = PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK) {
-        member->fold_saved = member->fold.conditions.offset_end;
-        member->counts.fold_snapshots++;
+        replica->snapshot_offset = replica->state.conditions.offset_end;
+        replica->counts.snapshots_loaded++;
     } else if (partition->offset_start == 0) {
-        fold_begin(&member->fold, 0, partition->offset_committed);
+        partition_state_start(&replica->state, 0, partition->offset_committed);
         err = PYR_OK;
     } else if (err != PYR_ERR_NO_MEMORY) {
-        err = snapshot_await(member, (struct bytes){data, count});
+        err = snapshot_await(replica, (struct bytes){data, count});
     }
     io_free(io, data);
     return err;
@@ -142,29 +144,31 @@ static enum pyr_err snapshot_load(struct member *member)
 /* -- Applying the log -- */
 
 /* Apply the batches of @run that have not been applied yet. */
-static enum pyr_err run_fold(struct fold *fold, struct bytes run)
+static enum pyr_err apply_batches(struct partition_state *state, struct bytes run)
 {
-    ASSERT(fold->is_known);
+    ASSERT(state->is_known);
     ASSERT(run.count > 0);
 
-    while (run.count > 0 && fold->is_known) {
+    while (run.count > 0 && state->is_known) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(run, &header, NULL);
         ASSERT(err == PYR_OK); /* The reader has verified it. */
-        if (header.base_offset >= fold->conditions.offset_end) {
-            fold_append(fold, (struct bytes){run.data, header.bytes}, &header);
+        if (header.base_offset >= state->conditions.offset_end) {
+            partition_state_append(state, (struct bytes){run.data, header.bytes}, &header);
         }
         run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
     }
-    return fold->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
+    return state->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
 /* Apply the segment that holds *@offset, and advance *@offset. */
-static enum pyr_err segments_fold(struct member *member, struct log_reader *reader, int64_t *offset)
+static enum pyr_err apply_segment(struct replica *replica,
+                                  struct log_reader *reader,
+                                  int64_t *offset)
 {
-    struct segment_log *segments = member->partition->segments;
-    ASSERT(member->fold.is_known);
-    ASSERT(*offset < member->partition->offset_written); /* PAR-9 */
+    struct segment_log *segments = replica->partition->segments;
+    ASSERT(replica->state.is_known);
+    ASSERT(*offset < replica->partition->offset_written); /* PAR-9 */
 
     struct segment_view view;
     enum pyr_err err = segment_log_view(segments, *offset, &view, NULL);
@@ -176,11 +180,11 @@ static enum pyr_err segments_fold(struct member *member, struct log_reader *read
     ASSERT(base <= *offset);
     while (err == PYR_OK && *offset < end && segment_log_segment_of(segments, *offset) == base) {
         const struct segment_read want = {.offset = *offset,
-                                          .offset_end = member->partition->offset_written,
-                                          .bytes_max = FOLD_READ_BYTES};
+                                          .offset_end = replica->partition->offset_written,
+                                          .bytes_max = STATE_READ_BYTES};
         err = log_reader_read(reader, &view, want, NULL);
         if (err == PYR_OK && reader->run.data.count > 0) {
-            err = run_fold(&member->fold, reader->run.data);
+            err = apply_batches(&replica->state, reader->run.data);
         }
         *offset = err == PYR_OK ? reader->run.offset_next : *offset;
         log_reader_release(reader);
@@ -190,118 +194,119 @@ static enum pyr_err segments_fold(struct member *member, struct log_reader *read
 }
 
 /* Apply the rest of the log. */
-static enum pyr_err log_fold(struct member *member)
+static enum pyr_err apply_log(struct replica *replica)
 {
-    struct partition *partition = member->partition;
-    struct log_reader reader = {.buffer_bytes_min = FOLD_READ_BYTES};
-    ASSERT(member->fold.is_known);
+    struct partition *partition = replica->partition;
+    struct log_reader reader = {.buffer_bytes_min = STATE_READ_BYTES};
+    ASSERT(replica->state.is_known);
 
-    int64_t offset = member->fold.conditions.offset_end;
+    int64_t offset = replica->state.conditions.offset_end;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offset < partition->offset_end) {
         struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
         if (chunk) {
-            struct cache_place place = {0};
-            err = run_fold(&member->fold, cache_chunk_part(chunk, offset, INT64_MAX, &place));
-            offset = place.offset;
+            struct cache_cursor position = {0};
+            err = apply_batches(&replica->state,
+                                cache_chunk_slice(chunk, offset, INT64_MAX, &position));
+            offset = position.offset;
             cache_chunk_release(chunk);
             continue;
         }
-        err = segments_fold(member, &reader, &offset);
+        err = apply_segment(replica, &reader, &offset);
     }
     log_reader_deinit(&reader);
-    if (err == PYR_ERR_CORRUPT && member->damage < 0) {
-        member->damage = offset; /* See repair.c. */
+    if (err == PYR_ERR_CORRUPT && replica->damage < 0) {
+        replica->damage = offset; /* See repair.c. */
     }
     return err;
 }
 
 /* Build the state. If the log is damaged, fall back to waiting for a snapshot that is ahead of it
  * (repair.c). */
-static enum pyr_err fold_read(struct member *member)
+static enum pyr_err load_state(struct replica *replica)
 {
-    ASSERT(!member->fold.is_known);
-    ASSERT(member->fold_awaits.end == 0);
+    ASSERT(!replica->state.is_known);
+    ASSERT(replica->snapshot_awaited.end == 0);
 
-    enum pyr_err err = snapshot_load(member);
+    enum pyr_err err = snapshot_load(replica);
     if (err == PYR_OK) {
-        err = log_fold(member);
+        err = apply_log(replica);
         if (err == PYR_ERR_CORRUPT) {
             size_t count = 0;
-            uint8_t *data = snapshot_read(member->partition, &count);
-            fold_forget(&member->fold);
-            err = snapshot_await(member, (struct bytes){data, count});
-            io_free(member->partition->shard->io, data);
+            uint8_t *data = snapshot_read(replica->partition, &count);
+            partition_state_clear(&replica->state);
+            err = snapshot_await(replica, (struct bytes){data, count});
+            io_free(replica->partition->shard->io, data);
         }
     }
     return err;
 }
 
-void member_fold_build(struct member *member)
+void replica_state_build(struct replica *replica)
 {
-    struct partition *partition = member->partition;
-    ASSERT(!member->fold.is_known);
-    ASSERT(!member_waits(member));
+    struct partition *partition = replica->partition;
+    ASSERT(!replica->state.is_known);
+    ASSERT(!replica_has_deferred(replica));
 
-    member->fold_awaits = (struct quorum_position){0};
-    member->counts.fold_builds++;
-    member->fold_failure = fold_read(member);
-    if (member->fold_awaits.end > 0) {
+    replica->snapshot_awaited = (struct quorum_position){0};
+    replica->counts.state_builds++;
+    replica->state_failure = load_state(replica);
+    if (replica->snapshot_awaited.end > 0) {
         return;
     }
-    if (member->fold_failure != PYR_OK) {
-        uint64_t wait_ns = FOLD_RETRY_NS << member->fold_failures;
-        member->fold_failures += member->fold_failures < FOLD_RETRY_DOUBLINGS;
-        member->fold_retry_ns = io_now_mono_ns(partition->shard->io) + wait_ns;
-        fold_forget(&member->fold);
+    if (replica->state_failure != PYR_OK) {
+        uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
+        replica->state_failures += replica->state_failures < STATE_RETRY_DOUBLINGS;
+        replica->state_retry_ns = io_now_mono_ns(partition->shard->io) + wait_ns;
+        partition_state_clear(&replica->state);
         return;
     }
-    member->fold_failures = 0;
-    ASSERT(member->fold.conditions.offset_end == partition->offset_end); /* FOL-1 */
-    int64_t stamp_ms = member->fold.producers.clock.stamp_ms;
-    clock_settle(partition, stamp_ms > 0 ? stamp_ms : 0);
+    replica->state_failures = 0;
+    ASSERT(replica->state.conditions.offset_end == partition->offset_end); /* FOL-1 */
+    int64_t stamp_ms = replica->state.producers.clock.stamp_ms;
+    clock_rewind(partition, stamp_ms > 0 ? stamp_ms : 0);
 }
 
-void member_fold_await(struct member *member, struct quorum_position place)
+void replica_snapshot_await(struct replica *replica, struct quorum_position cursor)
 {
-    ASSERT(place.end > 0);
-    ASSERT(member_fold_is_quiet(member));
+    ASSERT(cursor.end > 0);
+    ASSERT(replica_snapshot_is_idle(replica));
 
-    fold_forget(&member->fold);
-    member->fold_saved = place.end;
-    member->fold_awaits = place;
-    member->fold_failure = PYR_ERR_BUSY;
+    partition_state_clear(&replica->state);
+    replica->snapshot_offset = cursor.end;
+    replica->snapshot_awaited = cursor;
+    replica->state_failure = PYR_ERR_BUSY;
 }
 
 /* Return whether the log has reached the awaited snapshot position, or none is awaited. */
-static bool is_awaited_there(const struct member *member)
+static bool has_reached_snapshot(const struct replica *replica)
 {
-    ASSERT(!member->fold.is_known);
+    ASSERT(!replica->state.is_known);
 
-    return member->fold_awaits.end == 0 || has_place(member, member->fold_awaits);
+    return replica->snapshot_awaited.end == 0 || log_contains(replica, replica->snapshot_awaited);
 }
 
 /* -- Saving -- */
 
 static void save_run(struct io_job *job)
 {
-    struct fold_save *save = job->ctx;
+    struct snapshot_write *save = job->ctx;
     ASSERT(!save->is_done);
 
     struct bytes data = {save->data, save->count};
-    save->err = segment_file_replace(save->io, save->folder, FOLD_FILE_NAME, data, NULL);
+    save->err = segment_file_replace(save->io, save->dir, SNAPSHOT_FILE_NAME, data, NULL);
 }
 
 static void save_done(struct io_job *job)
 {
-    struct fold_save *save = job->ctx;
+    struct snapshot_write *save = job->ctx;
     ASSERT(!save->is_done);
 
     save->is_done = true;
-    member_note(save->member);
+    replica_schedule(save->replica);
 }
 
-static void save_free(struct io *io, struct fold_save *save)
+static void save_free(struct io *io, struct snapshot_write *save)
 {
     if (save) {
         io_free(io, save->data);
@@ -310,142 +315,143 @@ static void save_free(struct io *io, struct fold_save *save)
 }
 
 /* Start saving a snapshot as of the commit offset. Does nothing if out of memory. */
-static void save_begin(struct member *member)
+static void save_start(struct replica *replica)
 {
-    struct partition *partition = member->partition;
+    struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
-    ASSERT(!member->saving);
-    ASSERT(member->fold.is_known);
+    ASSERT(!replica->saving);
+    ASSERT(replica->state.is_known);
 
-    struct fold_save *save = io_alloc(io, sizeof *save, _Alignof(struct fold_save));
+    struct snapshot_write *save = io_alloc(io, sizeof *save, _Alignof(struct snapshot_write));
     uint8_t *data = NULL;
     if (save) {
-        data = fold_encode(&member->fold, &partition->id, &member->replica.epochs, &save->count);
+        data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
+                                      &save->count);
     }
-    member->fold.bytes_news = 0; /* Also on failure: retry after another interval. */
+    replica->state.bytes_since_snapshot = 0; /* Also on failure: retry after another interval. */
     if (!data) {
         io_free(io, save);
         return;
     }
-    save->member = member;
-    save->offset = member->fold.conditions.committed;
+    save->replica = replica;
+    save->offset = replica->state.conditions.committed;
     save->io = io;
     save->data = data;
     save->job = (struct io_job){.run = save_run, .done = save_done, .ctx = save};
-    folder_path(partition->shard->folder, partition->name, save->folder);
-    member->saving = save;
-    member->counts.fold_saves++;
+    dir_path(partition->shard->dir, partition->name, save->dir);
+    replica->saving = save;
+    replica->counts.snapshots_saved++;
     io_job_start(partition->shard->loop, &save->job);
 }
 
 /* Return whether a snapshot can be saved and at least @bytes were appended since the last one. */
-static bool save_is_due(const struct member *member, uint64_t bytes)
+static bool save_is_due(const struct replica *replica, uint64_t bytes)
 {
-    const struct partition *partition = member->partition;
+    const struct partition *partition = replica->partition;
     const struct shard *shard = partition->shard;
 
-    if (member->fold.bytes_news < bytes) {
+    if (replica->state.bytes_since_snapshot < bytes) {
         return false;
     }
-    bool is_well = shard->failure.code == PYR_OK && !shard->is_disk_full &&
-                   member->failure.code == PYR_OK && !partition->is_deleting;
+    bool is_healthy = shard->failure.code == PYR_OK && !shard->is_disk_full &&
+                      replica->failure.code == PYR_OK && !partition->is_deleting;
     bool is_durable =
         partition->offset_durable >= partition->offset_committed || MUTANT(snapshot_ahead_of_log);
-    return is_well && is_durable && member->fold.is_known && !member->saving;
+    return is_healthy && is_durable && replica->state.is_known && !replica->saving;
 }
 
-static uint64_t save_bytes(const struct member *member)
+static uint64_t save_bytes(const struct replica *replica)
 {
-    uint64_t bytes = member->options.fold_save_bytes;
-    ASSERT(member->partition);
+    uint64_t bytes = replica->options.snapshot_interval_bytes;
+    ASSERT(replica->partition);
 
-    return bytes > 0 ? bytes : FOLD_SAVE_BYTES;
+    return bytes > 0 ? bytes : STATE_SAVE_BYTES;
 }
 
-uint64_t member_fold_due_ns(const struct member *member)
+uint64_t replica_state_due_ns(const struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(member->failure.code == PYR_OK);
+    ASSERT(replica->partition);
+    ASSERT(replica->failure.code == PYR_OK);
 
-    if (!member->fold.is_known) {
-        return is_awaited_there(member) ? member->fold_retry_ns : UINT64_MAX;
+    if (!replica->state.is_known) {
+        return has_reached_snapshot(replica) ? replica->state_retry_ns : UINT64_MAX;
     }
-    return save_is_due(member, save_bytes(member)) ? 0 : UINT64_MAX;
+    return save_is_due(replica, save_bytes(replica)) ? 0 : UINT64_MAX;
 }
 
-void member_fold_step(struct member *member)
+void replica_state_step(struct replica *replica)
 {
-    struct io *io = member->partition->shard->io;
-    ASSERT(member->failure.code == PYR_OK);
+    struct io *io = replica->partition->shard->io;
+    ASSERT(replica->failure.code == PYR_OK);
 
-    if (member->saving && member->saving->is_done) {
+    if (replica->saving && replica->saving->is_done) {
         bool is_newer =
-            member->saving->err == PYR_OK && member->saving->offset > member->fold_saved;
-        member->fold_saved = is_newer ? member->saving->offset : member->fold_saved;
-        save_free(io, member->saving);
-        member->saving = NULL;
+            replica->saving->err == PYR_OK && replica->saving->offset > replica->snapshot_offset;
+        replica->snapshot_offset = is_newer ? replica->saving->offset : replica->snapshot_offset;
+        save_free(io, replica->saving);
+        replica->saving = NULL;
     }
-    bool is_due = !member->fold.is_known && !member_waits(member) && is_awaited_there(member) &&
-                  io_now_mono_ns(io) >= member->fold_retry_ns;
+    bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
+                  has_reached_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
     if (is_due) {
-        member_fold_build(member);
+        replica_state_build(replica);
     }
-    if (save_is_due(member, save_bytes(member))) {
-        save_begin(member);
+    if (save_is_due(replica, save_bytes(replica))) {
+        save_start(replica);
     }
 }
 
-bool member_fold_covers(struct member *member, int64_t offset)
+bool replica_snapshot_covers(struct replica *replica, int64_t offset)
 {
-    ASSERT(member->fold.is_known);
-    ASSERT(offset <= member->fold.conditions.committed);
+    ASSERT(replica->state.is_known);
+    ASSERT(offset <= replica->state.conditions.committed);
 
-    if (member->fold_saved >= offset || MUTANT(start_without_fold)) {
+    if (replica->snapshot_offset >= offset || MUTANT(start_without_snapshot)) {
         return true;
     }
     /* Try even on a full disk: the snapshot is small and allows segments to be deleted. */
-    const struct partition *partition = member->partition;
-    bool may_save = !member->saving && partition->shard->failure.code == PYR_OK &&
+    const struct partition *partition = replica->partition;
+    bool may_save = !replica->saving && partition->shard->failure.code == PYR_OK &&
                     !partition->is_deleting &&
                     partition->offset_durable >= partition->offset_committed;
     if (may_save) {
-        save_begin(member);
+        save_start(replica);
     }
     return false;
 }
 
-void member_fold_stop(struct member *member)
+void replica_state_stop(struct replica *replica)
 {
-    ASSERT(member->partition);
-    ASSERT(!member->is_stopping);
+    ASSERT(replica->partition);
+    ASSERT(!replica->is_stopping);
 
-    uint64_t bytes = save_bytes(member) / FOLD_SAVE_STOP_SHARE;
-    if (save_is_due(member, bytes > 0 ? bytes : 1)) {
-        save_begin(member);
+    uint64_t bytes = save_bytes(replica) / STATE_SAVE_STOP_SHARE;
+    if (save_is_due(replica, bytes > 0 ? bytes : 1)) {
+        save_start(replica);
     }
 }
 
-bool member_fold_is_quiet(const struct member *member)
+bool replica_snapshot_is_idle(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return !member->saving || member->saving->is_done;
+    return !replica->saving || replica->saving->is_done;
 }
 
-void member_fold_end(struct member *member)
+void replica_state_free(struct replica *replica)
 {
-    ASSERT(member_fold_is_quiet(member));
-    ASSERT(!member->partition->fold || member->partition->fold == &member->fold);
+    ASSERT(replica_snapshot_is_idle(replica));
+    ASSERT(!replica->partition->state || replica->partition->state == &replica->state);
 
-    member->partition->fold = NULL;
-    save_free(member->partition->shard->io, member->saving);
-    member->saving = NULL;
-    fold_forget(&member->fold);
+    replica->partition->state = NULL;
+    save_free(replica->partition->shard->io, replica->saving);
+    replica->saving = NULL;
+    partition_state_clear(&replica->state);
 }
 
-const struct fold *member_fold(const struct member *member)
+const struct partition_state *replica_partition_state(const struct replica *replica)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    return &member->fold;
+    return &replica->state;
 }

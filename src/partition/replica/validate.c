@@ -21,151 +21,153 @@
 #include "partition/shard/internal.h"
 #include "record/control.h"
 
-static enum pyr_err judge_check(const struct member *member, struct pyr_error *reterr)
+static enum pyr_err check_can_validate(const struct replica *replica, struct pyr_error *reterr)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
 
-    enum pyr_err err = propose_check(member, reterr);
+    enum pyr_err err = propose_check(replica, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(replica->role == REPLICA_LEADER);
-    if (member->partition->offset_committed <= replica->opening) {
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    if (replica->partition->offset_committed <= consensus->epoch_start_offset) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': the new leader has not committed its first batch yet; retry",
-                       member->partition->name);
+                       replica->partition->name);
     }
-    if (!member->fold.is_known) {
-        enum pyr_err failure = member->fold_failure;
+    if (!replica->state.is_known) {
+        enum pyr_err failure = replica->state_failure;
         return err_set(reterr, failure == PYR_OK ? PYR_ERR_BUSY : failure,
-                       "log '%s': its producer state is not loaded", member->partition->name);
+                       "log '%s': its producer state is not loaded", replica->partition->name);
     }
     return PYR_OK;
 }
 
 /* Return a proposal that stands for the batch ending at @offset_end. */
-static struct member_proposal batch_before(const struct member *member, int64_t offset_end)
+static struct replica_proposal batch_before(const struct replica *replica, int64_t offset_end)
 {
-    const struct epoch_table *epochs = &member->replica.epochs;
+    const struct epoch_table *epochs = &replica->consensus.epochs;
     ASSERT(offset_end >= 0);
-    ASSERT(offset_end <= member->partition->offset_end);
+    ASSERT(offset_end <= replica->partition->offset_end);
 
     if (offset_end == 0) {
-        return (struct member_proposal){0};
+        return (struct replica_proposal){0};
     }
     /* A batch unknown to the core is this leader's own clock record. */
     bool is_told = offset_end <= epochs->offset_end;
-    return (struct member_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
-                                                     : member->partition->epoch,
-                                    .offset = offset_end - 1,
-                                    .offset_end = offset_end};
+    return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
+                                                      : replica->partition->epoch,
+                                     .offset = offset_end - 1,
+                                     .offset_end = offset_end};
 }
 
-static enum member_verdict verdict_of(enum producer_verdict verdict, enum condition_reason reason)
+static enum replica_append_result append_result_of(enum producer_result verdict,
+                                                   enum condition_reason reason)
 {
     ASSERT(verdict <= PRODUCER_FULL);
     ASSERT(reason <= CONDITION_END);
 
     if (reason != CONDITION_HOLDS) {
-        return MEMBER_REFUSED;
+        return REPLICA_REFUSED;
     }
     switch (verdict) {
     case PRODUCER_ACCEPTED:
-        return MEMBER_APPENDED;
+        return REPLICA_APPENDED;
     case PRODUCER_DUPLICATE:
-        return MEMBER_REPEATED;
+        return REPLICA_REPEATED;
     case PRODUCER_OLD:
-        return MEMBER_OLD;
+        return REPLICA_OLD;
     case PRODUCER_GAP:
-        return MEMBER_GAP;
+        return REPLICA_GAP;
     case PRODUCER_FENCED:
-        return MEMBER_FENCED;
+        return REPLICA_FENCED;
     case PRODUCER_LOST:
-        return MEMBER_LOST;
+        return REPLICA_LOST;
     case PRODUCER_FULL:
-        return MEMBER_FULL;
+        return REPLICA_FULL;
     }
     ASSERT(false);
-    return MEMBER_FULL;
+    return REPLICA_FULL;
 }
 
-/* Build the response for @judged when nothing is appended. */
-static struct member_answer answer_of(const struct member *member,
-                                      const struct condition_answer *judged)
+/* Build the response for @result when nothing is appended. */
+static struct replica_response response_of(const struct replica *replica,
+                                           const struct condition_response *result)
 {
-    ASSERT(judged->action == CONDITION_ANSWER);
+    ASSERT(result->action == CONDITION_RESPONSE);
 
-    const struct producer_answer *producer = &judged->producer;
-    struct member_answer answer = {.verdict = verdict_of(producer->verdict, judged->reason),
-                                   .reason = judged->reason,
-                                   .proposal = {.offset = -1},
-                                   .rests_on = batch_before(member, producer->offset_end),
-                                   .epoch = member->replica.promise,
-                                   .judged_ns = io_now_mono_ns(member->partition->shard->io)};
+    const struct producer_response *producer = &result->producer;
+    struct replica_response response = {
+        .result = append_result_of(producer->result, result->reason),
+        .reason = result->reason,
+        .proposal = {.offset = -1},
+        .depends_on = batch_before(replica, producer->offset_end),
+        .epoch = replica->consensus.promised_epoch,
+        .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
     /* It is below the log start, and therefore committed. */
-    if (answer.rests_on.epoch == EPOCH_NONE) {
-        answer.rests_on = (struct member_proposal){0};
+    if (response.depends_on.epoch == EPOCH_NONE) {
+        response.depends_on = (struct replica_proposal){0};
     }
-    bool is_repeat = producer->verdict == PRODUCER_DUPLICATE;
+    bool is_repeat = producer->result == PRODUCER_DUPLICATE;
     if (is_repeat) {
-        answer.proposal = batch_before(member, producer->entry.offset_end);
-        answer.proposal.offset = producer->entry.offset_first;
+        response.proposal = batch_before(replica, producer->entry.offset_end);
+        response.proposal.offset = producer->entry.offset_first;
     }
-    answer.needs_barrier =
-        answer.verdict == MEMBER_GAP ||
-        (!is_repeat && answer.verdict == MEMBER_REFUSED && answer.reason == CONDITION_END);
-    ASSERT(answer.verdict != MEMBER_APPENDED);
-    return answer;
+    response.needs_barrier =
+        response.result == REPLICA_GAP ||
+        (!is_repeat && response.result == REPLICA_REFUSED && response.reason == CONDITION_END);
+    ASSERT(response.result != REPLICA_APPENDED);
+    return response;
 }
 
 /* Build the response for @proposal, which is either the batch or its refusal record. */
-static struct member_answer answer_appended(const struct member *member,
-                                            const struct member_proposal *proposal,
-                                            enum condition_reason reason)
+static struct replica_response response_appended(const struct replica *replica,
+                                                 const struct replica_proposal *proposal,
+                                                 enum condition_reason reason)
 {
     ASSERT(reason <= CONDITION_END);
 
-    return (struct member_answer){.verdict =
-                                      reason == CONDITION_HOLDS ? MEMBER_APPENDED : MEMBER_REFUSED,
-                                  .reason = reason,
-                                  .proposal = *proposal,
-                                  .rests_on = *proposal,
-                                  .epoch = member->replica.promise,
-                                  .judged_ns = io_now_mono_ns(member->partition->shard->io)};
+    return (struct replica_response){.result = reason == CONDITION_HOLDS ? REPLICA_APPENDED
+                                                                         : REPLICA_REFUSED,
+                                     .reason = reason,
+                                     .proposal = *proposal,
+                                     .depends_on = *proposal,
+                                     .epoch = replica->consensus.promised_epoch,
+                                     .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
 /* Append a control batch that consumes the sequence numbers of the refused @batch. */
-static enum pyr_err judge_refuse(struct member *member,
-                                 const struct producer_batch *batch,
-                                 enum condition_reason reason,
-                                 struct member_answer *ret_answer,
-                                 struct pyr_error *reterr)
+static enum pyr_err append_refusal(struct replica *replica,
+                                   const struct producer_batch *batch,
+                                   enum condition_reason reason,
+                                   struct replica_response *ret_response,
+                                   struct pyr_error *reterr)
 {
     ASSERT(reason != CONDITION_HOLDS);
 
-    struct member_proposal proposal;
-    const struct control control = {.type = CONTROL_REFUSAL,
-                                    .as.refusal = {.producer_id = batch->id,
-                                                   .producer_epoch = batch->epoch,
-                                                   .sequence_first = batch->sequence_first,
-                                                   .sequence_count = batch->sequence_count,
-                                                   .reason = (enum control_reason)reason}};
-    enum pyr_err err = propose_control(member, &control, &proposal, reterr);
+    struct replica_proposal proposal;
+    const struct control control = {.type = CONTROL_REJECTION,
+                                    .as.rejection = {.producer_id = batch->id,
+                                                     .producer_epoch = batch->epoch,
+                                                     .sequence_first = batch->sequence_first,
+                                                     .sequence_count = batch->sequence_count,
+                                                     .reason = (enum control_reason)reason}};
+    enum pyr_err err = propose_control(replica, &control, &proposal, reterr);
     if (err == PYR_OK) {
-        *ret_answer = answer_appended(member, &proposal, reason); /* CND-2 */
+        *ret_response = response_appended(replica, &proposal, reason); /* CND-2 */
     }
     return err;
 }
 
 /* Parse the reserved batch of @bytes and check that a client may append it. */
-static enum pyr_err batch_read(const struct member *member,
+static enum pyr_err batch_read(const struct replica *replica,
                                size_t bytes,
                                struct producer_batch *ret_batch,
                                struct pyr_error *reterr)
 {
-    const struct cache_chunk *chunk = member->partition->cached.last;
-    ASSERT(cache_is_reserved(&member->partition->cached));
+    const struct cache_chunk *chunk = replica->partition->cached.last;
+    ASSERT(cache_is_reserved(&replica->partition->cached));
     ASSERT(bytes <= chunk->bytes_max - chunk->bytes_used);
 
     struct batch_header header;
@@ -180,152 +182,154 @@ static enum pyr_err batch_read(const struct member *member,
         err = batch_check_produced(&header, reterr);
     }
     if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", member->partition->name);
+        err_wrap(reterr, "log '%s'", replica->partition->name);
         return err;
     }
-    header.base_offset = member->partition->offset_end;
+    header.base_offset = replica->partition->offset_end;
     *ret_batch = (struct producer_batch){.id = PRODUCER_NO_ID};
-    (void)fold_producer(&header, ret_batch); /* A batch without a producer keeps PRODUCER_NO_ID. */
+    (void)partition_state_parse_producer(
+        &header, ret_batch); /* A batch without a producer keeps PRODUCER_NO_ID. */
     return PYR_OK;
 }
 
-static enum pyr_err judge(struct member *member,
-                          const struct producer_batch *batch,
-                          const struct member_request *request,
-                          struct condition_answer *ret_judged,
-                          struct pyr_error *reterr)
+static enum pyr_err validate_batch(struct replica *replica,
+                                   const struct producer_batch *batch,
+                                   const struct replica_request *request,
+                                   struct condition_response *ret_result,
+                                   struct pyr_error *reterr)
 {
-    struct fold *fold = &member->fold;
-    ASSERT(fold->is_known);
-    ASSERT(fold->conditions.offset_end == member->partition->offset_end); /* FOL-1 */
+    struct partition_state *state = &replica->state;
+    ASSERT(state->is_known);
+    ASSERT(state->conditions.offset_end == replica->partition->offset_end); /* FOL-1 */
 
     if (request->token < CONDITION_NONE || request->expected_end < CONDITION_NONE) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "log '%s': the token and the expected end must be at least -1",
-                       member->partition->name);
+                       replica->partition->name);
     }
-    enum pyr_err err = fold_reserve(fold, batch->id);
+    enum pyr_err err = partition_state_reserve(state, batch->id);
     if (err != PYR_OK) {
         return err_set(reterr, err, "log '%s': out of memory for producer state",
-                       member->partition->name);
+                       replica->partition->name);
     }
     const struct condition_request asked = {.token = request->token,
                                             .expected_end = request->expected_end};
-    ASSERT(fold->conditions.committed == member->partition->offset_committed);
-    *ret_judged = conditions_judge(&fold->conditions, &fold->producers, batch, &asked);
-    bool is_repeat = ret_judged->producer.verdict == PRODUCER_DUPLICATE;
+    ASSERT(state->conditions.committed == replica->partition->offset_committed);
+    *ret_result = conditions_validate(&state->conditions, &state->producers, batch, &asked);
+    bool is_repeat = ret_result->producer.result == PRODUCER_DUPLICATE;
     if (MUTANT(repeat_gets_new_offset) && is_repeat) {
-        *ret_judged = (struct condition_answer){.action = CONDITION_APPEND};
+        *ret_result = (struct condition_response){.action = CONDITION_APPEND};
     }
     return PYR_OK;
 }
 
-enum pyr_err member_append_if(struct member *member,
-                              size_t bytes,
-                              const struct member_request *request,
-                              struct member_answer *ret_answer,
-                              struct pyr_error *reterr)
+enum pyr_err replica_append_if(struct replica *replica,
+                               size_t bytes,
+                               const struct replica_request *request,
+                               struct replica_response *ret_response,
+                               struct pyr_error *reterr)
 {
     ASSERT(bytes > 0);
 
     struct producer_batch batch;
-    struct condition_answer judged = {.action = CONDITION_ANSWER};
-    struct member_proposal proposal;
-    enum pyr_err err = propose_reserved(member, reterr);
+    struct condition_response result = {.action = CONDITION_RESPONSE};
+    struct replica_proposal proposal;
+    enum pyr_err err = propose_reserved(replica, reterr);
     if (err == PYR_OK) {
-        err = judge_check(member, reterr);
+        err = check_can_validate(replica, reterr);
     }
     if (err == PYR_OK) {
-        err = batch_read(member, bytes, &batch, reterr);
+        err = batch_read(replica, bytes, &batch, reterr);
     }
     if (err == PYR_OK) {
-        err = judge(member, &batch, request, &judged, reterr);
+        err = validate_batch(replica, &batch, request, &result, reterr);
     }
     if (err != PYR_OK) {
         return err;
     }
-    switch (judged.action) {
-    case CONDITION_ANSWER:
-        member_unreserve(member);
-        *ret_answer = answer_of(member, &judged);
-        member_note(member); /* Reserving space may have appended a clock record. */
+    switch (result.action) {
+    case CONDITION_RESPONSE:
+        replica_unreserve(replica);
+        *ret_response = response_of(replica, &result);
+        replica_schedule(replica); /* Reserving space may have appended a clock record. */
         return PYR_OK;
     case CONDITION_REFUSE:
-        return judge_refuse(member, &batch, judged.reason, ret_answer, reterr);
+        return append_refusal(replica, &batch, result.reason, ret_response, reterr);
     case CONDITION_APPEND:
         break;
     }
-    err = member_append(member, bytes, request->since_ns, &proposal, reterr);
+    err = replica_append(replica, bytes, request->since_ns, &proposal, reterr);
     if (err == PYR_OK) {
-        *ret_answer = answer_appended(member, &proposal, CONDITION_HOLDS);
+        *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
     }
     return err;
 }
 
-enum pyr_err member_raise_token(struct member *member,
-                                int64_t token,
-                                struct member_answer *ret_answer,
-                                struct pyr_error *reterr)
+enum pyr_err replica_raise_token(struct replica *replica,
+                                 int64_t token,
+                                 struct replica_response *ret_response,
+                                 struct pyr_error *reterr)
 {
-    ASSERT(member->partition);
+    ASSERT(replica->partition);
 
-    enum pyr_err err = judge_check(member, reterr);
+    enum pyr_err err = check_can_validate(replica, reterr);
     if (err == PYR_OK && token < 0) {
         err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the token must not be negative",
-                      member->partition->name);
+                      replica->partition->name);
     }
-    if (err == PYR_OK && member->has_reserved) {
+    if (err == PYR_OK && replica->has_reserved) {
         err = err_set(reterr, PYR_ERR_BUSY, "log '%s': a batch is being built",
-                      member->partition->name);
+                      replica->partition->name);
     }
     if (err != PYR_OK) {
         return err;
     }
-    const struct conditions *conditions = &member->fold.conditions;
+    const struct conditions *conditions = &replica->state.conditions;
     if (token <= conditions->token) {
         bool is_there = token == conditions->token;
-        *ret_answer = answer_of(
-            member,
-            &(struct condition_answer){.action = CONDITION_ANSWER,
-                                       .reason = is_there ? CONDITION_HOLDS : CONDITION_TOKEN,
-                                       .producer = {.verdict = PRODUCER_DUPLICATE,
-                                                    .entry = {.offset_end = conditions->offset_end},
-                                                    .offset_end = conditions->offset_end}});
-        ret_answer->proposal = (struct member_proposal){.offset = -1};
+        *ret_response =
+            response_of(replica, &(struct condition_response){
+                                     .action = CONDITION_RESPONSE,
+                                     .reason = is_there ? CONDITION_HOLDS : CONDITION_TOKEN,
+                                     .producer = {.result = PRODUCER_DUPLICATE,
+                                                  .entry = {.offset_end = conditions->offset_end},
+                                                  .offset_end = conditions->offset_end}});
+        ret_response->proposal = (struct replica_proposal){.offset = -1};
         return PYR_OK;
     }
-    struct bytes_mut room;
-    struct member_proposal proposal;
+    struct bytes_mut space;
+    struct replica_proposal proposal;
     const struct control control = {.type = CONTROL_TOKEN, .as.token = token};
-    err = member_reserve(member, CONTROL_BATCH_BYTES_MAX, &room, reterr);
+    err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
     if (err == PYR_OK) {
-        err = propose_control(member, &control, &proposal, reterr);
-        member_unreserve(member);
+        err = propose_control(replica, &control, &proposal, reterr);
+        replica_unreserve(replica);
     }
     if (err == PYR_OK) {
-        *ret_answer = answer_appended(member, &proposal, CONDITION_HOLDS);
+        *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
     }
     return err;
 }
 
-enum member_fate member_answer_fate(struct member *member, const struct member_answer *answer)
+enum replica_commit_status replica_response_status(struct replica *replica,
+                                                   const struct replica_response *response)
 {
-    const struct replica *replica = &member->replica;
-    ASSERT(member->partition);
-    ASSERT(answer->rests_on.offset_end >= 0);
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(replica->partition);
+    ASSERT(response->depends_on.offset_end >= 0);
 
-    enum member_fate fate = MEMBER_FATE_COMMITTED;
-    if (answer->rests_on.offset_end > 0) {
-        fate = member_fate(member, &answer->rests_on); /* PRD-4 */
+    enum replica_commit_status status = COMMIT_STATUS_COMMITTED;
+    if (response->depends_on.offset_end > 0) {
+        status = replica_commit_status(replica, &response->depends_on); /* PRD-4 */
     }
-    bool is_told = fate == MEMBER_FATE_COMMITTED || fate == MEMBER_FATE_ACKNOWLEDGED;
-    if (!is_told || !answer->needs_barrier) {
-        return fate;
+    bool is_told = status == COMMIT_STATUS_COMMITTED || status == COMMIT_STATUS_ACKNOWLEDGED;
+    if (!is_told || !response->needs_barrier) {
+        return status;
     }
-    bool is_led = replica->role == REPLICA_LEADER && replica->promise == answer->epoch &&
-                  member->failure.code == PYR_OK;
+    bool is_led = consensus->role == CONSENSUS_LEADER &&
+                  consensus->promised_epoch == response->epoch && replica->failure.code == PYR_OK;
     if (!is_led) {
-        return MEMBER_FATE_LOST;
+        return COMMIT_STATUS_LOST;
     }
-    return member_barrier_holds(member, answer->judged_ns) ? fate : MEMBER_FATE_OPEN;
+    return replica_barrier_holds(replica, response->validated_ns) ? status : COMMIT_STATUS_PENDING;
 }

@@ -26,30 +26,30 @@
 
 /* Claim the second half of the allowance for @partition. Returns false if a log with a lower id
  * holds it. */
-static bool turn_take(struct partition *partition)
+static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    bool is_taken = shard->level_ns != 0 && now_ns < shard->level_ns + UNCOMMITTED_TURN_NS;
+    bool is_taken = shard->catch_up_ns != 0 && now_ns < shard->catch_up_ns + UNCOMMITTED_TURN_NS;
     ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_last < partition->epoch);
 
-    if (is_taken && memcmp(partition->id.value, shard->level_log.value, LOG_ID_BYTES) > 0) {
+    if (is_taken && memcmp(partition->id.value, shard->catch_up_log.value, LOG_ID_BYTES) > 0) {
         return false;
     }
-    shard->level_log = partition->id;
-    shard->level_ns = now_ns;
+    shard->catch_up_log = partition->id;
+    shard->catch_up_ns = now_ns;
     return true;
 }
 
-void uncommitted_level(struct partition *partition)
+void uncommitted_release_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
     ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_last == partition->epoch);
 
-    if (shard->level_ns != 0 && log_id_equal(&partition->id, &shard->level_log)) {
-        shard->level_ns = 0;
+    if (shard->catch_up_ns != 0 && log_id_equal(&partition->id, &shard->catch_up_log)) {
+        shard->catch_up_ns = 0;
     }
 }
 
@@ -79,17 +79,18 @@ enum pyr_err uncommitted_check(struct partition *partition,
         return PYR_OK;
     }
     bool is_shared = !is_old || shard->cache.bytes_unwritten + bytes <= all_max / 2;
-    if (is_within && (is_shared || turn_take(partition) || MUTANT(level_all_at_once))) {
+    if (is_within &&
+        (is_shared || claim_catch_up_turn(partition) || MUTANT(catch_up_all_at_once))) {
         return PYR_OK;
     }
     partition->appends_waited++;
-    shard_flush_urge(shard);
+    shard_flush_request(shard);
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
                    partition->cached.bytes_unwritten);
 }
 
-bool uncommitted_widen(struct partition *partition, size_t bytes)
+bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
 {
     struct shard *shard = partition->shard;
     struct cache *cache = &shard->cache;
@@ -111,7 +112,7 @@ bool uncommitted_widen(struct partition *partition, size_t bytes)
     return true;
 }
 
-void uncommitted_settle(struct shard *shard)
+void uncommitted_shrink_cache(struct shard *shard)
 {
     struct cache *cache = &shard->cache;
     uint64_t bytes_max = shard->options.cache_bytes_max;

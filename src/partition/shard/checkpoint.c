@@ -14,24 +14,24 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-void shard_checkpoint_urge(struct shard *shard, enum pyr_err err)
+void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
 {
     if (err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL) {
         struct wal_usage usage;
         wal_usage(shard->wal, &usage);
-        shard->is_checkpoint_urged |= usage.files_used > 1;
+        shard->is_checkpoint_requested |= usage.files_used > 1;
     }
 }
 
 void shard_checkpoint_request(struct shard *shard)
 {
-    shard->is_checkpoint_urged = true;
+    shard->is_checkpoint_requested = true;
 }
 
 /* Return whether a checkpoint was requested or the WAL is more than half full. */
 static bool checkpoint_is_due(const struct shard *shard)
 {
-    if (shard->is_checkpoint_urged) {
+    if (shard->is_checkpoint_requested) {
         return true;
     }
     struct wal_usage usage;
@@ -39,11 +39,11 @@ static bool checkpoint_is_due(const struct shard *shard)
     return 2 * usage.files_used > usage.files_max && usage.files_used > 1;
 }
 
-static void checkpoint_begin(struct shard *shard)
+static void checkpoint_start(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
-    shard->is_checkpoint_urged = false;
+    shard->is_checkpoint_requested = false;
     /* After the last append the WAL holds only its own markers, which it may also discard. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
@@ -52,14 +52,14 @@ static void checkpoint_begin(struct shard *shard)
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         partition->checkpoint_target = partition->offset_end;
         partition->checkpoint_number = partition->entry_number;
-        partition->haste.was_wanted = partition->haste.is_wanted; /* HST-2 */
+        partition->relaxed_ack.was_wanted = partition->relaxed_ack.is_wanted; /* HST-2 */
     }
     shard->checkpoint_next = shard->partitions;
     shard->checkpoint_state = SHARD_CHECKPOINT_FLUSHING;
 }
 
 /* Return the offset to sync @partition up to: the committed part of its checkpoint target. */
-static int64_t row_target(const struct partition *partition)
+static int64_t sync_target(const struct partition *partition)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);
     ASSERT(partition->offset_written <= flush_end(partition));
@@ -70,7 +70,7 @@ static int64_t row_target(const struct partition *partition)
 
 /* Return whether @partition is synced up to its target, apart from uncommitted batches in the
  * cache. */
-static bool row_is_ready(const struct partition *partition)
+static bool log_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);
     ASSERT(partition->checkpoint_target <= partition->offset_end);
@@ -79,7 +79,7 @@ static bool row_is_ready(const struct partition *partition)
         return true;
     }
     return partition->offset_synced == partition->offset_written &&
-           partition->offset_written >= row_target(partition);
+           partition->offset_written >= sync_target(partition);
 }
 
 /* Start the next flush or sync that @partition needs. Returns false if none could start. */
@@ -91,7 +91,7 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
     if (!work) {
         return false;
     }
-    int64_t target = row_target(partition);
+    int64_t target = sync_target(partition);
     bool is_planned = partition->offset_written < target ? flush_plan_append(partition, work)
                                                          : flush_plan_sync(partition, work);
     if (is_planned) {
@@ -107,18 +107,18 @@ static bool checkpoint_flush(struct shard *shard)
 
     /* Logs before `checkpoint_next` were ready. A commit can make one unready again, so all are
      * rechecked at the end. */
-    while (shard->checkpoint_next && row_is_ready(shard->checkpoint_next)) {
+    while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
         shard->checkpoint_next = shard->checkpoint_next->next;
     }
     if (!shard->checkpoint_next) {
         shard->checkpoint_next = shard->partitions;
-        while (shard->checkpoint_next && row_is_ready(shard->checkpoint_next)) {
+        while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
             shard->checkpoint_next = shard->checkpoint_next->next;
         }
     }
     struct partition *partition = shard->checkpoint_next;
     for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
-        if (!row_is_ready(partition) && !checkpoint_advance(shard, partition) &&
+        if (!log_is_ready(partition) && !checkpoint_advance(shard, partition) &&
             !shard_work_free(shard)) {
             break;
         }
@@ -138,18 +138,18 @@ static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target,
     if (!is_in) {
         return (struct bytes){0};
     }
-    struct cache_place place = {0};
-    struct bytes part = cache_chunk_part(chunk, *offset, target, &place);
-    *offset = place.offset;
+    struct cache_cursor cursor = {0};
+    struct bytes part = cache_chunk_slice(chunk, *offset, target, &cursor);
+    *offset = cursor.offset;
     return part;
 }
 
 /* Return the size of the cached batches that belong in the checkpoint entry, and copy them to @data
  * unless it is NULL. */
-static size_t cached_walk(const struct partition *partition, uint8_t *data)
+static size_t copy_cached_batches(const struct partition *partition, uint8_t *data)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);
-    ASSERT(row_is_ready(partition));
+    ASSERT(log_is_ready(partition));
 
     if (MUTANT(checkpoint_forgets_tail)) {
         return 0;
@@ -167,39 +167,39 @@ static size_t cached_walk(const struct partition *partition, uint8_t *data)
     return bytes;
 }
 
-size_t checkpoint_row_put(const struct partition *partition,
-                          const struct log_state *state,
-                          uint8_t *data)
+size_t checkpoint_entry_write(const struct partition *partition,
+                              const struct log_state *state,
+                              uint8_t *data)
 {
     ASSERT(log_id_equal(&partition->id, &state->id));
 
-    size_t bytes = state_row_put(data, state);
-    size_t cached = cached_walk(partition, data + bytes - state->cached_bytes);
+    size_t bytes = checkpoint_entry_encode(data, state);
+    size_t cached = copy_cached_batches(partition, data + bytes - state->cached_bytes);
     ASSERT(cached == state->cached_bytes);
     return bytes;
 }
 
 /* Return the log start to record, capped at the synced end. */
-static int64_t row_start(const struct partition *partition, const struct segment_end *end)
+static int64_t entry_start_offset(const struct partition *partition, const struct segment_end *end)
 {
     return partition->offset_start < end->offset ? partition->offset_start : end->offset;
 }
 
 /* Return the log end from before a lost tail, or zero once the segments have reached it again. */
-static struct quorum_position row_had(const struct partition *partition,
-                                      const struct segment_end *end)
+static struct quorum_position entry_previous_end(const struct partition *partition,
+                                                 const struct segment_end *end)
 {
     const struct quorum_position has = {end->epoch, end->offset};
     ASSERT(end->offset <= partition->offset_end);
-    ASSERT(!partition->lack);
+    ASSERT(!partition->lost_tail);
 
     const struct quorum_position nothing = {0};
-    bool is_there = quorum_position_compare(has, partition->had) >= 0;
-    return is_there ? nothing : partition->had;
+    bool is_there = quorum_position_compare(has, partition->previous_log_end) >= 0;
+    return is_there ? nothing : partition->previous_log_end;
 }
 
 /* Return the offset below which tombstones may be purged once this checkpoint is durable. */
-static int64_t compaction_purge_line(const struct partition *partition)
+static int64_t purge_offset(const struct partition *partition)
 {
     ASSERT(partition->purge_durable <= partition->purge_written);
     ASSERT(partition->cleaned_to <= partition->offset_end);
@@ -216,19 +216,19 @@ static int64_t compaction_purge_line(const struct partition *partition)
 
 /* The recovery point is the current synced end. A replicated log records the clock at that point,
  * since later batches carry their own clock records. */
-void checkpoint_row_fill(const struct partition *partition, struct log_state *state)
+void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
 
     struct segment_end end = segment_log_synced(partition->segments);
-    ASSERT(row_is_ready(partition)); /* SHD-1 */
+    ASSERT(log_is_ready(partition)); /* SHD-1 */
     ASSERT(partition->tail_bytes == end.bytes % BLOCK_BYTES);
 
     *state = (struct log_state){
         .id = partition->id,
-        .promise = partition->epoch,
+        .promised_epoch = partition->epoch,
         .epoch_last = end.epoch,
-        .offset_start = row_start(partition, &end),
+        .offset_start = entry_start_offset(partition, &end),
         .offset_end = end.offset,
         .segment_base = end.segment,
         .segment_position = end.bytes,
@@ -237,12 +237,12 @@ void checkpoint_row_fill(const struct partition *partition, struct log_state *st
         .entry_number = partition->checkpoint_number,
         .clock_ms = partition->is_replicated ? partition->clock_synced_ms : partition->clock_ms,
         .cleaned_to = partition->cleaned_to,
-        .purged_to = compaction_purge_line(partition),
+        .purged_to = purge_offset(partition),
         .is_replicated = partition->is_replicated,
-        .is_hasty = partition->haste.is_wanted || partition->haste.was_wanted,
-        .heard = {partition->heard, partition->heard_bytes},
-        .had = row_had(partition, &end),
-        .cached_bytes = cached_walk(partition, NULL)};
+        .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,
+        .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
+        .previous_log_end = entry_previous_end(partition, &end),
+        .cached_bytes = copy_cached_batches(partition, NULL)};
     memcpy(state->name, partition->name, sizeof state->name);
     size_t epoch_count = 0;
     state->epochs = segment_log_epochs(partition->segments, &epoch_count);
@@ -251,27 +251,27 @@ void checkpoint_row_fill(const struct partition *partition, struct log_state *st
 
 enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_body)
 {
-    size_t bytes = state_header_bytes();
+    size_t bytes = checkpoint_header_bytes();
     struct log_state state;
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
-        checkpoint_row_fill(partition, &state);
-        bytes += state_row_bytes(&state);
+        checkpoint_entry_fill(partition, &state);
+        bytes += checkpoint_entry_bytes(&state);
     }
     uint8_t *data = io_alloc(shard->io, bytes, 16);
     if (!data) {
         return PYR_ERR_NO_MEMORY;
     }
-    state_header_put(data, shard->partition_count);
-    size_t position = state_header_bytes();
+    checkpoint_header_encode(data, shard->partition_count);
+    size_t position = checkpoint_header_bytes();
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
-        checkpoint_row_fill(partition, &state);
+        checkpoint_entry_fill(partition, &state);
         partition->start_written = state.offset_start;
-        partition->claim_written = state.segment_base;
+        partition->recovery_segment_written = state.segment_base;
         partition->round += state.purged_to > partition->purge_written;
         partition->purge_written = state.purged_to;
-        partition->is_had_written = partition->is_had_unsaved;
-        partition->haste.is_written = partition->haste.is_wanted;
-        position += checkpoint_row_put(partition, &state, data + position);
+        partition->is_previous_end_written = partition->is_previous_end_unsaved;
+        partition->relaxed_ack.is_written = partition->relaxed_ack.is_wanted;
+        position += checkpoint_entry_write(partition, &state, data + position);
     }
     ASSERT(position == bytes);
     *ret_body = (struct bytes_mut){data, bytes};
@@ -283,7 +283,7 @@ static void checkpoint_retry_later(struct shard *shard)
     ASSERT(shard->checkpoint_state != SHARD_CHECKPOINT_IDLE);
 
     shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
-    shard->is_checkpoint_urged = true;
+    shard->is_checkpoint_requested = true;
     shard->checkpoint_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
 }
 
@@ -311,11 +311,11 @@ static void checkpoint_write(struct shard *shard)
 static void retention_checkpoint_done(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        at->claim_durable = at->claim_written;
+        at->recovery_segment_durable = at->recovery_segment_written;
         at->purge_durable = at->purge_written;
         at->round_durable = at->round;
-        at->is_had_unsaved = at->is_had_unsaved && !at->is_had_written;
-        at->haste.is_saved = at->haste.is_written;
+        at->is_previous_end_unsaved = at->is_previous_end_unsaved && !at->is_previous_end_written;
+        at->relaxed_ack.is_saved = at->relaxed_ack.is_written;
         if (at->start_written > at->start_durable) {
             at->start_durable = at->start_written;
             segment_log_set_start(at->segments, at->start_durable);
@@ -330,13 +330,13 @@ static void delete_checkpoint_done(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        char folder[PATH_BYTES_MAX];
+        char dir[PATH_BYTES_MAX];
         char path[PATH_BYTES_MAX];
         if (!at->has_state_file) {
             continue;
         }
-        folder_path(shard->folder, at->name, folder);
-        if (segment_path_join(path, folder, SEGMENT_DELETED_FILE_NAME)) {
+        dir_path(shard->dir, at->name, dir);
+        if (segment_path_join(path, dir, SEGMENT_DELETED_FILE_NAME)) {
             (void)!io_remove(shard->io, path); /* A leftover file is ignored. */
         }
         at->has_state_file = false;
@@ -355,7 +355,7 @@ void shard_checkpoint_step(struct shard *shard)
             return;
         }
         shard->checkpoint_retry_ns = 0;
-        checkpoint_begin(shard);
+        checkpoint_start(shard);
     }
     bool is_paused = shard->is_disk_full && io_now_mono_ns(shard->io) < shard->disk_retry_ns;
     if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING && !is_paused &&
@@ -375,7 +375,7 @@ void shard_checkpoint_step(struct shard *shard)
         if (err != PYR_OK) {
             return;
         }
-        shard_disk_has_room(shard);
+        shard_disk_has_space(shard);
         shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
         shard->checkpoints++;
         retention_checkpoint_done(shard);

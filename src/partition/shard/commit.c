@@ -75,7 +75,7 @@ static int64_t commit_floor(struct partition *partition, int64_t offset)
     }
     struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
     ASSERT(chunk); /* PAR-9: uncommitted data never leaves the cache. */
-    int64_t floor = cache_chunk_floor(chunk, offset, &partition->commit_place);
+    int64_t floor = cache_chunk_batch_start(chunk, offset, &partition->commit_cursor);
     cache_chunk_release(chunk);
     return floor;
 }
@@ -98,28 +98,28 @@ enum pyr_err partition_commit_to(struct partition *partition,
     if (offset > partition->offset_committed) { /* PAR-3 */
         partition->offset_committed = offset;
         partition->shard->progress++;
-        if (partition->fold) {
-            fold_commit(partition->fold, offset);
+        if (partition->state) {
+            partition_state_commit(partition->state, offset);
         }
         shard_dirty(partition->shard, partition);
     }
     return PYR_OK;
 }
 
-void commit_note(struct partition *partition)
+void commit_write_entry(struct partition *partition)
 {
     ASSERT(partition->is_replicated);
     ASSERT(partition->offset_written <= partition->offset_committed); /* PAR-9 */
 
     struct shard *shard = partition->shard;
-    if (partition->member) {
-        partition->hooks->collect_peer_acks(partition->member);
+    if (partition->replica) {
+        partition->hooks->collect_peer_acks(partition->replica);
     }
     const struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
                                     .log = partition->id,
                                     .offset = partition->offset_written,
                                     .number = partition->entry_number + 1,
-                                    .parts = {{partition->heard, partition->heard_bytes}},
+                                    .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
                                     .commit_lag = wal_commit_lag(0, 0)};
     /* No caller waits for it; the next WAL write or a timer syncs it. */
     const struct wal_need need = {WAL_NEED_DURABLE_BY,

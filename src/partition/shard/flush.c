@@ -21,9 +21,9 @@
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
 
-void shard_flush_urge(struct shard *shard)
+void shard_flush_request(struct shard *shard)
 {
-    shard->is_flush_urged = true;
+    shard->is_flush_requested = true;
 }
 
 /* The timer only wakes the event loop; shard_step() does the work. */
@@ -153,11 +153,11 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     if (chunk->offset_end > end) {
         /* Only the first unflushed chunk can be partly flushed. */
         int64_t first = chunk->bytes_written > 0 ? partition->offset_written : chunk->offset_first;
-        struct cache_place place = {chunk->serial, chunk->bytes_written, first};
+        struct cache_cursor cursor = {chunk->serial, chunk->bytes_written, first};
         if (first < end) {
-            (void)cache_chunk_part(chunk, first, end, &place);
+            (void)cache_chunk_slice(chunk, first, end, &cursor);
         }
-        bytes_end = place.position;
+        bytes_end = cursor.position;
     }
     ASSERT(bytes_end >= chunk->bytes_written); /* PAR-9 */
     return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
@@ -171,7 +171,7 @@ static struct bytes span_of(const struct partition *partition, const struct cach
  * value and may be cut short by a roll, so in a replicated log a clock record must be the first
  * batch of its write.
  */
-static size_t stamp_position(struct bytes span, bool takes_first)
+static size_t clock_record_position(struct bytes span, bool takes_first)
 {
     size_t position = 0;
     ASSERT(span.count == 0 || span.data);
@@ -192,7 +192,7 @@ static size_t stamp_position(struct bytes span, bool takes_first)
 }
 
 /* Select and reference the batches for one write. There must be at least one. */
-static void parts_take(struct partition *partition, struct work_parts *parts)
+static void parts_acquire(struct partition *partition, struct work_parts *parts)
 {
     ASSERT(parts->count <= FLUSH_PARTS_MAX);
 
@@ -200,7 +200,7 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
     /* Use small writes on a full disk, so that a little free space is enough to make progress. */
     size_t bytes_max = partition->shard->is_disk_full ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX;
     parts->count = 0;
-    parts->ends_at_stamp = false;
+    parts->ends_at_clock_record = false;
     struct cache_chunk *chunk = cache_unwritten(&partition->cached);
     while (chunk && parts->count < FLUSH_PARTS_MAX && bytes < bytes_max) {
         struct bytes span = span_of(partition, chunk);
@@ -211,8 +211,8 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
             break; /* The next batch does not fit in this write. */
         }
         if (partition->is_replicated) {
-            size_t position = stamp_position(span, parts->count == 0);
-            parts->ends_at_stamp = position < span.count;
+            size_t position = clock_record_position(span, parts->count == 0);
+            parts->ends_at_clock_record = position < span.count;
             span.count = position;
         }
         if (span.count > 0) {
@@ -223,7 +223,7 @@ static void parts_take(struct partition *partition, struct work_parts *parts)
             bytes += span.count;
         }
         bool is_whole = span.data + span.count == chunk->data + chunk->bytes_used;
-        chunk = is_whole && !parts->ends_at_stamp ? chunk->next : NULL;
+        chunk = is_whole && !parts->ends_at_clock_record ? chunk->next : NULL;
     }
     ASSERT(parts->count > 0);
 }
@@ -242,7 +242,7 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
     first.count = header.bytes; /* Only the first batch can be a clock record. */
-    return clock_behind(first, partition->clock_written_ms);
+    return clock_after_batches(first, partition->clock_written_ms);
 }
 
 static void parts_release(struct work_parts *parts)
@@ -263,12 +263,12 @@ int64_t flush_end(const struct partition *partition)
 }
 
 /* Handle a planning error. Running out of memory schedules a retry. */
-static void plan_refused(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
+static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err != PYR_OK);
 
     if (err == PYR_ERR_NO_MEMORY) {
-        shard->wants_look = true;
+        shard->needs_check = true;
     } else if (err != PYR_ERR_BUSY) {
         shard_fail(shard, error);
     }
@@ -282,14 +282,14 @@ bool flush_plan_append(struct partition *partition, struct work *work)
     if (partition->works[WORK_APPEND] || partition->offset_written == flush_end(partition)) {
         return false;
     }
-    parts_take(partition, &work->parts);
+    parts_acquire(partition, &work->parts);
     work->parts.clock_ms = parts_clock(partition, &work->parts);
     struct pyr_error error;
     enum pyr_err err = segment_append_plan(partition->segments, &work->as.append, work->parts.spans,
                                            work->parts.count, work->parts.clock_ms, &error);
     if (err != PYR_OK) {
         parts_release(&work->parts);
-        plan_refused(partition->shard, err, &error);
+        on_plan_error(partition->shard, err, &error);
         return false;
     }
     work->kind = WORK_APPEND;
@@ -309,7 +309,7 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     struct pyr_error error;
     enum pyr_err err = segment_sync_plan(partition->segments, &work->as.sync, &error);
     if (err != PYR_OK) {
-        plan_refused(partition->shard, err, &error);
+        on_plan_error(partition->shard, err, &error);
         if (err == PYR_ERR_NO_MEMORY) {
             shard_checkpoint_request(partition->shard); /* The checkpoint retries the sync. */
         }
@@ -343,18 +343,18 @@ void shard_disk_full(struct shard *shard, const struct pyr_error *error)
     shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
     shard->is_disk_full = true;
     /* Leave any freed space to segments, since flushing frees the WAL. */
-    wal_set_frugal(shard->wal, true);
+    wal_set_low_space(shard->wal, true);
     shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
     (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
     shard->progress++;
     shard_flush_timer(shard);
 }
 
-void shard_disk_has_room(struct shard *shard)
+void shard_disk_has_space(struct shard *shard)
 {
     if (shard->is_disk_full) {
         shard->is_disk_full = false;
-        wal_set_frugal(shard->wal, false);
+        wal_set_low_space(shard->wal, false);
     }
 }
 
@@ -363,7 +363,7 @@ static void append_apply(struct partition *partition, struct work *work)
     struct shard *shard = partition->shard;
     struct pyr_error error;
     uint64_t bytes = work->as.append.bytes_taken;
-    bool is_cut = work->as.append.is_full || work->parts.ends_at_stamp;
+    bool is_cut_short = work->as.append.is_full || work->parts.ends_at_clock_record;
     enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
     parts_release(&work->parts);
     if (err == PYR_ERR_DISK_FULL) {
@@ -371,7 +371,7 @@ static void append_apply(struct partition *partition, struct work *work)
         return;
     }
     if (err == PYR_ERR_NO_MEMORY) {
-        shard->wants_look = true; /* Still dirty: tried again at the next step. */
+        shard->needs_check = true; /* Still dirty: tried again at the next step. */
         return;
     }
     if (err != PYR_OK) {
@@ -379,27 +379,28 @@ static void append_apply(struct partition *partition, struct work *work)
         return;
     }
 
-    cache_written(&shard->cache, &partition->cached, (size_t)bytes);
-    uncommitted_settle(shard);
+    cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
+    uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
     if (bytes > 0) { /* If nothing was written, the clock belongs to the next segment. */
         partition->clock_written_ms = work->parts.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
     partition->is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
-    partition->goes_on = false;
+    partition->flush_continues = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
         /* The remainder of a write that was cut short keeps its age and continues at once. */
-        partition->dirty_since_ns = is_cut ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
+        partition->dirty_since_ns =
+            is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
         /* Put it first, or the timer would follow a later deadline. */
-        partition->goes_on = is_cut;
-        dirty_link(partition, is_cut || partition->is_large);
+        partition->flush_continues = is_cut_short;
+        dirty_link(partition, is_cut_short || partition->is_large);
     }
-    shard_disk_has_room(shard);
+    shard_disk_has_space(shard);
     partition_commit_written(partition);
     if (partition->is_replicated) {
-        commit_note(partition);
+        commit_write_entry(partition);
     }
     shard->progress++;
     shard_flush_timer(shard);
@@ -435,7 +436,7 @@ static void sync_apply(struct partition *partition, struct work *work)
     partition->clock_synced_ms = work->parts.clock_ms;
     ASSERT(partition->offset_synced <= partition->offset_written);
     partition_commit_written(partition);
-    shard_disk_has_room(shard);
+    shard_disk_has_space(shard);
     shard->progress++;
     shard_flush_timer(shard);
 }
@@ -480,7 +481,7 @@ void flush_apply(struct work *work)
         work->apply(partition->shard, work);
         return;
     case WORK_CLEAR:
-    case WORK_NOTES:
+    case WORK_HINTS:
     case WORK_KINDS:
         break;
     }
@@ -505,7 +506,7 @@ static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 }
 
 /* Return whether to postpone a size-triggered flush in favor of WAL writes. */
-static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
+static bool flush_should_yield(const struct partition *partition, uint64_t now_ns)
 {
     const struct shard *shard = partition->shard;
     ASSERT(shard->appended_ns <= now_ns);
@@ -514,7 +515,7 @@ static bool flush_gives_way(const struct partition *partition, uint64_t now_ns)
     return partition->offset_end >= partition->offset_awaited &&
            now_ns < shard->appended_ns + FLUSH_QUIET_NS &&
            now_ns < partition->dirty_since_ns + burst_ns &&
-           shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_GIVES_WAY_SHARE;
+           shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_YIELD_SHARE;
 }
 
 static bool flush_is_due(struct shard *shard, const struct partition *partition, uint64_t now_ns)
@@ -522,17 +523,17 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
     if (shard->is_disk_full) {
         return now_ns >= shard->disk_retry_ns;
     }
-    bool is_pressed = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
-    bool is_worth = partition->is_large && !flush_gives_way(partition, now_ns);
-    bool goes_on = partition->goes_on && !partition->is_large;
-    return is_worth || goes_on || is_pressed || shard->is_flush_urged || shard->is_stopping ||
-           !partition->options.is_cached ||
+    bool is_under_pressure = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
+    bool is_worth = partition->is_large && !flush_should_yield(partition, now_ns);
+    bool must_continue = partition->flush_continues && !partition->is_large;
+    return is_worth || must_continue || is_under_pressure || shard->is_flush_requested ||
+           shard->is_stopping || !partition->options.is_cached ||
            now_ns >= partition->dirty_since_ns + shard->options.buffer_time_ns;
 }
 
 struct work *shard_work_free(struct shard *shard)
 {
-    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         if (shard->works[index].state == WORK_STATE_FREE) {
             return &shard->works[index];
         }
@@ -559,7 +560,7 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 }
 
 /* After a flush, start the sync that the log's options require and preallocate the next segment. */
-static void flush_follow(struct shard *shard, struct partition *partition)
+static void flush_start_follow_up(struct shard *shard, struct partition *partition)
 {
     struct work *work = shard_work_free(shard);
     bool wants_sync = !partition->options.is_cached && partition->options.sync_on_write;
@@ -583,7 +584,7 @@ static void flush_finish(struct shard *shard, struct work *work)
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK) {
-        flush_follow(shard, partition);
+        flush_start_follow_up(shard, partition);
     }
 }
 
@@ -591,16 +592,16 @@ static void flush_finish(struct shard *shard, struct work *work)
  * reports a writeback error only once, possibly to the flush. */
 static void flush_finish_all(struct shard *shard)
 {
-    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED &&
-            (work->kind == WORK_CLEAR || work->kind == WORK_NOTES)) {
+            (work->kind == WORK_CLEAR || work->kind == WORK_HINTS)) {
             work->apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
             flush_finish(shard, work);
         }
     }
-    for (size_t index = 0; index < SHARD_WORKS_MAX; index++) {
+    for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED && work->kind == WORK_SYNC &&
             !work->partition->works[WORK_APPEND]) {
@@ -613,7 +614,7 @@ void shard_flush_step(struct shard *shard)
 {
     flush_finish_all(shard);
     if (shard->failure.code != PYR_OK || !shard->dirty_first) {
-        shard->is_flush_urged = false;
+        shard->is_flush_requested = false;
         return;
     }
 
@@ -630,7 +631,7 @@ void shard_flush_step(struct shard *shard)
         }
     }
     if (shard->cache.bytes_unwritten == 0) {
-        shard->is_flush_urged = false;
+        shard->is_flush_requested = false;
     }
 }
 

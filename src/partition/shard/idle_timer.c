@@ -23,16 +23,16 @@ static void idle_timer_fire(struct io_timer *timer)
     (void)timer;
 }
 
-void shard_idle_begin(struct shard *shard)
+void shard_idle_start(struct shard *shard)
 {
     ASSERT(!shard->idle_timer.is_started);
-    ASSERT(shard->options.index < FOLDER_SHARDS_MAX);
+    ASSERT(shard->options.index < DIR_SHARDS_MAX);
 
-    shard->retention_due_ns = io_now_mono_ns(shard->io) + RETENTION_LOOK_NS;
-    shard_look_soon(shard);
+    shard->retention_due_ns = io_now_mono_ns(shard->io) + RETENTION_CHECK_NS;
+    shard_check_soon(shard);
 }
 
-void shard_idle_end(struct shard *shard)
+void shard_idle_stop(struct shard *shard)
 {
     io_timer_stop(shard->loop, &shard->idle_timer);
 }
@@ -51,22 +51,22 @@ static void idle_wake(struct shard *shard, uint64_t due_ns)
     io_timer_start(shard->loop, timer, due_ns);
 }
 
-void shard_look_soon(struct shard *shard)
+void shard_check_soon(struct shard *shard)
 {
     idle_wake(shard, shard->retention_due_ns);
 }
 
-void shard_looked(struct shard *shard, uint64_t due_ns)
+void shard_check_done(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(shard->idle_progress <= shard->progress);
 
     shard->idle_progress = shard->progress;
     shard->idle_position = shard->position_end;
-    if (shard->compactions > 0 || shard->wants_look) {
+    if (shard->compactions > 0 || shard->needs_check) {
         /* A compaction may be waiting for a reader, which sends no notification. */
         due_ns = shard->retention_due_ns;
     }
-    shard->wants_look = false;
+    shard->needs_check = false;
     io_timer_stop(shard->loop, &shard->idle_timer);
     if (due_ns != IO_TIME_NEVER) {
         idle_wake(shard, due_ns > shard->retention_due_ns ? due_ns : shard->retention_due_ns);
@@ -77,12 +77,12 @@ void shard_idle_step(struct shard *shard)
 {
     ASSERT(shard->idle_progress <= shard->progress);
 
-    if (shard->idle_progress != shard->progress || shard->wants_look) {
+    if (shard->idle_progress != shard->progress || shard->needs_check) {
         shard->idle_progress = shard->progress;
-        shard_look_soon(shard);
+        shard_check_soon(shard);
     }
     /* A failed checkpoint does not count as progress, so wake up for its retry. */
-    if (shard->is_checkpoint_urged || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+    if (shard->is_checkpoint_requested || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
         idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);
     }

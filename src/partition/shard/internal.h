@@ -23,17 +23,17 @@ enum shard_checkpoint_state {
 };
 
 /* A log directory that the checkpoint does not list; see partition/recovery/orphans.c. */
-struct shard_stranger {
+struct shard_orphan {
     struct log_id id;
     bool is_known;     /* Already opened or quarantined. */
-    bool is_nothing;   /* Not a valid log directory. */
+    bool is_invalid;   /* Not a valid log directory. */
     bool has_state;    /* Has a deleted.state file from a restore. */
     bool has_segments; /* Without deleted.state, only WAL replay can explain them. */
     char name[LOG_NAME_BYTES_MAX];
 };
 
-struct shard_strangers {
-    struct shard_stranger *rows;
+struct shard_orphans {
+    struct shard_orphan *rows;
     size_t count;
 };
 
@@ -41,7 +41,7 @@ struct shard_strangers {
 struct shard_scrub {
     struct segment_scrub inner;
     struct partition *partition; /* The log being scrubbed, during a pass. */
-    bool is_passing;
+    bool is_in_pass;
     bool is_running;      /* A step's job is running. */
     uint64_t due_ns;      /* When the next step or pass is due, or IO_TIME_NEVER. */
     uint64_t step_ns;     /* When the last step started. */
@@ -51,38 +51,38 @@ struct shard_scrub {
 };
 
 /* The scrub position. Logs are scrubbed in id order. */
-struct notes_place {
+struct scrub_position {
     struct log_id log;
     int64_t offset; /* The next offset to verify. */
 };
 
 /* State of the hints file; see partition/cleanup/hints.h. */
-struct shard_notes {
-    bool may_exist;   /* The file may exist. */
-    bool is_stale;    /* The file is out of date. */
-    bool is_doubtful; /* The file may list logs that are not deleted. */
-    bool is_running;  /* The file is being written. */
-    uint64_t due_ns;  /* When to write it next; 0 if there is nothing to write. */
+struct shard_hints {
+    bool may_exist;          /* The file may exist. */
+    bool is_stale;           /* The file is out of date. */
+    bool may_list_live_logs; /* The file may list logs that are not deleted. */
+    bool is_running;         /* The file is being written. */
+    uint64_t due_ns;         /* When to write it next; 0 if there is nothing to write. */
     struct io_timer timer;
 
     /* The scrub position, loaded from the file or set by the current pass. */
-    bool has_place;
-    struct notes_place place;
+    bool has_position;
+    struct scrub_position position;
 };
 
 struct shard {
     struct io *io;
     struct io_loop *loop;
-    struct folder *folder;
+    struct dir *dir;
     struct shard_options options;
     struct wal *wal;
     struct cache cache;
-    struct warm warm;
-    struct segment_files files;
-    struct shard_strangers strangers; /* Used while opening. */
+    struct prefault prefault;
+    struct file_cache files;
+    struct shard_orphans orphans; /* Used while opening. */
     struct partition *partitions;
-    struct partition *by_id[SHARD_LOG_CHAINS]; /* See shard.c. */
-    struct partition *by_name[SHARD_LOG_CHAINS];
+    struct partition *by_id[SHARD_LOG_BUCKETS]; /* See shard.c. */
+    struct partition *by_name[SHARD_LOG_BUCKETS];
     uint32_t partition_count;
 
     /* The pending queue: a ring of WAL entries that are not durable yet (SHD-2). */
@@ -98,8 +98,8 @@ struct shard {
     /* The dirty list (see flush.c) and the background job slots. */
     struct partition *dirty_first;
     struct partition *dirty_last;
-    struct work works[SHARD_WORKS_MAX];
-    bool is_flush_urged; /* An append is waiting for cache space; flush now. */
+    struct work works[SHARD_JOBS_MAX];
+    bool is_flush_requested; /* An append is waiting for cache space; flush now. */
     struct io_timer flush_timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
     uint64_t appended_ns;   /* When it last changed. */
@@ -108,16 +108,16 @@ struct shard {
     uint64_t checkpoint_position;
     struct partition *checkpoint_next; /* The next log to flush to its checkpoint target. */
     uint64_t checkpoint_retry_ns;
-    bool is_checkpoint_urged;
+    bool is_checkpoint_requested;
     uint64_t checkpoints;
 
     struct shard_scrub scrub;
-    struct shard_notes notes;
+    struct shard_hints hints;
 
     /* Effect buffer shared by all replicas; allocated on first use. */
     struct replica_effect *effects;
-    struct list news; /* Replicas waiting for a step; see partition/replica/scheduler.c. */
-    struct pace pace; /* Throttles followers that are catching up. */
+    struct list scheduled;    /* Replicas waiting for a step; see partition/replica/scheduler.c. */
+    struct throttle throttle; /* Throttles followers that are catching up. */
 
     struct deleted
         *deleted; /* Deleted logs in their grace period; see partition/cleanup/trash.h. */
@@ -129,20 +129,20 @@ struct shard {
     uint32_t compactions;      /* Logs that are being compacted. */
     uint32_t
         /* Replicated compactions that hold a key map; see partition/replica/copy_forward.c. */
-        carries;
+        copy_forwards;
     bool has_removals; /* Some log has segments to remove. */
 
     /* Wakes an idle shard; see idle_timer.c. */
     struct io_timer idle_timer;
     uint64_t idle_progress; /* `progress` when the timer was last set. */
     uint64_t idle_position; /* `position_end` at the last maintenance check. */
-    bool wants_look;        /* Run the next check as soon as allowed. */
+    bool needs_check;       /* Run the next check as soon as allowed. */
 
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
-        level_log; /* The log whose turn it is to catch up; see partition/shard/backpressure.c. */
-    uint64_t level_ns; /* When it last asked for space; 0 if no log has the turn. */
-    bool is_disk_full; /* Appends are rejected until a flush or checkpoint succeeds. */
+        catch_up_log; /* The log whose turn it is to catch up; see partition/shard/backpressure.c. */
+    uint64_t catch_up_ns; /* When it last asked for space; 0 if no log has the turn. */
+    bool is_disk_full;    /* Appends are rejected until a flush or checkpoint succeeds. */
     char disk_full_reason[256];
     uint64_t disk_retry_ns;
 
@@ -164,7 +164,7 @@ void shard_pending_push(struct shard *shard,
 void pending_pop_durable(struct shard *shard);
 
 /** Schedule the replica of @partition, if it has one. */
-void shard_tell_member(const struct partition *partition);
+void shard_wake_replica(const struct partition *partition);
 
 /** Return how long pending appends have waited without WAL progress. */
 uint64_t shard_waiting_ns(const struct shard *shard);
@@ -190,39 +190,39 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           struct pyr_error *reterr);
 
 /** Release the catch-up turn of @partition, which has reached its leader's epoch. */
-void uncommitted_level(struct partition *partition);
+void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit for a batch of @bytes that commits of @partition depend on. Returns false
  * if a flush can free space instead, or if the limit is already sufficient or at its maximum. */
-bool uncommitted_widen(struct partition *partition, size_t bytes);
+bool uncommitted_grow_cache(struct partition *partition, size_t bytes);
 
 /** Restore the configured cache limit, if the unflushed data allows it. */
-void uncommitted_settle(struct shard *shard);
+void uncommitted_shrink_cache(struct shard *shard);
 
 /** Record in the WAL that the replicated @partition is committed up to the end of its segments.
  * This bounds the uncommitted data that recovery must keep in memory. */
-void commit_note(struct partition *partition);
+void commit_write_entry(struct partition *partition);
 
 /** Request an immediate flush, because an append is waiting for cache space. */
-void shard_flush_urge(struct shard *shard);
+void shard_flush_request(struct shard *shard);
 
 /** Request a checkpoint if @err indicates that the WAL is full. */
-void shard_checkpoint_urge(struct shard *shard, enum pyr_err err);
+void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 
 /** Return a free slot for background work, or NULL. */
 struct work *shard_work_free(struct shard *shard);
 
 /** Schedule the shard's first maintenance check. */
-void shard_idle_begin(struct shard *shard);
+void shard_idle_start(struct shard *shard);
 
 /** Stop the idle timer. */
-void shard_idle_end(struct shard *shard);
+void shard_idle_stop(struct shard *shard);
 
 /** Wake the shard for a maintenance check as soon as one is allowed. */
-void shard_look_soon(struct shard *shard);
+void shard_check_soon(struct shard *shard);
 
 /** Record that a maintenance check finished and that the next is needed at @due_ns. */
-void shard_looked(struct shard *shard, uint64_t due_ns);
+void shard_check_done(struct shard *shard, uint64_t due_ns);
 
 /** Schedule a maintenance check if anything happened since the last one. */
 void shard_idle_step(struct shard *shard);
@@ -235,13 +235,13 @@ void shard_checkpoint_request(struct shard *shard);
 
 /** Fill @state with the checkpoint entry of @partition, which must have reached its target. @state
  * points into @partition. */
-void checkpoint_row_fill(const struct partition *partition, struct log_state *state);
+void checkpoint_entry_fill(const struct partition *partition, struct log_state *state);
 
-/** Encode @state, from checkpoint_row_fill(), and its cached batches at @data. Returns the size,
- * which equals state_row_bytes(). */
-size_t checkpoint_row_put(const struct partition *partition,
-                          const struct log_state *state,
-                          uint8_t *data);
+/** Encode @state, from checkpoint_entry_fill(), and its cached batches at @data. Returns the size,
+ * which equals checkpoint_entry_bytes(). */
+size_t checkpoint_entry_write(const struct partition *partition,
+                              const struct log_state *state,
+                              uint8_t *data);
 
 /** Encode the checkpoint entries of all logs. The caller must free ret_body->data with
  * io_free(). */
@@ -255,7 +255,7 @@ void shard_fail(struct shard *shard, const struct pyr_error *error);
 void shard_disk_full(struct shard *shard, const struct pyr_error *error);
 
 /** Leave the disk-full state after a successful write. */
-void shard_disk_has_room(struct shard *shard);
+void shard_disk_has_space(struct shard *shard);
 
 /** Start the writes to segments that are due. */
 void shard_flush_step(struct shard *shard);
@@ -285,7 +285,7 @@ void shard_checkpoint_step(struct shard *shard);
 struct partition *logs_find(struct shard *shard, const struct log_id *id);
 
 /** Return the log called @name, or NULL. */
-struct partition *logs_named(struct shard *shard, const char *name);
+struct partition *logs_find_by_name(struct shard *shard, const char *name);
 
 /** Add @partition to the shard, which takes ownership. Its id and name must be unique. */
 void logs_add(struct shard *shard, struct partition *partition);

@@ -20,8 +20,7 @@ static void work_tail_read(struct work *work)
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
-    if (!segment_path(path, sync->folder, sync->end.segment, SEGMENT_KIND_LOG,
-                      SEGMENT_SUFFIX_NONE)) {
+    if (!segment_path(path, sync->dir, sync->end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         work->tail_error = ENAMETOOLONG;
         return;
     }
@@ -69,7 +68,7 @@ static void work_run(struct io_job *job)
         segment_scrub_run(work->as.scrub);
         return;
     case WORK_CLEAR:
-    case WORK_NOTES:
+    case WORK_HINTS:
         work->run(work);
         return;
     case WORK_KINDS:

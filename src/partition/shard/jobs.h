@@ -35,7 +35,7 @@ enum work_kind {
     WORK_COMPACT, /* One step of a compaction. */
     WORK_SCRUB,   /* One step of the scrub. */
     WORK_CLEAR,   /* Remove a deleted log's directory. Has no partition. */
-    WORK_NOTES,   /* Write the hints file. Has no partition. */
+    WORK_HINTS,   /* Write the hints file. Has no partition. */
     WORK_KINDS,
 };
 
@@ -44,8 +44,8 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    int64_t clock_ms;   /* The log's clock at the end of the flushed or synced data. */
-    bool ends_at_stamp; /* The next write starts with a clock record. */
+    int64_t clock_ms;          /* The log's clock at the end of the flushed or synced data. */
+    bool ends_at_clock_record; /* The next write starts with a clock record. */
 };
 
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
@@ -57,10 +57,10 @@ struct deleted_clear {
     int error;
 };
 
-/* WORK_NOTES: writes the shard's hints file; see cleanup/hints.h. */
-struct notes_write {
+/* WORK_HINTS: writes the shard's hints file; see cleanup/hints.h. */
+struct hints_write {
     struct io *io;
-    char folder[PATH_BYTES_MAX]; /* The WAL directory. */
+    char dir[PATH_BYTES_MAX]; /* The WAL directory. */
     uint8_t *data;
     size_t count;
     enum pyr_err err;
@@ -77,7 +77,7 @@ struct work {
     int tail_error; /* The errno from reading it, or 0. */
 
     /* Callbacks for the kinds of job that cleanup/ implements. */
-    void (*run)(struct work *work); /* WORK_CLEAR and WORK_NOTES; called on a pool thread. */
+    void (*run)(struct work *work); /* WORK_CLEAR and WORK_HINTS; called on a pool thread. */
     void (*apply)(struct shard *shard, struct work *work); /* Those two and WORK_SCRUB. */
 
     union {
@@ -88,7 +88,7 @@ struct work {
         struct segment_compact *compact;
         struct segment_scrub *scrub;
         struct deleted_clear clear;
-        struct notes_write notes;
+        struct hints_write hints;
     } as;
 };
 

@@ -15,8 +15,8 @@
 #include "quorum/log_position.h"
 
 struct shard;
-struct fold;
-struct member;
+struct partition_state;
+struct replica;
 
 /* The sync policy: where an append is when it is acknowledged. */
 enum partition_policy {
@@ -27,19 +27,19 @@ enum partition_policy {
 
 struct partition_options {
     enum partition_policy policy;
-    uint64_t interval_ns;     /* The interval for policies `batch` and `os`. */
-    bool hand_over_at_once;   /* Policy `os`: write to the kernel before the append returns. */
-    bool sync_on_write;       /* Without the cache: sync the segment before committing. */
-    bool is_cached;           /* If false, every append is flushed to its segment at once. */
-    bool use_mmap;            /* Read segments with mmap. */
-    bool is_compacted;        /* Keep the newest record of each key. */
-    bool is_replicated;       /* A replica sets the commit offset; see commit.c. */
-    struct log_id id;         /* Replicated: the log id that all replicas share. */
-    uint32_t stay;            /* Replicated: the assignment epoch, used when creating the log. */
-    uint64_t segment_bytes;   /* Roll a segment at this size. */
-    uint64_t segment_age_ms;  /* Roll at this age; 0: never. */
-    uint64_t retention_ms;    /* Delete data older than this by the log's clock; 0: never. */
-    uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
+    uint64_t interval_ns;      /* The interval for policies `batch` and `os`. */
+    bool write_through;        /* Policy `os`: write to the kernel before the append returns. */
+    bool sync_on_write;        /* Without the cache: sync the segment before committing. */
+    bool is_cached;            /* If false, every append is flushed to its segment at once. */
+    bool use_mmap;             /* Read segments with mmap. */
+    bool is_compacted;         /* Keep the newest record of each key. */
+    bool is_replicated;        /* A replica sets the commit offset; see commit.c. */
+    struct log_id id;          /* Replicated: the log id that all replicas share. */
+    uint32_t assignment_epoch; /* Replicated: the assignment epoch, used when creating the log. */
+    uint64_t segment_bytes;    /* Roll a segment at this size. */
+    uint64_t segment_age_ms;   /* Roll at this age; 0: never. */
+    uint64_t retention_ms;     /* Delete data older than this by the log's clock; 0: never. */
+    uint64_t retention_bytes;  /* Delete the oldest data above this size; 0: never. */
 };
 
 /* An entry of the pending queue: a batch, truncation or promise that is in the WAL but not yet
@@ -48,8 +48,8 @@ struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
     int64_t offset_end;
-    int32_t promise;   /* The promised epoch as of this entry. */
-    uint64_t since_ns; /* When it was appended, if latency is being measured. */
+    int32_t promised_epoch; /* The promised epoch as of this entry. */
+    uint64_t since_ns;      /* When it was appended, if latency is being measured. */
 };
 
 /* What the scrub found in a log since the shard was opened; see partition/cleanup/scrub.c. */
@@ -64,20 +64,20 @@ struct partition_scrub {
 
 /* State of the checkpoint flag that allows acknowledging before fsync; see
  * partition/replica/relaxed_ack.c. */
-struct partition_haste {
+struct partition_relaxed_ack {
     bool is_wanted;  /* Relaxed acks are enabled, or the replica is still recovering from them. */
     bool was_wanted; /* is_wanted when the newest checkpoint started. */
     bool is_written; /* The newest checkpoint has the flag. */
     bool is_saved;   /* That checkpoint is durable. */
 };
 
-/* The only calls from the storage layers up to a replica. member_open installs them. */
+/* The only calls from the storage layers up to a replica. replica_open installs them. */
 struct partition_hooks {
-    /* Schedule a step of @member: its log has changed, or the shard has failed. */
-    void (*wake)(struct member *replica);
+    /* Schedule a step of @replica: its log has changed, or the shard has failed. */
+    void (*wake)(struct replica *replica);
 
-    /* Update partition->heard, which is about to be written to the WAL. */
-    void (*collect_peer_acks)(struct member *replica);
+    /* Update partition->peer_acks, which is about to be written to the WAL. */
+    void (*collect_peer_acks)(struct replica *replica);
 };
 
 /* One log. */
@@ -87,10 +87,10 @@ struct partition {
     struct partition *next_by_id; /* Hash chains; see partition/shard/shard.c. */
     struct partition *next_by_name;
     struct log_id id;
-    uint32_t stay; /* Replicated: the assignment epoch in which this node created it. */
+    uint32_t assignment_epoch; /* Replicated: the assignment epoch in which this node created it. */
     char name[LOG_NAME_BYTES_MAX];
     struct partition_options options;
-    bool is_held;        /* A caller has it open. */
+    bool is_open;        /* A caller has it open. */
     bool is_deleting;    /* All calls fail with PYR_ERR_NOT_FOUND. */
     bool is_deleted;     /* Removed from the shard but still open; see partition/delete.c. */
     bool has_state_file; /* Its deleted.state must stay until the next checkpoint. */
@@ -112,7 +112,7 @@ struct partition {
     uint64_t entry_number;  /* Number of its last WAL entry. */
     uint64_t entry_seen;    /* During recovery: number of the last entry read. */
     /* During recovery: number of the last entry that the checkpoint covers. */
-    uint64_t entry_claimed;
+    uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after its last append since startup. */
 
     /* The log's clock, see clock.c. */
@@ -121,9 +121,9 @@ struct partition {
     int64_t clock_synced_ms;  /* Replicated: the newest one below `offset_synced`. */
     int64_t clock_base_ms;    /* The clock's value at clock_mono_ns. */
     uint64_t clock_mono_ns;   /* Monotonic time. */
-    /* [stamps_start, stamps_end) is the newest range that holds only clock records. */
-    int64_t stamps_start;
-    int64_t stamps_end;
+    /* [clock_only_start, clock_only_end) is the newest range that holds only clock records. */
+    int64_t clock_only_start;
+    int64_t clock_only_end;
     bool is_clock_held; /* The wall clock has jumped and is being ignored. */
 
     /* Compaction, see partition/cleanup/compaction.c. */
@@ -131,13 +131,13 @@ struct partition {
     int64_t cleaned_to;              /* The log is compacted below this offset. */
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
     /* Base offset of the segment that holds the newest checkpoint's recovery point. */
-    int64_t claim_written;
-    int64_t claim_durable;    /* The same, in the newest durable checkpoint. */
-    uint64_t compacted_bytes; /* Size of the log after the last compaction. */
+    int64_t recovery_segment_written;
+    int64_t recovery_segment_durable; /* The same, in the newest durable checkpoint. */
+    uint64_t compacted_bytes;         /* Size of the log after the last compaction. */
     /* Batches kept whole because this build cannot decompress them. */
     uint64_t batches_undecodable;
     uint64_t records_compacted; /* Records dropped by compaction. */
-    uint64_t aside;             /* Files in its quarantine directory. */
+    uint64_t quarantined;       /* Files in its quarantine directory. */
 
     /* Tombstone purging. */
     /* The application needs no tombstones below this offset; see partition_purge_below(). */
@@ -157,25 +157,25 @@ struct partition {
     bool has_removal;      /* Segments below it may be removed. */
 
     /* Replicated: encoded peer acknowledgements; see partition/replica/peer_acks.c. */
-    uint8_t *heard;
-    uint32_t heard_bytes;
+    uint8_t *peer_acks;
+    uint32_t peer_acks_bytes;
 
     /* Replicated: the log end before recovery dropped a damaged segment, or zero; see
      * partition/log/lost_tail.c. */
-    struct quorum_position had;
-    bool is_had_unsaved; /* Not yet in a durable checkpoint. */
-    bool is_had_written; /* Included in the checkpoint being written. */
-    struct lack *lack;   /* Used only during recovery. */
+    struct quorum_position previous_log_end;
+    bool is_previous_end_unsaved; /* Not yet in a durable checkpoint. */
+    bool is_previous_end_written; /* Included in the checkpoint being written. */
+    struct lost_tail *lost_tail;  /* Used only during recovery. */
 
-    struct partition_haste haste;
+    struct partition_relaxed_ack relaxed_ack;
 
-    struct member *member;               /* The replica that drives this log, or NULL. */
-    const struct partition_hooks *hooks; /* Valid while `member` is set. */
+    struct replica *replica;             /* The replica that drives this log, or NULL. */
+    const struct partition_hooks *hooks; /* Valid while `replica` is set. */
     /* The replica's derived state, updated on every change to the log; or NULL. */
-    struct fold *fold;
+    struct partition_state *state;
 
     struct cache_log cached;
-    struct cache_place commit_place; /* Cache cursor at the commit offset. */
+    struct cache_cursor commit_cursor; /* Cache cursor at the commit offset. */
     struct segment_log *segments;
     uint8_t *tail; /* A copy of the partial last block below the synced end. */
     uint32_t tail_bytes;
@@ -187,8 +187,8 @@ struct partition {
     uint64_t dirty_since_ns; /* When the oldest unflushed byte arrived. */
     int64_t offset_awaited;  /* While catching up: the leader's commit offset. */
     bool is_dirty;
-    bool is_large; /* Has at least FLUSH_BYTES_TARGET unflushed bytes. */
-    bool goes_on;  /* The last flush was cut short; flush the rest at once. */
+    bool is_large;        /* Has at least FLUSH_BYTES_TARGET unflushed bytes. */
+    bool flush_continues; /* The last flush was cut short; flush the rest at once. */
 
     /* Targets of the checkpoint in progress. */
     int64_t checkpoint_target;  /* The offset to sync up to. */

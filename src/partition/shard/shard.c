@@ -22,7 +22,7 @@ static void pending_relieve(struct shard *shard)
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     if (shard->pending_count == SHARD_PENDING_MAX / 2) {
-        shard_sync_begin(shard);
+        shard_sync_start(shard);
     }
 }
 
@@ -68,9 +68,9 @@ void pending_pop_durable(struct shard *shard)
             histogram_record(append_ns, now_ns - row->since_ns, 1);
         }
         row->partition->pending_count--;
-        row->partition->epoch_durable = row->promise;
+        row->partition->epoch_durable = row->promised_epoch;
         partition_commit_durable(row->partition, row->offset_end);
-        shard_tell_member(row->partition);
+        shard_wake_replica(row->partition);
         shard->pending_first = (shard->pending_first + 1) % SHARD_PENDING_MAX;
         shard->pending_count--;
         shard->progress++;
@@ -90,8 +90,8 @@ void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
         .append_bytes = counters.bytes_entries,
         .flushes = counters.flushes,
         .flush_bytes = counters.bytes_written,
-        .journal_files = counters.files_made + counters.files_recycled,
-        .journal_bytes = counters.bytes_active,
+        .wal_files = counters.files_created + counters.files_recycled,
+        .wal_bytes = counters.bytes_active,
         .cache_bytes = shard->cache.bytes,
         .cache_bytes_unwritten = shard->cache.bytes_unwritten,
         .waiting_ns = shard_waiting_ns(shard),
@@ -131,7 +131,7 @@ void shard_fail(struct shard *shard, const struct pyr_error *error)
                    "the log has failed and takes no appends: %s", error->message);
     shard->progress++;
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        shard_tell_member(at); /* So that it stops leading. */
+        shard_wake_replica(at); /* So that it stops leading. */
     }
 }
 
@@ -150,7 +150,7 @@ void shard_kick(struct shard *shard)
     wal_kick(shard->wal);
 }
 
-void shard_sync_begin(struct shard *shard)
+void shard_sync_start(struct shard *shard)
 {
     (void)wal_sync(shard->wal);
     wal_kick(shard->wal);
@@ -215,13 +215,13 @@ const char *shard_describe(const struct shard *shard)
 static struct partition **chain_of_name(struct shard *shard, const char *name)
 {
     struct bytes text = {(const uint8_t *)name, strlen(name)};
-    return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
+    return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_BUCKETS];
 }
 
 static struct partition **chain_of_id(struct shard *shard, const struct log_id *id)
 {
     struct bytes text = {id->value, sizeof id->value};
-    return &shard->by_id[checksum_hash64(0, text) % SHARD_LOG_CHAINS];
+    return &shard->by_id[checksum_hash64(0, text) % SHARD_LOG_BUCKETS];
 }
 
 struct partition *logs_find(struct shard *shard, const struct log_id *id)
@@ -233,7 +233,7 @@ struct partition *logs_find(struct shard *shard, const struct log_id *id)
     return at;
 }
 
-struct partition *logs_named(struct shard *shard, const char *name)
+struct partition *logs_find_by_name(struct shard *shard, const char *name)
 {
     struct partition *at = *chain_of_name(shard, name);
     while (at && strcmp(at->name, name) != 0) {
@@ -246,7 +246,7 @@ void logs_add(struct shard *shard, struct partition *partition)
 {
     ASSERT(shard->partition_count < SHARD_PARTITIONS_MAX);
     ASSERT(!logs_find(shard, &partition->id)); /* PAR-6 */
-    ASSERT(!logs_named(shard, partition->name));
+    ASSERT(!logs_find_by_name(shard, partition->name));
 
     struct partition **by_id = chain_of_id(shard, &partition->id);
     struct partition **by_name = chain_of_name(shard, partition->name);
@@ -263,7 +263,7 @@ void logs_remove(struct shard *shard, struct partition *partition)
 {
     ASSERT(shard->partition_count > 0);
     ASSERT(logs_find(shard, &partition->id) == partition);
-    ASSERT(logs_named(shard, partition->name) == partition);
+    ASSERT(logs_find_by_name(shard, partition->name) == partition);
 
     struct partition **link = &shard->partitions;
     while (*link != partition) {
@@ -299,12 +299,12 @@ enum pyr_err partition_check(const struct partition *partition, struct pyr_error
     return PYR_OK;
 }
 
-void shard_tell_member(const struct partition *partition)
+void shard_wake_replica(const struct partition *partition)
 {
     ASSERT(partition->shard);
-    ASSERT(!partition->member || partition->is_replicated);
+    ASSERT(!partition->replica || partition->is_replicated);
 
-    if (partition->member) {
-        partition->hooks->wake(partition->member);
+    if (partition->replica) {
+        partition->hooks->wake(partition->replica);
     }
 }

@@ -26,14 +26,14 @@
 #include "partition/shard/partition.h"
 
 struct shard_options {
-    struct folder *folder;    /* Must stay valid until shard_close(). */
+    struct dir *dir;          /* Must stay valid until shard_close(). */
     uint32_t index;           /* The shard's number in the data directory. */
     uint64_t cache_bytes_max; /* Size limit of the write cache. */
     uint64_t buffer_time_ns;  /* Maximum time before an append is flushed to a segment. */
     uint64_t wal_file_bytes;  /* 0: the default. */
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
-    /* This and the next field are as in struct segment_files; 0: the default. */
+    /* This and the next field are as in struct file_cache; 0: the default. */
     uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
     uint64_t scrub_bytes_per_s;   /* See partition/cleanup/scrub.c; 0: never. */
@@ -53,8 +53,8 @@ struct shard_counters {
     uint64_t append_bytes;
     uint64_t flushes; /* WAL writes. */
     uint64_t flush_bytes;
-    uint64_t journal_files; /* WAL files started. */
-    uint64_t journal_bytes; /* Bytes in the active WAL file. */
+    uint64_t wal_files; /* WAL files started. */
+    uint64_t wal_bytes; /* Bytes in the active WAL file. */
     uint64_t cache_bytes;
     uint64_t cache_bytes_unwritten; /* Cached bytes not yet flushed. */
     uint64_t waiting_ns;            /* How long pending appends have waited for the WAL, or 0. */
@@ -75,7 +75,7 @@ struct shard_report {
     bool
         /* The shard count changed (partition/reshard.h). The logs were opened twice; batches and
          * records are from the first time. */
-        has_changed;
+        was_resharded;
     char cut_reason[160];
 };
 
@@ -85,8 +85,8 @@ struct shard_scrub_report {
     uint64_t bytes;
     uint64_t damages;
     uint64_t errors;
-    uint64_t mends;  /* Damaged ranges repaired from other replicas. */
-    char first[320]; /* The first damage or error: log, file, position, offset; empty if none. */
+    uint64_t repairs; /* Damaged ranges repaired from other replicas. */
+    char first[320];  /* The first damage or error: log, file, position, offset; empty if none. */
 };
 
 /** Fill *@ret_counters with what @shard has counted since it was opened. */
@@ -103,7 +103,7 @@ void shard_kick(struct shard *shard);
 bool shard_can_flush(const struct shard *shard);
 
 /** Start syncing everything appended so far, regardless of sync policies. */
-void shard_sync_begin(struct shard *shard);
+void shard_sync_start(struct shard *shard);
 
 /** Return a counter that increases whenever space is freed or an offset advances. A blocked caller
  * should retry when it changes. */

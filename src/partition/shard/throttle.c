@@ -10,26 +10,26 @@ enum {
     /* Cap on the weight of one late commit, so that a single disk stall fades quickly. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
-    USUAL_SLOWER = 4, /* The baseline moves this many times more slowly than the pause. */
-    GAIN = 2,         /* Minimum records sent per record appended. */
-    DEBT_PIECES = 16, /* The initial and maximum debt, in messages. */
+    BASELINE_SLOWDOWN = 4, /* The baseline moves this many times more slowly than the pause. */
+    GAIN = 2,              /* Minimum records sent per record appended. */
+    DEBT_PIECES = 16,      /* The initial and maximum debt, in messages. */
 };
 
 /* When commits are rare, this much time counts as one commit. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
 /* From a lower value, the pause would take too long to grow again. */
-#define REST_NS_MIN UINT64_C(100000)
+#define PAUSE_NS_MIN UINT64_C(100000)
 
 /* Return the next estimate: raise @value_ns if @is_late, else lower it by @steps / @parts. */
-static uint64_t walk(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
+static uint64_t adjust_estimate(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
     ASSERT(steps < parts);
 
     return is_late ? value_ns + value_ns * LATE_STEPS / parts : value_ns - value_ns * steps / parts;
 }
 
-static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
+static uint64_t clamp_to(uint64_t value, uint64_t least, uint64_t most)
 {
     ASSERT(least <= most);
 
@@ -38,62 +38,65 @@ static uint64_t within(uint64_t value, uint64_t least, uint64_t most)
 }
 
 /* Return whether a follower is catching up, or was a moment ago. */
-static bool is_feeding(const struct pace *pace, uint64_t now_ns)
+static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
 {
-    ASSERT(pace->rest_ns <= PACE_REST_NS_MAX);
+    ASSERT(pace->pause_ns <= THROTTLE_PAUSE_NS_MAX);
 
-    return pace->booked_ns > 0 && now_ns < pace->booked_ns + QUIET_NS;
+    return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
 }
 
 /* Return the new pause after a commit that took @spent_ns. Only one commit is timed at once, so a
  * very late one also stands for those that waited with it. */
-static uint64_t rest_next(const struct pace *pace, uint64_t spent_ns, uint64_t steps)
+static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
-    uint64_t late_ns = pace->usual_ns + pace->usual_ns / 4;
+    uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;
 
     bool is_late = spent_ns > late_ns;
     uint64_t commits =
-        is_late ? within(1 + (spent_ns - late_ns) / STEP_NS, 1, LATE_COMMITS_MAX) : 1;
-    uint64_t rest_ns = pace->rest_ns;
+        is_late ? clamp_to(1 + (spent_ns - late_ns) / STEP_NS, 1, LATE_COMMITS_MAX) : 1;
+    uint64_t pause_ns = pace->pause_ns;
     for (uint64_t commit = 0; commit < commits; commit++) {
-        rest_ns = walk(rest_ns, is_late, steps, STEP_PARTS);
+        pause_ns = adjust_estimate(pause_ns, is_late, steps, STEP_PARTS);
     }
-    return within(rest_ns, REST_NS_MIN, PACE_REST_NS_MAX);
+    return clamp_to(pause_ns, PAUSE_NS_MIN, THROTTLE_PAUSE_NS_MAX);
 }
 
-void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns)
+void throttle_on_commit(struct throttle *throttle, uint64_t spent_ns, uint64_t now_ns)
 {
-    ASSERT(now_ns >= pace->commit_ns);
+    ASSERT(now_ns >= throttle->commit_ns);
     ASSERT(spent_ns <= now_ns);
 
-    uint64_t steps = within((now_ns - pace->commit_ns) / STEP_NS, 1, STEPS_MAX);
-    pace->commit_ns = now_ns;
-    if (pace->usual_ns == 0) {
-        pace->usual_ns = 2 * spent_ns + STEP_NS;
-    } else if (is_feeding(pace, now_ns)) {
-        pace->rest_ns = rest_next(pace, spent_ns, steps);
+    uint64_t steps = clamp_to((now_ns - throttle->commit_ns) / STEP_NS, 1, STEPS_MAX);
+    throttle->commit_ns = now_ns;
+    if (throttle->baseline_ns == 0) {
+        throttle->baseline_ns = 2 * spent_ns + STEP_NS;
+    } else if (is_catching_up(throttle, now_ns)) {
+        throttle->pause_ns = next_pause(throttle, spent_ns, steps);
     } else {
-        pace->usual_ns =
-            walk(pace->usual_ns, spent_ns > pace->usual_ns, 1, (uint64_t)USUAL_SLOWER * STEP_PARTS);
+        throttle->baseline_ns =
+            adjust_estimate(throttle->baseline_ns, spent_ns > throttle->baseline_ns, 1,
+                            (uint64_t)BASELINE_SLOWDOWN * STEP_PARTS);
     }
 }
 
-uint64_t pace_book(struct pace *pace, size_t bytes, uint64_t now_ns)
+uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now_ns)
 {
     ASSERT(bytes > 0);
-    ASSERT(now_ns >= pace->commit_ns);
+    ASSERT(now_ns >= throttle->commit_ns);
 
-    if (!is_feeding(pace, now_ns)) {
-        pace->rest_ns = PACE_REST_NS_MAX / 4; /* Start slowly, to avoid a latency spike. */
+    if (!is_catching_up(throttle, now_ns)) {
+        throttle->pause_ns =
+            THROTTLE_PAUSE_NS_MAX / 4; /* Start slowly, to avoid a latency spike. */
     }
-    bool is_quiet = pace->commit_ns == 0 || now_ns > pace->commit_ns + QUIET_NS;
-    uint64_t from_ns = pace->booked_ns > now_ns ? pace->booked_ns : now_ns;
-    uint64_t due_ns = is_quiet ? now_ns : from_ns + pace->rest_ns * bytes / PACE_PIECE_BYTES;
-    pace->booked_ns = within(due_ns, now_ns, now_ns + PACE_WAIT_NS_MAX); /* PAC-1 */
-    return pace->booked_ns;
+    bool is_quiet = throttle->commit_ns == 0 || now_ns > throttle->commit_ns + QUIET_NS;
+    uint64_t from_ns = throttle->scheduled_ns > now_ns ? throttle->scheduled_ns : now_ns;
+    uint64_t due_ns =
+        is_quiet ? now_ns : from_ns + throttle->pause_ns * bytes / THROTTLE_CHUNK_BYTES;
+    throttle->scheduled_ns = clamp_to(due_ns, now_ns, now_ns + THROTTLE_WAIT_NS_MAX); /* PAC-1 */
+    return throttle->scheduled_ns;
 }
 
-void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end)
+void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offset_end)
 {
     ASSERT(records > 0);
     ASSERT(records <= offset_end);
@@ -104,7 +107,7 @@ void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end)
     debt->paid = (paid > least ? paid : least) + records; /* PAC-2 */
 }
 
-bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end)
+bool throttle_debt_is_due(const struct throttle_debt *debt, int64_t offset_end)
 {
     return GAIN * offset_end > debt->paid;
 }

@@ -13,11 +13,11 @@
  * no pause.
  *
  * The log is under-replicated meanwhile, so throttling is bounded: the pause is at most
- * PACE_REST_NS_MAX, and each follower is sent at least two records per record appended (struct
- * pace_debt).
+ * THROTTLE_PAUSE_NS_MAX, and each follower is sent at least two records per record appended (struct
+ * throttle_debt).
  *
  * Invariants:
- *   PAC-1  no message is delayed longer than PACE_WAIT_NS_MAX, and none is delayed while nothing is
+ *   PAC-1  no message is delayed longer than THROTTLE_WAIT_NS_MAX, and none is delayed while nothing is
  *          appended
  *   PAC-2  a throttled follower still gains on its leader
  *
@@ -31,30 +31,30 @@
 #include <stdint.h>
 
 /* Throttle state of a shard. Zero-initialize it. */
-struct pace {
-    uint64_t usual_ns;  /* Baseline p99 commit latency; 0 if unknown. */
-    uint64_t rest_ns;   /* The pause after each PACE_PIECE_BYTES. */
-    uint64_t commit_ns; /* Time of the last latency sample, or 0. */
-    uint64_t booked_ns; /* Send time of the last scheduled message. */
+struct throttle {
+    uint64_t baseline_ns;  /* Baseline p99 commit latency; 0 if unknown. */
+    uint64_t pause_ns;     /* The pause after each THROTTLE_CHUNK_BYTES. */
+    uint64_t commit_ns;    /* Time of the last latency sample, or 0. */
+    uint64_t scheduled_ns; /* Send time of the last scheduled message. */
 };
 
 /* Per follower: records sent, to be compared with twice the leader's log end. */
-struct pace_debt {
+struct throttle_debt {
     int64_t paid;
 };
 
 /** Record a commit that took @spent_ns and finished at @now_ns. */
-void pace_commit(struct pace *pace, uint64_t spent_ns, uint64_t now_ns);
+void throttle_on_commit(struct throttle *throttle, uint64_t spent_ns, uint64_t now_ns);
 
 /** Record that @bytes were sent to a lagging follower, and return when its next message may be
  * sent. */
-uint64_t pace_book(struct pace *pace, size_t bytes, uint64_t now_ns);
+uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now_ns);
 
 /** Record that a follower was sent @records more, while the log ends at @offset_end. */
-void pace_debt_pay(struct pace_debt *debt, int64_t records, int64_t offset_end);
+void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offset_end);
 
 /** Return whether the follower must be sent more at once to keep gaining on a log that ends at
  * @offset_end. */
-bool pace_debt_is_due(const struct pace_debt *debt, int64_t offset_end);
+bool throttle_debt_is_due(const struct throttle_debt *debt, int64_t offset_end);
 
 #endif /* SHARD_THROTTLE_H */

@@ -13,7 +13,7 @@ bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *
     return is_clock;
 }
 
-int64_t clock_behind(struct bytes batches, int64_t clock_ms)
+int64_t clock_after_batches(struct bytes batches, int64_t clock_ms)
 {
     ASSERT(clock_ms >= 0);
 

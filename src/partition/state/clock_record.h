@@ -11,6 +11,6 @@
 bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms);
 
 /** Return the log's clock after @batches, given that it was @clock_ms before them. */
-int64_t clock_behind(struct bytes batches, int64_t clock_ms);
+int64_t clock_after_batches(struct bytes batches, int64_t clock_ms);
 
 #endif /* STATE_CLOCK_RECORD_H */

@@ -15,7 +15,7 @@ void conditions_init(struct conditions *conditions,
                                       .undo_start = offset_start,
                                       .offset_end = offset_start,
                                       .committed = offset_start,
-                                      .users_end = offset_start,
+                                      .last_data_offset = offset_start,
                                       .token = CONDITION_NONE,
                                       .start = offset_start};
 }
@@ -39,7 +39,7 @@ void conditions_move_undos(struct conditions *conditions,
 static enum condition_reason reason_of(const struct conditions *conditions,
                                        const struct condition_request *request)
 {
-    ASSERT(conditions->users_end <= conditions->offset_end);
+    ASSERT(conditions->last_data_offset <= conditions->offset_end);
     ASSERT(request->token >= CONDITION_NONE);
 
     if (request->token != CONDITION_NONE && request->token < conditions->token) {
@@ -48,39 +48,39 @@ static enum condition_reason reason_of(const struct conditions *conditions,
     if (request->expected_end == CONDITION_NONE) {
         return CONDITION_HOLDS;
     }
-    bool holds = request->expected_end >= conditions->users_end &&
+    bool holds = request->expected_end >= conditions->last_data_offset &&
                  request->expected_end <= conditions->offset_end;
     return holds ? CONDITION_HOLDS : CONDITION_END;
 }
 
-struct condition_answer conditions_judge(const struct conditions *conditions,
-                                         const struct producers *producers,
-                                         const struct producer_batch *batch,
-                                         const struct condition_request *request)
+struct condition_response conditions_validate(const struct conditions *conditions,
+                                              const struct producers *producers,
+                                              const struct producer_batch *batch,
+                                              const struct condition_request *request)
 {
     ASSERT(batch->id >= PRODUCER_NO_ID);
     ASSERT(producers->offset_end <= conditions->offset_end);
 
-    struct condition_answer answer = {.action = CONDITION_APPEND};
+    struct condition_response response = {.action = CONDITION_APPEND};
     if (batch->id != PRODUCER_NO_ID) {
-        answer.producer = producers_check(producers, batch);
-        if (answer.producer.verdict != PRODUCER_ACCEPTED) { /* CND-1 */
-            answer.action = CONDITION_ANSWER;
-            answer.reason = (enum condition_reason)answer.producer.entry.refusal;
-            return answer;
+        response.producer = producers_check(producers, batch);
+        if (response.producer.result != PRODUCER_ACCEPTED) { /* CND-1 */
+            response.action = CONDITION_RESPONSE;
+            response.reason = (enum condition_reason)response.producer.entry.refusal;
+            return response;
         }
     }
-    answer.reason = reason_of(conditions, request);
-    if (answer.reason == CONDITION_HOLDS) {
-        return answer;
+    response.reason = reason_of(conditions, request);
+    if (response.reason == CONDITION_HOLDS) {
+        return response;
     }
     if (batch->id != PRODUCER_NO_ID) {
-        answer.action = CONDITION_REFUSE; /* CND-2 */
-        return answer;
+        response.action = CONDITION_REFUSE; /* CND-2 */
+        return response;
     }
-    answer.action = CONDITION_ANSWER;
-    answer.producer.offset_end = conditions->offset_end;
-    return answer;
+    response.action = CONDITION_RESPONSE;
+    response.producer.offset_end = conditions->offset_end;
+    return response;
 }
 
 void conditions_append(struct conditions *conditions, const struct condition_batch *batch)
@@ -101,15 +101,16 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
         }
         uint32_t place =
             (conditions->undo_first + conditions->undo_count) % conditions->undo_count_max;
-        conditions->undos[place] = (struct condition_undo){.offset_end = offset_end,
-                                                           .before = conditions->offset_end,
-                                                           .users_end = conditions->users_end,
-                                                           .token = conditions->token,
-                                                           .start = conditions->start};
+        conditions->undos[place] =
+            (struct condition_undo){.offset_end = offset_end,
+                                    .before = conditions->offset_end,
+                                    .last_data_offset = conditions->last_data_offset,
+                                    .token = conditions->token,
+                                    .start = conditions->start};
         conditions->undo_count++;
     }
     conditions->offset_end = offset_end;
-    conditions->users_end = batch->is_control ? conditions->users_end : offset_end;
+    conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
     conditions->token = batch->token > conditions->token ? batch->token : conditions->token;
     conditions->start = batch->start > conditions->start ? batch->start : conditions->start;
 }
@@ -153,7 +154,7 @@ bool conditions_truncate(struct conditions *conditions, int64_t offset_end)
             (conditions->undo_first + conditions->undo_count - 1) % conditions->undo_count_max;
         const struct condition_undo *undo = &conditions->undos[newest];
         conditions->offset_end = undo->before;
-        conditions->users_end = undo->users_end;
+        conditions->last_data_offset = undo->last_data_offset;
         conditions->token = undo->token;
         conditions->start = undo->start;
         conditions->undo_count--;

@@ -33,7 +33,7 @@ enum { CONDITION_NONE = -1 };
 struct condition_undo {
     int64_t offset_end; /* End offset of the batch. */
     int64_t before;     /* The log's end before it. */
-    int64_t users_end;
+    int64_t last_data_offset;
     int64_t token;
     int64_t start;
 };
@@ -46,8 +46,8 @@ struct conditions {
     int64_t undo_start; /* A truncation below this offset cannot be undone. */
     int64_t offset_end; /* The log end. */
     int64_t committed;
-    int64_t users_end; /* End offset of the last data batch. */
-    int64_t token;     /* CONDITION_NONE: never raised. */
+    int64_t last_data_offset; /* End offset of the last data batch. */
+    int64_t token;            /* CONDITION_NONE: never raised. */
     /* The highest start offset in any control batch, committed or not; see conditions_start(). */
     int64_t start;
 };
@@ -62,17 +62,17 @@ enum condition_action {
     CONDITION_APPEND, /* Append the batch. */
     /* Append a control batch that consumes its sequence numbers, and refuse it. */
     CONDITION_REFUSE,
-    CONDITION_ANSWER, /* Respond without appending anything. */
+    CONDITION_RESPONSE, /* Respond without appending anything. */
 };
 
 /* These values are stored in the log (record/control.h) and in snapshots. */
 enum condition_reason { CONDITION_HOLDS = 0, CONDITION_TOKEN = 1, CONDITION_END = 2 };
 
-struct condition_answer {
+struct condition_response {
     enum condition_action action;
     enum condition_reason reason; /* For a duplicate, the result of the first attempt. */
     /* Includes the offset that must be committed before responding. */
-    struct producer_answer producer;
+    struct producer_response producer;
 };
 
 /** Initialize @conditions to apply a log from @offset_start. It borrows @undos, which needs one
@@ -90,10 +90,10 @@ void conditions_move_undos(struct conditions *conditions,
 
 /** Decide how to handle an append of @batch under @request. A batch without a producer has the id
  * PRODUCER_NO_ID. */
-struct condition_answer conditions_judge(const struct conditions *conditions,
-                                         const struct producers *producers,
-                                         const struct producer_batch *batch,
-                                         const struct condition_request *request);
+struct condition_response conditions_validate(const struct conditions *conditions,
+                                              const struct producers *producers,
+                                              const struct producer_batch *batch,
+                                              const struct condition_request *request);
 
 /* The fields of a batch that affect this state. */
 struct condition_batch {

@@ -80,7 +80,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
 }
 
 /* Drop the rows before the newest committed one. */
-static void rows_settle(struct membership *membership)
+static void drop_superseded_rows(struct membership *membership)
 {
     uint32_t old = 0;
     while (old + 1 < membership->count &&
@@ -96,7 +96,7 @@ static void rows_settle(struct membership *membership)
     ASSERT(membership->count <= membership->count_max);
 }
 
-enum pyr_err membership_begin(struct membership *membership,
+enum pyr_err membership_start(struct membership *membership,
                               const struct membership_row *row,
                               int64_t offset,
                               int64_t committed)
@@ -118,9 +118,9 @@ enum pyr_err membership_begin(struct membership *membership,
     return PYR_OK;
 }
 
-void membership_restart(struct membership *membership,
-                        const struct membership_row *row,
-                        int64_t offset)
+void membership_reset(struct membership *membership,
+                      const struct membership_row *row,
+                      int64_t offset)
 {
     ASSERT(membership->count_max > 0 || !row);
     ASSERT(!row || row->offset_end <= offset);
@@ -148,7 +148,7 @@ enum pyr_err membership_append(struct membership *membership,
         return PYR_OK;
     }
     if (batch_is_control(header) && membership_read_batch(batch, header, &row)) {
-        rows_settle(membership);
+        drop_superseded_rows(membership);
         enum pyr_err err = membership_reserve(membership, 1);
         if (err != PYR_OK) {
             return err;
@@ -174,7 +174,7 @@ void membership_truncate(struct membership *membership, int64_t offset)
     membership->offset_end = offset;
     while (membership->count > 0 &&
            membership->rows[membership->count - 1].offset_end > offset && /* MBS-1 */
-           !MUTANT(cut_keeps_config)) {
+           !MUTANT(truncate_keeps_config)) {
         membership->count--;
         membership->changes++;
     }
@@ -186,13 +186,13 @@ void membership_commit(struct membership *membership, int64_t offset)
 
     if (offset > membership->committed) {
         membership->committed = offset;
-        rows_settle(membership);
+        drop_superseded_rows(membership);
     }
 }
 
 /* -- Encoding -- */
 
-static uint8_t *members_put(uint8_t *to, const struct quorum_member *members, int32_t count)
+static uint8_t *members_put(uint8_t *to, const struct replica_id *members, int32_t count)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
 
@@ -229,7 +229,7 @@ size_t membership_write(const struct membership_row *row, struct bytes_mut out)
     return (size_t)(end - out.data);
 }
 
-static void members_get(const uint8_t *from, struct quorum_member *members, int32_t count)
+static void members_get(const uint8_t *from, struct replica_id *members, int32_t count)
 {
     ASSERT(count <= QUORUM_VOTERS_MAX);
 

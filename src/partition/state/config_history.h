@@ -62,16 +62,16 @@ void membership_deinit(struct membership *membership);
 /** Discard the history and start applying the log at @offset, where @row (or NULL) is in effect.
  * Nothing below @committed will be truncated. Can fail with PYR_ERR_NO_MEMORY only if @row is
  * given. */
-MUST_CHECK enum pyr_err membership_begin(struct membership *membership,
+MUST_CHECK enum pyr_err membership_start(struct membership *membership,
                                          const struct membership_row *row,
                                          int64_t offset,
                                          int64_t committed);
 
 /** Replace the history after a log reset with @row (or NULL), the configuration committed at
  * @offset. Space must have been reserved. Batches below @offset that arrive later are ignored. */
-void membership_restart(struct membership *membership,
-                        const struct membership_row *row,
-                        int64_t offset);
+void membership_reset(struct membership *membership,
+                      const struct membership_row *row,
+                      int64_t offset);
 
 /** Return the newest configuration, or NULL. Valid until the history next changes. */
 const struct membership_row *membership_newest(const struct membership *membership);

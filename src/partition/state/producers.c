@@ -53,7 +53,7 @@ static int32_t row_find(const struct producers *producers, int64_t id)
 }
 
 /* Reassign @row to @id and update the hash chains. Either id may be PRODUCER_NO_ID. */
-static void row_rename(struct producers *producers, int32_t row, int64_t id)
+static void row_assign(struct producers *producers, int32_t row, int64_t id)
 {
     ASSERT(row >= 0);
     ASSERT(row < producers->row_count);
@@ -75,8 +75,8 @@ static void row_rename(struct producers *producers, int32_t row, int64_t id)
 
 static const struct producer_entry *entry_newest(const struct producer_row *row)
 {
-    ASSERT(row->place < PRODUCER_BATCHES_REMEMBERED);
-    return &row->entries[(row->place + PRODUCER_BATCHES_REMEMBERED - 1) %
+    ASSERT(row->next_slot < PRODUCER_BATCHES_REMEMBERED);
+    return &row->entries[(row->next_slot + PRODUCER_BATCHES_REMEMBERED - 1) %
                          PRODUCER_BATCHES_REMEMBERED];
 }
 
@@ -85,7 +85,7 @@ static const struct producer_entry *entry_at(const struct producer_row *row, int
 {
     ASSERT(index < row->count);
     ASSERT(row->count <= PRODUCER_BATCHES_REMEMBERED);
-    return &row->entries[(row->place + PRODUCER_BATCHES_REMEMBERED - row->count + index) %
+    return &row->entries[(row->next_slot + PRODUCER_BATCHES_REMEMBERED - row->count + index) %
                          PRODUCER_BATCHES_REMEMBERED];
 }
 
@@ -98,7 +98,7 @@ static bool is_expired(const struct producers *producers, const struct producer_
 
 /* Choose the row for a new producer, as described in producers.h. Times increase with offsets, so
  * if the least recently used row has not expired, none has. */
-static int32_t row_idle(const struct producers *producers)
+static int32_t row_for_new_producer(const struct producers *producers)
 {
     int32_t idle = PRODUCER_NO_ROW;
     int32_t empty = PRODUCER_NO_ROW;
@@ -128,7 +128,7 @@ bool producers_wants_row(const struct producers *producers, int64_t id)
     if (producers->row_count == 0) {
         return true;
     }
-    const struct producer_row *row = &producers->rows[row_idle(producers)];
+    const struct producer_row *row = &producers->rows[row_for_new_producer(producers)];
     return row->id != PRODUCER_NO_ID && !is_expired(producers, row);
 }
 
@@ -258,35 +258,35 @@ static int64_t later(int64_t left, int64_t right)
 }
 
 /* Validate a batch of an unknown or expired producer. */
-static struct producer_answer answer_unknown(const struct producers *producers,
-                                             const struct producer_batch *batch,
-                                             bool has_row)
+static struct producer_response check_unknown(const struct producers *producers,
+                                              const struct producer_batch *batch,
+                                              bool has_row)
 {
     ASSERT(batch->id > PRODUCER_NO_ID);
 
     const struct producer_lost *lost = &producers->lost;
-    bool is_anew = batch->epoch > lost->epoch && batch->sequence_first == 0;
-    if (batch->id <= lost->id && !is_anew) { /* PRD-5 */
+    bool is_new_epoch = batch->epoch > lost->epoch && batch->sequence_first == 0;
+    if (batch->id <= lost->id && !is_new_epoch) { /* PRD-5 */
         /* The distinction between expired and evicted depends on the clock record. */
         int64_t clock_end = producers->expiry_ms > 0 ? producers->clock.offset_end : 0;
-        return (struct producer_answer){.verdict = PRODUCER_LOST,
-                                        .offset_end = later(lost->offset_end, clock_end)};
+        return (struct producer_response){.result = PRODUCER_LOST,
+                                          .offset_end = later(lost->offset_end, clock_end)};
     }
     if (has_row) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     if (batch->sequence_first != 0 && !MUTANT(producer_begins_anywhere)) { /* PRD-6 */
-        return (struct producer_answer){.verdict = PRODUCER_GAP};
+        return (struct producer_response){.result = PRODUCER_GAP};
     }
     if (producers->row_count == 0) {
-        return (struct producer_answer){.verdict = PRODUCER_FULL};
+        return (struct producer_response){.result = PRODUCER_FULL};
     }
-    const struct producer_row *row = &producers->rows[row_idle(producers)];
+    const struct producer_row *row = &producers->rows[row_for_new_producer(producers)];
     if (row->id != PRODUCER_NO_ID && !is_expired(producers, row) &&
         entry_newest(row)->offset_end > producers->committed) {
-        return (struct producer_answer){.verdict = PRODUCER_FULL};
+        return (struct producer_response){.result = PRODUCER_FULL};
     }
-    return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+    return (struct producer_response){.result = PRODUCER_ACCEPTED};
 }
 
 /* Return the remembered batch with exactly the sequence numbers of @batch, or NULL. */
@@ -306,32 +306,32 @@ static const struct producer_entry *entry_find(const struct producer_row *row,
 }
 
 /* Validate a batch in the producer's current epoch. */
-static struct producer_answer answer_known(const struct producer_row *row,
-                                           const struct producer_batch *batch)
+static struct producer_response check_known(const struct producer_row *row,
+                                            const struct producer_batch *batch)
 {
     const struct producer_entry *newest = entry_newest(row);
     const struct producer_entry *entry = entry_find(row, batch);
     if (MUTANT(retry_appended_again) && entry) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     if (entry) { /* PRD-1 */
-        return (struct producer_answer){.verdict = PRODUCER_DUPLICATE,
-                                        .entry = *entry,
-                                        .offset_end = entry->offset_end};
+        return (struct producer_response){.result = PRODUCER_DUPLICATE,
+                                          .entry = *entry,
+                                          .offset_end = entry->offset_end};
     }
     int32_t next = sequence_after(newest->sequence_first, newest->sequence_count);
     if (batch->sequence_first == next) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     uint32_t behind = ((uint32_t)next - (uint32_t)batch->sequence_first) & SEQUENCE_MASK;
     ASSERT(behind > 0);
-    return (struct producer_answer){.verdict = behind <= SEQUENCES_BEHIND_MAX ? PRODUCER_OLD
-                                                                              : PRODUCER_GAP,
-                                    .offset_end = newest->offset_end};
+    return (struct producer_response){.result = behind <= SEQUENCES_BEHIND_MAX ? PRODUCER_OLD
+                                                                               : PRODUCER_GAP,
+                                      .offset_end = newest->offset_end};
 }
 
-struct producer_answer producers_check(const struct producers *producers,
-                                       const struct producer_batch *batch)
+struct producer_response producers_check(const struct producers *producers,
+                                         const struct producer_batch *batch)
 {
     /* batch_check_produced() ensures that the producer fields are all set. */
     ASSERT(batch->epoch >= 0);
@@ -339,21 +339,21 @@ struct producer_answer producers_check(const struct producers *producers,
 
     int32_t index = row_find(producers, batch->id);
     if (index == PRODUCER_NO_ROW) {
-        return answer_unknown(producers, batch, false);
+        return check_unknown(producers, batch, false);
     }
     const struct producer_row *row = &producers->rows[index];
     if (is_expired(producers, row)) {
-        return answer_unknown(producers, batch, true);
+        return check_unknown(producers, batch, true);
     }
     if (batch->epoch == row->epoch) {
-        return answer_known(row, batch);
+        return check_known(row, batch);
     }
     if (batch->epoch > row->epoch && batch->sequence_first == 0) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
-    return (struct producer_answer){.verdict =
-                                        batch->epoch < row->epoch ? PRODUCER_FENCED : PRODUCER_GAP,
-                                    .offset_end = entry_newest(row)->offset_end};
+    return (struct producer_response){.result = batch->epoch < row->epoch ? PRODUCER_FENCED
+                                                                          : PRODUCER_GAP,
+                                      .offset_end = entry_newest(row)->offset_end};
 }
 
 /* -- Applying batches -- */
@@ -374,8 +374,8 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
         producers->undo_first = (producers->undo_first + 1) % producers->undo_count_max;
         producers->undo_count--;
     }
-    uint32_t place = (producers->undo_first + producers->undo_count) % producers->undo_count_max;
-    struct producer_undo *undo = &producers->undos[place];
+    uint32_t slot = (producers->undo_first + producers->undo_count) % producers->undo_count_max;
+    struct producer_undo *undo = &producers->undos[slot];
     *undo = (struct producer_undo){.offset_end = offset_end,
                                    .before = producers->offset_end,
                                    .row = row,
@@ -387,15 +387,15 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
         undo->stamp_ms = changed->stamp_ms;
         undo->epoch = changed->epoch;
         undo->count = changed->count;
-        undo->entry = changed->entries[changed->place];
+        undo->entry = changed->entries[changed->next_slot];
     }
     producers->undo_count++;
 }
 
 /* Record the eviction of the producer in @row, unless it has expired. */
-static void row_lose(struct producers *producers,
-                     const struct producer_row *row,
-                     int64_t offset_end)
+static void row_evict(struct producers *producers,
+                      const struct producer_row *row,
+                      int64_t offset_end)
 {
     ASSERT(offset_end > producers->offset_end);
     if (row->id == PRODUCER_NO_ID || is_expired(producers, row)) {
@@ -423,14 +423,14 @@ void producers_append(struct producers *producers, const struct producer_batch *
     int32_t index = row_find(producers, batch->id);
     bool is_new = index == PRODUCER_NO_ROW;
     if (is_new) {
-        index = row_idle(producers);
+        index = row_for_new_producer(producers);
     }
     undo_push(producers, index, batch->offset_end);
 
     struct producer_row *row = &producers->rows[index];
     if (is_new) {
-        row_lose(producers, row, batch->offset_end);
-        row_rename(producers, index, batch->id);
+        row_evict(producers, row, batch->offset_end);
+        row_assign(producers, index, batch->id);
         row->count = 0;
     } else if (row->epoch != batch->epoch || is_expired(producers, row)) {
         row->count = 0;
@@ -441,17 +441,17 @@ void producers_append(struct producers *producers, const struct producer_batch *
     }
     row->epoch = batch->epoch;
     row->stamp_ms = producers->clock.stamp_ms;
-    row->entries[row->place] = (struct producer_entry){.offset_first = batch->offset_first,
-                                                       .offset_end = batch->offset_end,
-                                                       .sequence_first = batch->sequence_first,
-                                                       .sequence_count = batch->sequence_count,
-                                                       .refusal = batch->refusal};
-    row->place = (uint8_t)((row->place + 1) % PRODUCER_BATCHES_REMEMBERED);
+    row->entries[row->next_slot] = (struct producer_entry){.offset_first = batch->offset_first,
+                                                           .offset_end = batch->offset_end,
+                                                           .sequence_first = batch->sequence_first,
+                                                           .sequence_count = batch->sequence_count,
+                                                           .refusal = batch->refusal};
+    row->next_slot = (uint8_t)((row->next_slot + 1) % PRODUCER_BATCHES_REMEMBERED);
     row->count = (uint8_t)(row->count + (row->count < PRODUCER_BATCHES_REMEMBERED));
     producers->offset_end = batch->offset_end;
 }
 
-void producers_stamp(struct producers *producers, int64_t stamp_ms, int64_t offset_end)
+void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end)
 {
     ASSERT(stamp_ms >= 0);
     ASSERT(offset_end > producers->offset_end);
@@ -490,14 +490,14 @@ static void undo_apply(struct producers *producers, const struct producer_undo *
     }
     struct producer_row *row = &producers->rows[undo->row];
     if (row->id != undo->id) {
-        row_rename(producers, undo->row, undo->id);
+        row_assign(producers, undo->row, undo->id);
     }
     row->stamp_ms = undo->stamp_ms;
     row->epoch = undo->epoch;
     row->count = undo->count;
-    row->place =
-        (uint8_t)((row->place + PRODUCER_BATCHES_REMEMBERED - 1) % PRODUCER_BATCHES_REMEMBERED);
-    row->entries[row->place] = undo->entry;
+    row->next_slot =
+        (uint8_t)((row->next_slot + PRODUCER_BATCHES_REMEMBERED - 1) % PRODUCER_BATCHES_REMEMBERED);
+    row->entries[row->next_slot] = undo->entry;
 }
 
 bool producers_truncate(struct producers *producers, int64_t offset_end)
@@ -724,7 +724,7 @@ static size_t row_decode(struct producers *producers, int32_t index, struct byte
         return 0;
     }
     struct producer_row *row = &producers->rows[index];
-    row_rename(producers, index, id);
+    row_assign(producers, index, id);
     row->stamp_ms = stamp_ms;
     row->epoch = epoch;
     for (size_t entry = 0; entry < count; entry++) {
@@ -733,7 +733,7 @@ static size_t row_decode(struct producers *producers, int32_t index, struct byte
             return 0;
         }
     }
-    row->place = (uint8_t)(row->count % PRODUCER_BATCHES_REMEMBERED);
+    row->next_slot = (uint8_t)(row->count % PRODUCER_BATCHES_REMEMBERED);
     ASSERT(row->count == count);
     return bytes;
 }

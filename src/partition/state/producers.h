@@ -72,10 +72,10 @@ struct producer_row {
     int64_t id; /* PRODUCER_NO_ID: the row is empty. */
     /* The log's clock at its last batch; -1 if there was none, so that it never expires. */
     int64_t stamp_ms;
-    int32_t chain; /* The next row in its hash chain. */
-    int16_t epoch; /* Producer epoch of its last batch. */
-    uint8_t count; /* Number of remembered batches, all of that epoch. */
-    uint8_t place; /* Ring index for the next entry. */
+    int32_t chain;     /* The next row in its hash chain. */
+    int16_t epoch;     /* Producer epoch of its last batch. */
+    uint8_t count;     /* Number of remembered batches, all of that epoch. */
+    uint8_t next_slot; /* Ring index for the next entry. */
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
@@ -156,7 +156,7 @@ bool producers_wants_row(const struct producers *producers, int64_t id);
 /** Return whether both hold the same state, regardless of row order. */
 bool producers_equal(const struct producers *left, const struct producers *right);
 
-enum producer_verdict {
+enum producer_result {
     PRODUCER_ACCEPTED,  /* The batch may be appended. */
     PRODUCER_DUPLICATE, /* Already appended; the response has its offsets. */
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
@@ -166,8 +166,8 @@ enum producer_verdict {
     PRODUCER_FULL,      /* No row can be evicted now, because all have uncommitted batches. */
 };
 
-struct producer_answer {
-    enum producer_verdict verdict;
+struct producer_response {
+    enum producer_result result;
     struct producer_entry entry; /* For a duplicate: the original batch. */
     /* The offset that must be committed before responding, or 0. Unused for ACCEPTED. */
     int64_t offset_end;
@@ -182,14 +182,14 @@ void producers_init(struct producers *producers,
 void producers_reset(struct producers *producers, int64_t offset_start);
 
 /** Decide whether @batch may be appended now. Its offsets are ignored. */
-struct producer_answer producers_check(const struct producers *producers,
-                                       const struct producer_batch *batch);
+struct producer_response producers_check(const struct producers *producers,
+                                         const struct producer_batch *batch);
 
 /** Apply @batch, which is now in the log, without validating it. */
 void producers_append(struct producers *producers, const struct producer_batch *batch);
 
 /** Apply a clock record that ends at @offset_end. */
-void producers_stamp(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
+void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
 /** Advance the commit offset to @offset_end and drop the undo records below it. */
 void producers_commit(struct producers *producers, int64_t offset_end);
@@ -202,12 +202,12 @@ void producers_commit(struct producers *producers, int64_t offset_end);
  */
 MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_end);
 
-/** Return whether everything that @answer depends on is committed. A response still held at a
+/** Return whether everything that @response depends on is committed. A response still held at a
  * truncation must be discarded; its outcome is unknown. */
 static inline bool producers_is_settled(const struct producers *producers,
-                                        const struct producer_answer *answer)
+                                        const struct producer_response *response)
 {
-    return answer->offset_end <= producers->committed; /* PRD-4 */
+    return response->offset_end <= producers->committed; /* PRD-4 */
 }
 
 /*

@@ -13,7 +13,7 @@
 static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 
 enum {
-    FOLD_VERSION = 2,
+    SNAPSHOT_VERSION = 2,
     HEAD_BYTES = 64,
     CRC_BYTES = 4,
     PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
@@ -22,12 +22,12 @@ enum {
     PRODUCERS_CLOCK_POSITION = 16,
 };
 
-size_t fold_encoded_bytes_max(void)
+size_t partition_state_encoded_bytes_max(void)
 {
     ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 32, "producers.h");
 
     return HEAD_BYTES + CRC_BYTES + PRODUCERS_BYTES_MIN +
-           (size_t)FOLD_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
+           (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
 }
 
 /* Encode the configuration in effect at @offset to @to, and return its size. @membership may be
@@ -44,11 +44,11 @@ static size_t members_put(const struct membership *membership, int64_t offset, u
 
 /* Allocate a snapshot and encode the state into it. The caller adds the log id, epoch and
  * checksum. */
-static uint8_t *state_put(struct io *io,
-                          const struct producers *producers,
-                          const struct conditions *conditions,
-                          const struct membership *membership,
-                          size_t *ret_count)
+static uint8_t *encode_state(struct io *io,
+                             const struct producers *producers,
+                             const struct conditions *conditions,
+                             const struct membership *membership,
+                             size_t *ret_count)
 {
     ASSERT(producers->offset_end <= conditions->offset_end);
 
@@ -60,11 +60,11 @@ static uint8_t *state_put(struct io *io,
         return NULL;
     }
     memcpy(data, magic, sizeof magic);
-    put_le16(data + 4, FOLD_VERSION);
+    put_le16(data + 4, SNAPSHOT_VERSION);
     put_le16(data + 6, (uint16_t)members_bytes);
     put_le64(data + 24, (uint64_t)conditions->offset_end);
     put_le32(data + 36, (uint32_t)bytes);
-    put_le64(data + 40, (uint64_t)conditions->users_end);
+    put_le64(data + 40, (uint64_t)conditions->last_data_offset);
     put_le64(data + 48, (uint64_t)conditions->token);
     put_le64(data + 56, (uint64_t)conditions->start);
     producers_encode(producers, (struct bytes_mut){data + HEAD_BYTES, bytes});
@@ -75,35 +75,36 @@ static uint8_t *state_put(struct io *io,
     return data;
 }
 
-uint8_t *fold_encode(const struct fold *fold,
-                     const struct log_id *log,
-                     const struct epoch_table *epochs,
-                     size_t *ret_count)
+uint8_t *partition_state_encode(const struct partition_state *state,
+                                const struct log_id *log,
+                                const struct epoch_table *epochs,
+                                size_t *ret_count)
 {
-    ASSERT(fold->is_known);
-    ASSERT(epochs->offset_end >= fold->conditions.committed);
+    ASSERT(state->is_known);
+    ASSERT(epochs->offset_end >= state->conditions.committed);
 
-    size_t rows = (size_t)fold->producers.row_count;
+    size_t rows = (size_t)state->producers.row_count;
     struct producer_row *row_copy =
-        io_alloc(fold->io, (rows + 1) * sizeof *row_copy, _Alignof(struct producer_row));
-    int32_t *heads = io_alloc(fold->io, (rows + 1) * sizeof *heads, _Alignof(int32_t));
+        io_alloc(state->io, (rows + 1) * sizeof *row_copy, _Alignof(struct producer_row));
+    int32_t *heads = io_alloc(state->io, (rows + 1) * sizeof *heads, _Alignof(int32_t));
     uint8_t *data = NULL;
     if (row_copy && heads) {
         struct producers producers;
-        struct conditions conditions = fold->conditions;
-        producers_copy(&fold->producers, row_copy, heads, &producers);
-        bool is_back = MUTANT(snapshot_ahead_of_log) ||
-                       (producers_truncate(&producers, conditions.committed) &&
-                        conditions_truncate(&conditions, conditions.committed)); /* FOL-3 */
-        data = is_back ? state_put(fold->io, &producers, &conditions, fold->membership, ret_count)
-                       : NULL;
+        struct conditions conditions = state->conditions;
+        producers_copy(&state->producers, row_copy, heads, &producers);
+        bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
+                              (producers_truncate(&producers, conditions.committed) &&
+                               conditions_truncate(&conditions, conditions.committed)); /* FOL-3 */
+        data = is_rolled_back
+                   ? encode_state(state->io, &producers, &conditions, state->membership, ret_count)
+                   : NULL;
     }
-    io_free(fold->io, row_copy);
-    io_free(fold->io, heads);
+    io_free(state->io, row_copy);
+    io_free(state->io, heads);
     if (data) {
         size_t checked = *ret_count - CRC_BYTES;
         int64_t offset = (int64_t)get_le64(data + 24);
-        ASSERT(*ret_count <= fold_encoded_bytes_max());
+        ASSERT(*ret_count <= partition_state_encoded_bytes_max());
         ASSERT(offset <= epochs->offset_end);
         memcpy(data + 8, log->value, LOG_ID_BYTES);
         put_le32(data + 32, (uint32_t)epochs_before(epochs, offset));
@@ -113,21 +114,21 @@ uint8_t *fold_encode(const struct fold *fold,
 }
 
 /* Check the framing, checksum and log id of @data. */
-static enum pyr_err head_check(struct bytes data, const struct log_id *log)
+static enum pyr_err header_check(struct bytes data, const struct log_id *log)
 {
     if (data.count < HEAD_BYTES + PRODUCERS_BYTES_MIN + CRC_BYTES ||
         memcmp(data.data, magic, sizeof magic) != 0) {
         return PYR_ERR_CORRUPT;
     }
     uint16_t version = get_le16(data.data + 4);
-    if (version != FOLD_VERSION) {
-        return version > FOLD_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
+    if (version != SNAPSHOT_VERSION) {
+        return version > SNAPSHOT_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     size_t checked = data.count - CRC_BYTES;
-    bool is_sound =
+    bool is_valid =
         get_le32(data.data + checked) == checksum_crc32c(0, (struct bytes){data.data, checked}) &&
         HEAD_BYTES + (size_t)get_le32(data.data + 36) + get_le16(data.data + 6) == checked;
-    if (!is_sound) {
+    if (!is_valid) {
         return PYR_ERR_CORRUPT;
     }
     return memcmp(data.data + 8, log->value, LOG_ID_BYTES) == 0 ? PYR_OK : PYR_ERR_FOREIGN;
@@ -144,76 +145,78 @@ static bool members_get(struct bytes data, int64_t offset, struct membership_row
     return is_read && ret_row->offset_end > 0 && ret_row->offset_end <= offset;
 }
 
-enum pyr_err fold_inspect(struct bytes data, const struct log_id *log, struct fold_place *ret_place)
+enum pyr_err partition_state_inspect(struct bytes data,
+                                     const struct log_id *log,
+                                     struct snapshot_info *ret_info)
 {
-    enum pyr_err err = head_check(data, log);
+    enum pyr_err err = header_check(data, log);
     if (err != PYR_OK) {
         return err;
     }
     int64_t clock_ms = (int64_t)get_le64(data.data + HEAD_BYTES + PRODUCERS_CLOCK_POSITION);
-    ret_place->position.epoch = (int32_t)get_le32(data.data + 32);
-    ret_place->position.end = (int64_t)get_le64(data.data + 24);
-    ret_place->clock_ms = clock_ms > 0 ? clock_ms : 0;
+    ret_info->position.epoch = (int32_t)get_le32(data.data + 32);
+    ret_info->position.end = (int64_t)get_le64(data.data + 24);
+    ret_info->clock_ms = clock_ms > 0 ? clock_ms : 0;
     size_t members_bytes = get_le16(data.data + 6);
     const uint8_t *members = data.data + data.count - CRC_BYTES - members_bytes;
-    ret_place->has_members = members_bytes > 0;
+    ret_info->has_members = members_bytes > 0;
     return members_bytes == 0 || members_get((struct bytes){members, members_bytes},
-                                             ret_place->position.end, &ret_place->members)
+                                             ret_info->position.end, &ret_info->members)
                ? PYR_OK
                : PYR_ERR_CORRUPT;
 }
 
 /* Allocate rows for the producers in @data and decode them. */
-static enum pyr_err producers_take(struct fold *fold, struct bytes data)
+static enum pyr_err load_producers(struct partition_state *state, struct bytes data)
 {
-    ASSERT(fold->is_known);
-    ASSERT(fold->producers.row_count == 0);
+    ASSERT(state->is_known);
+    ASSERT(state->producers.row_count == 0);
 
     int32_t count = producers_encoded_rows(data);
-    if (count < 0 || count > FOLD_PRODUCERS_MAX) {
+    if (count < 0 || count > STATE_PRODUCERS_MAX) {
         return PYR_ERR_CORRUPT;
     }
     if (count > 0) {
         size_t bytes = (size_t)count * sizeof(struct producer_row);
-        struct producer_row *rows = io_alloc(fold->io, bytes, _Alignof(struct producer_row));
-        int32_t *heads = io_alloc(fold->io, (size_t)count * sizeof *heads, _Alignof(int32_t));
+        struct producer_row *rows = io_alloc(state->io, bytes, _Alignof(struct producer_row));
+        int32_t *heads = io_alloc(state->io, (size_t)count * sizeof *heads, _Alignof(int32_t));
         if (!rows || !heads) {
-            io_free(fold->io, rows);
-            io_free(fold->io, heads);
+            io_free(state->io, rows);
+            io_free(state->io, heads);
             return PYR_ERR_NO_MEMORY;
         }
-        producers_move_rows(&fold->producers, rows, heads, count);
+        producers_move_rows(&state->producers, rows, heads, count);
     }
-    return producers_decode(&fold->producers, data);
+    return producers_decode(&state->producers, data);
 }
 
 /* Load the snapshot's configuration, unless the history is absent or already known. */
-static enum pyr_err members_take(struct fold *fold,
-                                 struct bytes data,
-                                 int64_t offset,
-                                 int64_t committed)
+static enum pyr_err load_config(struct partition_state *state,
+                                struct bytes data,
+                                int64_t offset,
+                                int64_t committed)
 {
     struct membership_row row;
 
-    if (data.count == 0 || !fold->membership || fold->membership->is_known) {
+    if (data.count == 0 || !state->membership || state->membership->is_known) {
         return PYR_OK;
     }
     return members_get(data, offset, &row)
-               ? membership_begin(fold->membership, &row, offset, committed)
+               ? membership_start(state->membership, &row, offset, committed)
                : PYR_ERR_CORRUPT;
 }
 
-enum pyr_err fold_decode(struct fold *fold,
-                         struct bytes data,
-                         const struct log_id *log,
-                         const struct epoch_table *epochs,
-                         int64_t committed)
+enum pyr_err partition_state_decode(struct partition_state *state,
+                                    struct bytes data,
+                                    const struct log_id *log,
+                                    const struct epoch_table *epochs,
+                                    int64_t committed)
 {
     ASSERT(committed >= 0);
     ASSERT(committed <= epochs->offset_end);
 
-    fold_forget(fold);
-    enum pyr_err err = head_check(data, log);
+    partition_state_clear(state);
+    enum pyr_err err = header_check(data, log);
     if (err != PYR_OK) {
         return err;
     }
@@ -226,26 +229,26 @@ enum pyr_err fold_decode(struct fold *fold,
         start > offset) {
         return PYR_ERR_CORRUPT;
     }
-    bool has_place = offset <= epochs->offset_end && epochs_before(epochs, offset) == epoch;
-    if (!has_place && !MUTANT(snapshot_ahead_of_log)) { /* FOL-2 */
+    bool is_in_log = offset <= epochs->offset_end && epochs_before(epochs, offset) == epoch;
+    if (!is_in_log && !MUTANT(snapshot_ahead_of_log)) { /* FOL-2 */
         return PYR_ERR_OUT_OF_RANGE;
     }
-    fold_begin(fold, offset, committed);
-    fold->conditions.users_end = users_end;
-    fold->conditions.token = token;
-    fold->conditions.start = start;
+    partition_state_start(state, offset, committed);
+    state->conditions.last_data_offset = users_end;
+    state->conditions.token = token;
+    state->conditions.start = start;
     size_t producers_bytes = get_le32(data.data + 36);
-    err = producers_take(fold, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
-    if (err == PYR_OK && fold->producers.offset_end > offset) {
+    err = load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
+    if (err == PYR_OK && state->producers.offset_end > offset) {
         err = PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK) {
         struct bytes members = {data.data + HEAD_BYTES + producers_bytes, get_le16(data.data + 6)};
-        err = members_take(fold, members, offset, committed);
+        err = load_config(state, members, offset, committed);
     }
     if (err != PYR_OK) {
-        fold_forget(fold);
+        partition_state_clear(state);
     }
-    ASSERT(fold->is_known == (err == PYR_OK));
+    ASSERT(state->is_known == (err == PYR_OK));
     return err;
 }

@@ -48,87 +48,90 @@
 #include "replication/epoch_cache.h"
 #include "segment/format.h"
 
-#define FOLD_FILE_NAME SEGMENT_FOLD_FILE_NAME
+#define SNAPSHOT_FILE_NAME SEGMENT_STATE_FILE_NAME
 
-struct fold {
+struct partition_state {
     struct io *io;
     /* Optional configuration history, updated and saved with this state. It stays valid when
      * is_known is false. */
     struct membership *membership;
-    bool is_known;       /* If false, the fields below are invalid and must be rebuilt. */
-    uint64_t bytes_news; /* Bytes applied since the last snapshot. */
+    bool is_known;                 /* If false, the fields below are invalid and must be rebuilt. */
+    uint64_t bytes_since_snapshot; /* Bytes applied since the last snapshot. */
     struct producers producers;
     struct conditions conditions;
 };
 
-/** Initialize @fold as unknown. */
-void fold_init(struct fold *fold, struct io *io);
+/** Initialize @partition_state as unknown. */
+void partition_state_init(struct partition_state *state, struct io *io);
 
-/** Free the memory of @fold and mark it unknown. Accepts a zeroed struct. */
-void fold_forget(struct fold *fold);
+/** Free the memory of @partition_state and mark it unknown. Accepts a zeroed struct. */
+void partition_state_clear(struct partition_state *state);
 
-/** Reset @fold to the empty state, to apply the log from @offset_start. Nothing below @committed
+/** Reset @partition_state to the empty state, to apply the log from @offset_start. Nothing below @committed
  * will be truncated. */
-void fold_begin(struct fold *fold, int64_t offset_start, int64_t committed);
+void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed);
 
 /** Return whether @header belongs to an idempotent producer, and if so fill in @ret_batch. */
-bool fold_producer(const struct batch_header *header, struct producer_batch *ret_batch);
+bool partition_state_parse_producer(const struct batch_header *header,
+                                    struct producer_batch *ret_batch);
 
 /** Reserve memory for one more batch of producer @id (or PRODUCER_NO_ID), so that validation does
  * not depend on the current capacity. On PYR_ERR_NO_MEMORY the state is unchanged. */
-MUST_CHECK enum pyr_err fold_reserve(struct fold *fold, int64_t id);
+MUST_CHECK enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id);
 
 /** Apply @batch, whose @header has its final offsets. If memory runs out, the state becomes
  * unknown. */
-void fold_append(struct fold *fold, struct bytes batch, const struct batch_header *header);
+void partition_state_append(struct partition_state *state,
+                            struct bytes batch,
+                            const struct batch_header *header);
 
 /** Undo the batches at or past @offset. If that is impossible, the state becomes unknown. */
-void fold_truncate(struct fold *fold, int64_t offset);
+void partition_state_truncate(struct partition_state *state, int64_t offset);
 
 /** Advance the commit offset to @offset. */
-void fold_commit(struct fold *fold, int64_t offset);
+void partition_state_commit(struct partition_state *state, int64_t offset);
 
 /** Return whether both states are equal. */
-bool fold_equal(const struct fold *left, const struct fold *right);
+bool partition_state_equal(const struct partition_state *left, const struct partition_state *right);
 
 /* -- Snapshots -- */
 
 /** Return the maximum size of a snapshot. */
-size_t fold_encoded_bytes_max(void);
+size_t partition_state_encoded_bytes_max(void);
 
-/** Encode a snapshot of @fold as of its commit offset, and store its size in *@ret_count. The
+/** Encode a snapshot of @partition_state as of its commit offset, and store its size in *@ret_count. The
  * caller must free it with io_free(). Returns NULL if out of memory or if the undo records do not
  * reach the commit offset. */
-uint8_t *fold_encode(const struct fold *fold,
-                     const struct log_id *log,
-                     const struct epoch_table *epochs,
-                     size_t *ret_count);
+uint8_t *partition_state_encode(const struct partition_state *state,
+                                const struct log_id *log,
+                                const struct epoch_table *epochs,
+                                size_t *ret_count);
 
 /* The log position, clock and configuration of a snapshot. */
-struct fold_place {
+struct snapshot_info {
     struct quorum_position position; /* Its end offset, and the epoch of the batch before it. */
     int64_t clock_ms;                /* The log's clock there, or 0. */
     bool has_members;                /* `members` is set. */
     struct membership_row members;
 };
 
-/** Validate the untrusted @data as a snapshot of @log and describe it in @ret_place. Errors:
+/** Validate the untrusted @data as a snapshot of @log and describe it in @ret_info. Errors:
  * PYR_ERR_CORRUPT, PYR_ERR_VERSION, PYR_ERR_FOREIGN (another log's). */
-MUST_CHECK enum pyr_err fold_inspect(struct bytes data,
-                                     const struct log_id *log,
-                                     struct fold_place *ret_place);
+MUST_CHECK enum pyr_err partition_state_inspect(struct bytes data,
+                                                const struct log_id *log,
+                                                struct snapshot_info *ret_info);
 
 /**
- * Initialize @fold from the untrusted snapshot @data, like fold_begin(). The caller then applies
+ * Initialize @partition_state from the untrusted snapshot @data, like partition_state_start(). The caller then applies
  * the log from conditions.offset_end.
  *
- * On error the state is unknown. Errors: those of fold_inspect(), PYR_ERR_OUT_OF_RANGE (@epochs
+ * On error the state is unknown. Errors: those of partition_state_inspect(), PYR_ERR_OUT_OF_RANGE (@epochs
  * does not contain its position, FOL-2), PYR_ERR_NO_MEMORY.
  */
-MUST_CHECK enum pyr_err fold_decode(struct fold *fold,
-                                    struct bytes data,
-                                    const struct log_id *log,
-                                    const struct epoch_table *epochs,
-                                    int64_t committed);
+MUST_CHECK enum pyr_err partition_state_decode(struct partition_state *state,
+                                               struct bytes data,
+                                               const struct log_id *log,
+                                               const struct epoch_table *epochs,
+                                               int64_t committed);
 
 #endif /* STATE_STATE_H */

@@ -21,59 +21,62 @@ enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 
 /* -- Convergence -- */
 
-/* Return a description of the pending work of @station, or NULL. */
-static const char *station_unrest(const struct station *station)
+/* Return a description of the pending work of @broker_shard, or NULL. */
+static const char *shard_pending(const struct broker_shard *broker)
 {
-    const struct office *office = station->office;
-    if (station->holdings) {
+    const struct metadata_manager *manager = broker->manager;
+    if (broker->replica_ops) {
         return "a shard has pending replica operations";
     }
-    if (station->request_count > 0) {
+    if (broker->request_count > 0) {
         return "a shard has pending requests";
     }
-    if (station->wishes > 0) {
+    if (broker->reassignment_count > 0) {
         return "a log has not reached its target replicas";
     }
-    if (station->busy || station->is_restless) {
+    if (broker->active || broker->needs_poll) {
         return "a shard is busy";
     }
-    if (office && (office->is_deciding || office->asking.first || office->refused ||
-                   office->seen != cluster_meta_changes_end(office->meta))) {
+    if (manager &&
+        (manager->has_pending_change || manager->admin_requests.first || manager->undelivered ||
+         manager->seen != metadata_image_changes_end(manager->meta))) {
         return "a metadata manager has pending work";
     }
     return NULL;
 }
 
 /* Return why node @number has not converged, or NULL. */
-static const char *node_unrest(struct storm *storm, int32_t number)
+static const char *node_pending(struct fuzz *fuzz, int32_t number)
 {
-    const char *unrest = NULL;
-    if (!town_is_up(storm->town, number) || !town_has_formed(storm->town, number)) {
+    const char *reason = NULL;
+    if (!cluster_sim_is_up(fuzz->cluster, number) ||
+        !cluster_sim_has_formed(fuzz->cluster, number)) {
         return "a node is down or has not joined the cluster";
     }
-    const struct office *office = town_station(storm->town, number, 0)->office;
-    const struct office *first = town_station(storm->town, 0, 0)->office;
-    if (!office->log || office->log->partition->offset_committed == 0 ||
-        cluster_meta_end(office->meta) != office->log->partition->offset_committed ||
-        cluster_meta_end(office->meta) != cluster_meta_end(first->meta)) {
+    const struct metadata_manager *manager = cluster_sim_broker(fuzz->cluster, number, 0)->manager;
+    const struct metadata_manager *first = cluster_sim_broker(fuzz->cluster, 0, 0)->manager;
+    if (!manager->log || manager->log->partition->offset_committed == 0 ||
+        metadata_image_end(manager->meta) != manager->log->partition->offset_committed ||
+        metadata_image_end(manager->meta) != metadata_image_end(first->meta)) {
         return "a node's metadata is not up to date";
     }
-    for (uint32_t index = 0; index < town_stations(storm->town, number) && !unrest; index++) {
-        unrest = station_unrest(town_station(storm->town, number, index));
+    for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number) && !reason;
+         index++) {
+        reason = shard_pending(cluster_sim_broker(fuzz->cluster, number, index));
     }
-    return unrest;
+    return reason;
 }
 
 /* Return the replica of @partition of @topic at node @number, or NULL. */
-static const struct resident *resident_at(struct storm *storm,
-                                          int32_t number,
-                                          const struct cluster_topic *topic,
-                                          const struct cluster_partition *partition)
+static const struct hosted_partition *hosted_at(struct fuzz *fuzz,
+                                                int32_t number,
+                                                const struct cluster_topic *topic,
+                                                const struct cluster_partition *partition)
 {
     char name[LOG_NAME_BYTES_MAX];
     (void)snprintf(name, sizeof name, "%s-%d", topic->name, partition->number);
-    uint32_t index = folder_shard_of(name, town_stations(storm->town, number));
-    return resident_find(town_station(storm->town, number, index), &partition->log);
+    uint32_t index = dir_shard_of(name, cluster_sim_shard_count(fuzz->cluster, number));
+    return hosted_find(cluster_sim_broker(fuzz->cluster, number, index), &partition->log);
 }
 
 /* Return whether @partition is assigned to node @number. */
@@ -86,20 +89,20 @@ static bool is_held_at(const struct cluster_partition *partition, int32_t number
     return is_held;
 }
 
-/* Return why @resident, which must exist exactly if @is_held, has not converged, or NULL.
+/* Return why @hosted_partition, which must exist exactly if @is_held, has not converged, or NULL.
  * *@offset_end is the log end of the replicas checked so far, or -1. */
-static const char *replica_unrest(const struct resident *resident,
-                                  bool is_held,
-                                  int64_t *offset_end)
+static const char *replica_pending(const struct hosted_partition *hosted,
+                                   bool is_held,
+                                   int64_t *offset_end)
 {
-    if (is_held != (resident != NULL)) {
+    if (is_held != (hosted != NULL)) {
         return is_held ? "an assigned replica is missing"
                        : "a node hosts a replica that is not assigned to it";
     }
-    if (!resident) {
+    if (!hosted) {
         return NULL;
     }
-    const struct partition *log = resident->partition;
+    const struct partition *log = hosted->partition;
     *offset_end = *offset_end < 0 ? log->offset_end : *offset_end;
     return log->offset_end != *offset_end || log->offset_committed != *offset_end
                ? "a replica's log end or high watermark lags"
@@ -108,107 +111,109 @@ static const char *replica_unrest(const struct resident *resident,
 
 /* Return whether @partition is still on a decommissioned node although enough other nodes remain. A
  * restored topic may need more replicas than that. */
-static bool is_left(struct storm *storm,
-                    const struct cluster_topic *topic,
-                    const struct cluster_partition *partition)
+static bool is_on_leaving_node(struct fuzz *fuzz,
+                               const struct cluster_topic *topic,
+                               const struct cluster_partition *partition)
 {
-    const struct cluster_meta *meta = town_station(storm->town, 0, 0)->office->meta;
-    bool is_left = false;
+    const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta;
+    bool is_on_leaving_node = false;
     for (int32_t replica = 0; replica < partition->replica_count; replica++) {
-        struct cluster_node node = {.is_leaving = false};
-        (void)cluster_meta_node(meta, partition->replicas[replica].node, &node);
-        is_left |= node.is_leaving;
+        struct cluster_node node = {.is_decommissioning = false};
+        (void)metadata_image_node(meta, partition->replicas[replica].node, &node);
+        is_on_leaving_node |= node.is_decommissioning;
     }
-    return is_left && (uint32_t)topic->rules.voter_count <= cluster_nodes_staying(meta);
+    return is_on_leaving_node &&
+           (uint32_t)topic->rules.voter_count <= cluster_active_node_count(meta);
 }
 
 /* Return why @partition has not converged, or NULL. */
-static const char *partition_unrest(struct storm *storm,
-                                    const struct cluster_topic *topic,
-                                    const struct cluster_partition *partition,
-                                    bool is_late)
+static const char *partition_pending(struct fuzz *fuzz,
+                                     const struct cluster_topic *topic,
+                                     const struct cluster_partition *partition,
+                                     bool is_late)
 {
     int32_t leader = 0;
     int32_t leader_count = 0;
     int64_t offset_end = -1;
-    const char *unrest =
-        is_left(storm, topic, partition) ? "a decommissioned node still hosts a partition" : NULL;
-    for (int32_t number = 0; number < storm->options->nodes && !unrest; number++) {
-        const struct resident *resident = resident_at(storm, number, topic, partition);
+    const char *reason = is_on_leaving_node(fuzz, topic, partition)
+                             ? "a decommissioned node still hosts a partition"
+                             : NULL;
+    for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
+        const struct hosted_partition *hosted = hosted_at(fuzz, number, topic, partition);
         int32_t epoch = 0;
-        unrest = replica_unrest(resident, is_held_at(partition, number), &offset_end);
-        if (!unrest && resident && member_leads(resident->member, &epoch)) {
+        reason = replica_pending(hosted, is_held_at(partition, number), &offset_end);
+        if (!reason && hosted && replica_leads(hosted->replica, &epoch)) {
             leader = number + 1;
             leader_count++;
         }
     }
-    if (!unrest && leader_count != 1) {
-        unrest = leader_count == 0 ? "a partition has no leader" : "a partition has two leaders";
+    if (!reason && leader_count != 1) {
+        reason = leader_count == 0 ? "a partition has no leader" : "a partition has two leaders";
     }
     bool is_right = !is_late || leader == partition->replicas[0].node.value;
-    return unrest || is_right ? unrest : "a partition is not led by its preferred leader";
+    return reason || is_right ? reason : "a partition is not led by its preferred leader";
 }
 
-/* Return whether @station stores a log that it does not host. */
-static bool has_leftovers(struct station *station)
+/* Return whether @broker_shard stores a log that it does not host. */
+static bool has_leftovers(struct broker_shard *broker)
 {
-    const struct partition *partition = shard_partition_first(station_shard(station));
-    while (partition && resident_find(station, &partition->id)) {
+    const struct partition *partition = shard_partition_first(broker_storage_shard(broker));
+    while (partition && hosted_find(broker, &partition->id)) {
         partition = partition->next;
     }
     return partition != NULL;
 }
 
-static const char *leftovers_unrest(struct storm *storm)
+static const char *leftovers_pending(struct fuzz *fuzz)
 {
     bool has = false;
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        for (uint32_t index = 0; index < town_stations(storm->town, number); index++) {
-            has = has || has_leftovers(town_station(storm->town, number, index));
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
+            has = has || has_leftovers(cluster_sim_broker(fuzz->cluster, number, index));
         }
     }
     return has ? "a node still stores a log of a purged topic" : NULL;
 }
 
-const char *judge_unrest(struct storm *storm, bool is_late)
+const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)
 {
-    const char *unrest = NULL;
-    for (int32_t number = 0; number < storm->options->nodes && !unrest; number++) {
-        unrest = node_unrest(storm, number);
+    const char *reason = NULL;
+    for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
+        reason = node_pending(fuzz, number);
     }
-    if (unrest) {
-        return unrest;
+    if (reason) {
+        return reason;
     }
-    const struct cluster_meta *meta = town_station(storm->town, 0, 0)->office->meta;
+    const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta;
     struct cluster_topic topic = {0};
-    uint32_t replicas = (uint32_t)storm->options->nodes; /* Replicas of the metadata log. */
-    while (!unrest && cluster_meta_topic_next(meta, &topic)) {
+    uint32_t replicas = (uint32_t)fuzz->options->nodes; /* Replicas of the metadata log. */
+    while (!reason && metadata_image_next_topic(meta, &topic)) {
         struct cluster_partition partition = {.topic = topic.id, .number = -1};
-        while (!unrest && cluster_meta_partition_next(meta, &partition)) {
-            unrest = partition_unrest(storm, &topic, &partition, is_late);
+        while (!reason && metadata_image_next_partition(meta, &partition)) {
+            reason = partition_pending(fuzz, &topic, &partition, is_late);
             replicas += (uint32_t)partition.replica_count;
         }
     }
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        for (uint32_t index = 0; index < town_stations(storm->town, number); index++) {
-            replicas -= town_station(storm->town, number, index)->resident_count;
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
+            replicas -= cluster_sim_broker(fuzz->cluster, number, index)->hosted_count;
         }
     }
-    if (!unrest && replicas != 0) {
-        unrest = "there are replicas of partitions that do not exist";
+    if (!reason && replicas != 0) {
+        reason = "there are replicas of partitions that do not exist";
     }
-    return unrest ? unrest : leftovers_unrest(storm);
+    return reason ? reason : leftovers_pending(fuzz);
 }
 
 /* -- Diagnostics for a violation -- */
 
 /* Append the voters and learners (+) of @config, each as a node ID and a short hash of its storage
  * ID. */
-static void config_tell(struct text *text, const struct quorum_config *config)
+static void put_config(struct text *text, const struct quorum_config *config)
 {
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
         int32_t learner = index - config->rules.voter_count;
-        const struct quorum_member *member =
+        const struct replica_id *member =
             learner < 0 ? &config->voters[index] : &config->learners[learner];
         const struct bytes storage = {(const uint8_t *)&member->storage, sizeof member->storage};
         text_format(text, " %s%d:%02x", learner < 0 ? "" : "+", (int)member->node.value,
@@ -216,90 +221,93 @@ static void config_tell(struct text *text, const struct quorum_config *config)
     }
 }
 
-static void resident_tell(struct storm *storm, const struct resident *resident)
+static void trace_replica(struct fuzz *fuzz, const struct hosted_partition *hosted)
 {
-    const struct partition *log = resident->partition;
-    const struct replica *replica = member_replica(resident->member);
-    struct member_config now;
+    const struct partition *log = hosted->partition;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    struct replica_config now;
     char line[512];
     struct text text = text_of(line, sizeof line);
-    member_config(resident->member, &now);
-    config_tell(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {resident->self}});
-    text_format(
-        &text, "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
-        replica->role == REPLICA_LEADER ? " leads" : "",
-        replica->role == REPLICA_STOPPED ? " has stopped" : "",
-        replica->is_asking ? " is checking for a rollback" : "", replica->promise / EPOCH_NODES,
-        replica->promise % EPOCH_NODES, (long long)log->offset_start, (long long)log->offset_end,
-        (long long)log->offset_committed, now.is_changing ? " changing" : "");
-    config_tell(&text, &now.config);
-    if (resident->has_wish) {
-        text_format(&text, "; reassignment %u targets", resident->move);
-        config_tell(&text, &resident->wanted);
+    replica_config(hosted->replica, &now);
+    put_config(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {hosted->self}});
+    text_format(&text,
+                "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
+                consensus->role == CONSENSUS_LEADER ? " leads" : "",
+                consensus->role == CONSENSUS_STOPPED ? " has stopped" : "",
+                consensus->is_checking_rollback ? " is checking for a rollback" : "",
+                consensus->promised_epoch / EPOCH_NODES, consensus->promised_epoch % EPOCH_NODES,
+                (long long)log->offset_start, (long long)log->offset_end,
+                (long long)log->offset_committed, now.is_changing ? " changing" : "");
+    put_config(&text, &now.config);
+    if (hosted->has_target) {
+        text_format(&text, "; reassignment %u targets", hosted->move);
+        put_config(&text, &hosted->wanted);
     }
-    storm_tell(storm, "log '%s' at%s", log->name, line);
+    fuzz_trace(fuzz, "log '%s' at%s", log->name, line);
 }
 
-static void residents_tell(struct storm *storm, const struct station *station)
+static void trace_replicas(struct fuzz *fuzz, const struct broker_shard *broker)
 {
-    for (const struct resident *one = station->all; one; one = one->all_next) {
-        resident_tell(storm, one);
+    for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+        trace_replica(fuzz, one);
     }
 }
 
-void judge_tell(struct storm *storm)
+void checker_trace_replicas(struct fuzz *fuzz)
 {
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        uint32_t stations =
-            town_is_up(storm->town, number) ? town_stations(storm->town, number) : 0;
-        for (uint32_t index = 0; index < stations; index++) {
-            residents_tell(storm, town_station(storm->town, number, index));
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        uint32_t brokers = cluster_sim_is_up(fuzz->cluster, number)
+                               ? cluster_sim_shard_count(fuzz->cluster, number)
+                               : 0;
+        for (uint32_t index = 0; index < brokers; index++) {
+            trace_replicas(fuzz, cluster_sim_broker(fuzz->cluster, number, index));
         }
     }
 }
 
 /* -- Reading -- */
 
-bool judge_read(struct storm *storm,
-                int32_t number,
-                const struct log_id *log,
-                uint32_t key,
-                int64_t offset,
-                struct bytes_mut *ret_batches)
+bool checker_read_log(struct fuzz *fuzz,
+                      int32_t number,
+                      const struct log_id *log,
+                      uint32_t key,
+                      int64_t offset,
+                      struct bytes_mut *ret_batches)
 {
     struct bytes_mut batches = {malloc(READ_BYTES), 0};
-    const struct office *office = town_station(storm->town, number, 0)->office;
-    bool is_metadata = log_id_equal(log, &office->log->partition->id);
-    size_t room = READ_BYTES;
+    const struct metadata_manager *manager = cluster_sim_broker(fuzz->cluster, number, 0)->manager;
+    bool is_metadata = log_id_equal(log, &manager->log->partition->id);
+    size_t capacity = READ_BYTES;
     int64_t committed = offset + 1;
     while (offset < committed) {
-        struct wire_message question = {
+        struct wire_message request = {
             .kind = WIRE_FETCH,
             .shard = key,
             .as.fetch = {.log = *log, .offset = offset, .bytes_max = READ_BYTES}};
-        struct wire_message answer;
-        bool is_answered = town_ask(storm->town, number, &question, 10 * NS_PER_S, &answer);
-        const struct wire_fetch_answer *fetch = &answer.as.fetch_answer;
+        struct wire_message response;
+        bool is_answered =
+            cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
+        const struct wire_fetch_response *fetch = &response.as.fetch_response;
         if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && is_metadata &&
-            offset < office->log->partition->offset_start) {
+            offset < manager->log->partition->offset_start) {
             free(batches.data);
             return false;
         }
-        if (!is_answered || fetch->error != PYR_OK || answer.payload.count == 0) {
-            storm_violate(storm, "node %d: fetch from offset %lld failed: %s", number + 1,
-                          (long long)offset, is_answered ? err_name(fetch->error) : "no response");
+        if (!is_answered || fetch->error != PYR_OK || response.payload.count == 0) {
+            fuzz_violate(fuzz, "node %d: fetch from offset %lld failed: %s", number + 1,
+                         (long long)offset, is_answered ? err_name(fetch->error) : "no response");
             free(batches.data);
             return false;
         }
         committed = fetch->offset_committed;
-        if (batches.count + answer.payload.count > room) {
-            room = 2 * (batches.count + answer.payload.count);
-            ASSERT(room < LOG_BYTES_MAX);
-            batches.data = realloc(batches.data, room);
+        if (batches.count + response.payload.count > capacity) {
+            capacity = 2 * (batches.count + response.payload.count);
+            ASSERT(capacity < LOG_BYTES_MAX);
+            batches.data = realloc(batches.data, capacity);
         }
-        memcpy(batches.data + batches.count, answer.payload.data, answer.payload.count);
-        struct bytes rest = {batches.data + batches.count, answer.payload.count};
-        batches.count += answer.payload.count;
+        memcpy(batches.data + batches.count, response.payload.data, response.payload.count);
+        struct bytes rest = {batches.data + batches.count, response.payload.count};
+        batches.count += response.payload.count;
         while (rest.count > 0) {
             struct batch_header header;
             enum pyr_err err = batch_header_read(rest, &header, NULL);
@@ -315,7 +323,7 @@ bool judge_read(struct storm *storm,
 /* -- Records -- */
 
 /* Check that @record of @log is the next one of its stream. */
-static void record_judge(struct storm *storm,
+static void check_record(struct fuzz *fuzz,
                          const struct log_id *log,
                          const struct record_view *record,
                          uint32_t *seen)
@@ -326,66 +334,67 @@ static void record_judge(struct storm *storm,
     memcpy(text, record->value.data, record->value.count);
     unsigned long number = strtoul(text, &end, 10);
     unsigned long place = strtoul(end + 1, NULL, 10);
-    if (number >= storm->stream_count || !log_id_equal(&storm->streams[number].log, log)) {
-        storm_violate(storm, "record '%s' is in the wrong partition", text);
+    if (number >= fuzz->stream_count || !log_id_equal(&fuzz->streams[number].log, log)) {
+        fuzz_violate(fuzz, "record '%s' is in the wrong partition", text);
         return;
     }
     if (place != seen[number]) {
-        storm_violate(storm, "'%s-%d': stream %lu has record %lu where %u was expected",
-                      storm->streams[number].name, storm->streams[number].partition, number, place,
-                      seen[number]);
+        fuzz_violate(fuzz, "'%s-%d': stream %lu has record %lu where %u was expected",
+                     fuzz->streams[number].name, fuzz->streams[number].partition, number, place,
+                     seen[number]);
     }
     seen[number]++;
 }
 
 /* Check @batches, which are the whole log of @stream. */
-static void log_judge(struct storm *storm, const struct storm_stream *stream, struct bytes batches)
+static void check_log(struct fuzz *fuzz, const struct fuzz_stream *stream, struct bytes batches)
 {
     uint32_t seen[STREAMS_MAX] = {0};
     while (batches.count > 0) {
         struct batch_header header;
-        struct walk walk;
+        struct record_iter walk;
         struct record_view record;
         enum pyr_err err = batch_header_read(batches, &header, NULL);
         ASSERT(err == PYR_OK);
-        walk_init(&walk, &header, batch_records(batches, &header));
-        while (!batch_is_control(&header) && walk_next(&walk, &record)) {
-            record_judge(storm, &stream->log, &record, seen);
-            storm_count(storm, STORM_COUNT_records);
+        record_iter_init(&walk, &header, batch_records(batches, &header));
+        while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
+            check_record(fuzz, &stream->log, &record, seen);
+            fuzz_count(fuzz, FUZZ_COUNT_records);
         }
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
     }
-    for (uint32_t number = 0; number < storm->stream_count; number++) {
-        const struct storm_stream *one = &storm->streams[number];
+    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
+        const struct fuzz_stream *one = &fuzz->streams[number];
         bool is_excused = one->is_exposed && seen[number] >= one->safe && seen[number] < one->sent;
         bool is_right = !log_id_equal(&one->log, &stream->log) || is_excused ||
                         seen[number] == one->acknowledged || seen[number] == one->sent;
         if (!is_right) {
-            storm_violate(storm, "'%s-%d' has %u records of stream %u, but %u were acknowledged",
-                          one->name, one->partition, seen[number], number, one->acknowledged);
+            fuzz_violate(fuzz, "'%s-%d' has %u records of stream %u, but %u were acknowledged",
+                         one->name, one->partition, seen[number], number, one->acknowledged);
         }
     }
 }
 
 /* Check all replicas of the log of @stream, if its topic exists. */
-static void stream_judge(struct storm *storm, const struct storm_stream *stream)
+static void check_stream(struct fuzz *fuzz, const struct fuzz_stream *stream)
 {
-    const struct cluster_meta *meta = town_station(storm->town, 0, 0)->office->meta;
+    const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta;
     struct cluster_partition partition;
     struct cluster_topic topic;
     struct bytes_mut first = {0};
-    if (!cluster_meta_log(meta, &stream->log, &partition) ||
-        !cluster_meta_topic(meta, &partition.topic, &topic) || topic.state != CLUSTER_TOPIC_ALIVE) {
+    if (!metadata_image_partition_by_log(meta, &stream->log, &partition) ||
+        !metadata_image_topic(meta, &partition.topic, &topic) ||
+        topic.state != CLUSTER_TOPIC_ACTIVE) {
         return;
     }
     for (int32_t replica = 0; replica < partition.replica_count; replica++) {
         int32_t number = partition.replicas[replica].node.value - 1;
         struct bytes_mut batches = {0};
-        bool is_read = judge_read(storm, number, &stream->log, stream->key, 0, &batches);
+        bool is_read = checker_read_log(fuzz, number, &stream->log, stream->key, 0, &batches);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
         if (is_read && !is_alike) { /* Lengths may differ after a leader change. */
-            storm_violate(storm, "the replicas of '%s-%d' differ", stream->name, stream->partition);
+            fuzz_violate(fuzz, "the replicas of '%s-%d' differ", stream->name, stream->partition);
         }
         if (first.data) {
             free(batches.data);
@@ -393,20 +402,20 @@ static void stream_judge(struct storm *storm, const struct storm_stream *stream)
             first = batches;
         }
     }
-    log_judge(storm, stream, (struct bytes){first.data, first.count});
+    check_log(fuzz, stream, (struct bytes){first.data, first.count});
     free(first.data);
 }
 
-void judge_all(struct storm *storm)
+void checker_verify_all(struct fuzz *fuzz)
 {
-    judge_metadata(storm);
-    for (uint32_t number = 0; number < storm->stream_count; number++) {
+    checker_verify_metadata(fuzz);
+    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
         bool is_first = true;
         for (uint32_t other = 0; other < number; other++) {
-            is_first &= !log_id_equal(&storm->streams[other].log, &storm->streams[number].log);
+            is_first &= !log_id_equal(&fuzz->streams[other].log, &fuzz->streams[number].log);
         }
-        if (is_first && !storm->result->is_violated) {
-            stream_judge(storm, &storm->streams[number]);
+        if (is_first && !fuzz->result->is_violated) {
+            check_stream(fuzz, &fuzz->streams[number]);
         }
     }
 }

@@ -12,79 +12,79 @@
 
 enum { WRITE_QUORUM = 2, INTERVAL_MS_MAX = 40 };
 
-void haste_draw(struct storm *storm, struct storm_question *question)
+void relaxed_ack_draw(struct fuzz *fuzz, struct fuzz_topic_change *question)
 {
-    if (storm->options->is_hasty && prng_below(&storm->prng, 4) > 0) {
-        bool is_batch = prng_below(&storm->prng, 4) > 0;
+    if (fuzz->options->is_relaxed && prng_below(&fuzz->prng, 4) > 0) {
+        bool is_batch = prng_below(&fuzz->prng, 4) > 0;
         question->sync = is_batch ? PARTITION_POLICY_BATCH : PARTITION_POLICY_OS;
-        question->sync_interval_ms = 1 + (uint32_t)prng_below(&storm->prng, INTERVAL_MS_MAX);
+        question->sync_interval_ms = 1 + (uint32_t)prng_below(&fuzz->prng, INTERVAL_MS_MAX);
     }
 }
 
-static void expose(struct storm *storm, struct storm_stream *stream)
+static void expose(struct fuzz *fuzz, struct fuzz_stream *stream)
 {
     if (!stream->is_exposed && stream->safe < stream->acknowledged &&
-        (uint32_t)__builtin_popcount(stream->fallen) >= stream->holders) {
+        (uint32_t)__builtin_popcount(stream->crashed) >= stream->holders) {
         stream->is_exposed = true;
-        storm_count(storm, STORM_COUNT_exposed);
+        fuzz_count(fuzz, FUZZ_COUNT_exposed);
     }
 }
 
-void haste_fell(struct storm *storm, int32_t number)
+void relaxed_ack_on_crash(struct fuzz *fuzz, int32_t number)
 {
-    for (uint32_t index = 0; index < storm->stream_count; index++) {
-        struct storm_stream *stream = &storm->streams[index];
-        stream->fallen |= (uint32_t)(stream->safe < stream->sent) << number;
-        expose(storm, stream);
+    for (uint32_t index = 0; index < fuzz->stream_count; index++) {
+        struct fuzz_stream *stream = &fuzz->streams[index];
+        stream->crashed |= (uint32_t)(stream->safe < stream->sent) << number;
+        expose(fuzz, stream);
     }
 }
 
 /* Mark all acknowledged records of @stream as durable. */
-static void stream_save(struct storm_stream *stream)
+static void mark_durable(struct fuzz_stream *stream)
 {
     stream->safe = stream->acknowledged;
     stream->safe_end = stream->offset_end;
-    stream->fallen = stream->sent > stream->safe ? stream->fallen : 0;
+    stream->crashed = stream->sent > stream->safe ? stream->crashed : 0;
 }
 
-void haste_receipt(struct storm *storm,
-                   struct storm_stream *stream,
-                   const struct wire_produce_answer *receipt)
+void relaxed_ack_receipt(struct fuzz *fuzz,
+                         struct fuzz_stream *stream,
+                         const struct wire_produce_response *receipt)
 {
-    stream->holders = receipt->copies_memory < WRITE_QUORUM ? 1 : WRITE_QUORUM;
-    if (receipt->copies_durable >= stream->holders) {
-        stream_save(stream);
+    stream->holders = receipt->replicas_in_memory < WRITE_QUORUM ? 1 : WRITE_QUORUM;
+    if (receipt->replicas_durable >= stream->holders) {
+        mark_durable(stream);
         return;
     }
-    if (!storm->options->is_hasty) {
-        storm_violate(storm, "stream %u was acknowledged before fsync", stream->number);
+    if (!fuzz->options->is_relaxed) {
+        fuzz_violate(fuzz, "stream %u was acknowledged before fsync", stream->number);
     }
-    storm_count(storm, STORM_COUNT_relaxed_acks);
-    expose(storm, stream);
+    fuzz_count(fuzz, FUZZ_COUNT_relaxed_acks);
+    expose(fuzz, stream);
 }
 
 /* Return whether any running node has committed the end of @stream. */
-static bool is_committed(struct storm *storm, const struct storm_stream *stream)
+static bool is_committed(struct fuzz *fuzz, const struct fuzz_stream *stream)
 {
     bool is_known = false;
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        if (town_is_up(storm->town, number)) {
-            uint32_t index = stream->key % town_stations(storm->town, number);
-            const struct resident *resident =
-                resident_find(town_station(storm->town, number, index), &stream->log);
-            is_known |= resident && resident->partition->offset_committed >= stream->offset_end;
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        if (cluster_sim_is_up(fuzz->cluster, number)) {
+            uint32_t index = stream->key % cluster_sim_shard_count(fuzz->cluster, number);
+            const struct hosted_partition *hosted =
+                hosted_find(cluster_sim_broker(fuzz->cluster, number, index), &stream->log);
+            is_known |= hosted && hosted->partition->offset_committed >= stream->offset_end;
         }
     }
     return is_known;
 }
 
-void haste_step(struct storm *storm)
+void relaxed_ack_step(struct fuzz *fuzz)
 {
-    for (uint32_t index = 0; index < storm->stream_count; index++) {
-        struct storm_stream *stream = &storm->streams[index];
+    for (uint32_t index = 0; index < fuzz->stream_count; index++) {
+        struct fuzz_stream *stream = &fuzz->streams[index];
         if (!stream->is_exposed && stream->safe < stream->acknowledged && stream->is_placed &&
-            is_committed(storm, stream)) {
-            stream_save(stream);
+            is_committed(fuzz, stream)) {
+            mark_durable(stream);
         }
     }
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Implements the brokers' environment (struct station_world) with virtual disks, clocks and
+ * Implements the brokers' environment (struct broker_env) with virtual disks, clocks and
  * mailboxes, and schedules the nodes.
  */
 #include "sim/cluster/cluster.h"
@@ -13,43 +13,44 @@
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
-#define FOLDER "/data"
+#define DIR "/data"
 
 enum { LOOP_OPS = 64 };
 
 /* -- Broker callbacks -- */
 
-static bool room_take(void *ctx, size_t bytes, struct station_room *ret_room)
+static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_space)
 {
     (void)ctx;
     uint8_t *data = malloc(bytes);
-    *ret_room = (struct station_room){.bytes = {data, bytes}, .handle = data};
+    *ret_space = (struct send_buffer){.bytes = {data, bytes}, .handle = data};
     return data != NULL;
 }
 
-static void room_drop(void *ctx, const struct station_room *room)
+static void buffer_release(void *ctx, const struct send_buffer *space)
 {
     (void)ctx;
-    free(room->handle);
+    free(space->handle);
 }
 
 static void peer_send(void *ctx,
                       struct node_id to,
-                      enum station_priority priority,
-                      const struct station_room *room)
+                      enum broker_priority priority,
+                      const struct send_buffer *space)
 {
-    const struct town_station *from = ctx;
-    struct town *town = from->node->town;
+    const struct cluster_sim_broker *from = ctx;
+    struct cluster_sim *cluster = from->node->cluster;
     (void)priority;
-    ASSERT(to.value > 0 && to.value <= town->options.nodes);
-    links_send(town, from->node->number, to.value - 1, room->handle, room->bytes.count);
+    ASSERT(to.value > 0 && to.value <= cluster->options.nodes);
+    links_send(cluster, from->node->number, to.value - 1, space->handle, space->bytes.count);
 }
 
-static void client_send(void *ctx, uint64_t connection, const struct station_room *room)
+static void client_send(void *ctx, uint64_t connection, const struct send_buffer *space)
 {
-    const struct town_station *from = ctx;
-    ASSERT(connection == TOWN_CONNECTION);
-    links_send(from->node->town, from->node->number, TOWN_CLIENT, room->handle, room->bytes.count);
+    const struct cluster_sim_broker *from = ctx;
+    ASSERT(connection == CLUSTER_SIM_CONNECTION);
+    links_send(from->node->cluster, from->node->number, CLUSTER_SIM_CLIENT, space->handle,
+               space->bytes.count);
 }
 
 static void frame_release(void *ctx, void *handle)
@@ -58,14 +59,14 @@ static void frame_release(void *ctx, void *handle)
     links_free(handle);
 }
 
-static bool note_post(void *ctx, uint32_t index, struct station_note *note)
+static bool shard_msg_post(void *ctx, uint32_t index, struct shard_msg *note)
 {
-    const struct town_station *from = ctx;
-    struct town_station *to = &from->node->stations[index];
-    uint32_t notes_max = from->node->town->options.notes_max;
-    ASSERT(index < from->node->station_count);
+    const struct cluster_sim_broker *from = ctx;
+    struct cluster_sim_broker *to = &from->node->brokers[index];
+    uint32_t mailbox_max = from->node->cluster->options.mailbox_max;
+    ASSERT(index < from->node->broker_count);
     ASSERT(to != from);
-    if (notes_max > 0 && to->note_count == notes_max) {
+    if (mailbox_max > 0 && to->note_count == mailbox_max) {
         return false;
     }
     note->next = NULL;
@@ -79,128 +80,127 @@ static bool note_post(void *ctx, uint32_t index, struct station_note *note)
     return true;
 }
 
-static void tell(void *ctx, const char *event, const char *text)
+static void log_event(void *ctx, const char *event, const char *text)
 {
-    const struct town_station *from = ctx;
-    const struct town *town = from->node->town;
-    if (town->options.is_loud) {
-        (void)fprintf(stderr, "# [%10.3f] node %d: %s: %s\n", (double)town->now_ns / 1e6,
+    const struct cluster_sim_broker *from = ctx;
+    const struct cluster_sim *cluster = from->node->cluster;
+    if (cluster->options.is_verbose) {
+        (void)fprintf(stderr, "# [%10.3f] node %d: %s: %s\n", (double)cluster->now_ns / 1e6,
                       from->node->number + 1, event, text);
     }
-    if (town->options.told) {
-        town->options.told(town->options.ctx, from->node->number, event, text);
+    if (cluster->options.on_log) {
+        cluster->options.on_log(cluster->options.ctx, from->node->number, event, text);
     }
 }
 
 /* -- The cluster -- */
 
-struct town *town_create(const struct town_options *options)
+struct cluster_sim *cluster_sim_create(const struct cluster_sim_options *options)
 {
-    struct town *town = calloc(1, sizeof *town);
-    ASSERT(town);
-    ASSERT(options->nodes > 0 && options->nodes <= TOWN_NODES_MAX);
-    town->options = *options;
-    town->options.timeout_ns = options->timeout_ns > 0 ? options->timeout_ns : NS_PER_S;
-    town->options.grace_ns = options->grace_ns > 0 ? options->grace_ns : 3600 * NS_PER_S;
-    town->prng = prng_of(options->seed, 0);
-    town->now_ns = NS_PER_S;
-    links_init(town);
+    struct cluster_sim *cluster = calloc(1, sizeof *cluster);
+    ASSERT(cluster);
+    ASSERT(options->nodes > 0 && options->nodes <= CLUSTER_SIM_NODES_MAX);
+    cluster->options = *options;
+    cluster->options.timeout_ns = options->timeout_ns > 0 ? options->timeout_ns : NS_PER_S;
+    cluster->options.grace_ns = options->grace_ns > 0 ? options->grace_ns : 3600 * NS_PER_S;
+    cluster->prng = prng_of(options->seed, 0);
+    cluster->now_ns = NS_PER_S;
+    links_init(cluster);
     for (int32_t number = 0; number < options->nodes; number++) {
-        struct town_node *node = &town->nodes[number];
-        node->town = town;
+        struct cluster_sim_node *node = &cluster->nodes[number];
+        node->cluster = cluster;
         node->number = number;
-        node->station_count = options->stations[number] > 0 ? options->stations[number] : 1;
-        ASSERT(node->station_count <= TOWN_STATIONS_MAX);
+        node->broker_count = options->shards[number] > 0 ? options->shards[number] : 1;
+        ASSERT(node->broker_count <= CLUSTER_SIM_SHARDS_MAX);
         node->disk = sim_disk_create();
-        town->seats[number].node.value = number + 1;
-        (void)snprintf(town->seats[number].address, sizeof town->seats[number].address,
+        cluster->seats[number].node.value = number + 1;
+        (void)snprintf(cluster->seats[number].address, sizeof cluster->seats[number].address,
                        "node%d:9193", number + 1);
         (void)snprintf(node->address, sizeof node->address, "node%d:9192", number + 1);
     }
-    return town;
+    return cluster;
 }
 
 /* -- Starting and stopping nodes -- */
 
 /* Open the data directory of @node and load its identity. */
-static enum pyr_err node_begin(struct town_node *node, struct pyr_error *reterr)
+static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *reterr)
 {
-    struct town *town = node->town;
-    struct io_loop *loop = node->stations[0].loop;
-    const struct folder_options options = {.path = FOLDER, .shards = node->station_count};
-    enum pyr_err err = folder_open(loop, &options, &node->folder, reterr);
+    struct cluster_sim *cluster = node->cluster;
+    struct io_loop *loop = node->brokers[0].loop;
+    const struct dir_options options = {.path = DIR, .shards = node->broker_count};
+    enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
-        err = identity_start(&node->folder, (uint32_t)town->options.nodes, &node->identity, reterr);
+        err = identity_start(&node->dir, (uint32_t)cluster->options.nodes, &node->identity, reterr);
     }
     node->node =
-        (struct station_node){.folder = &node->folder,
-                              .self = {.node = {node->number + 1}},
-                              .identity = &node->identity,
-                              .run = prng_next(&town->prng),
-                              .timeout_ns = town->options.timeout_ns,
-                              .beat_ns = town->options.timeout_ns / 10,
-                              .delete_grace_ns = town->options.grace_ns,
-                              .replace_after_ns = town->options.replace_after_ns,
-                              .cluster_name = "test",
-                              .client_address = node->address,
-                              .rack = "",
-                              .seats = town->seats,
-                              .seat_count = (uint32_t)town->options.nodes,
-                              .metadata_segment_bytes = town->options.metadata_segment_bytes,
-                              .requests_max = town->options.requests_max};
-    memcpy(node->node.self.storage.value, node->folder.storage_id, STORAGE_ID_BYTES);
+        (struct broker_node){.dir = &node->dir,
+                             .self = {.node = {node->number + 1}},
+                             .identity = &node->identity,
+                             .boot_id = prng_next(&cluster->prng),
+                             .timeout_ns = cluster->options.timeout_ns,
+                             .heartbeat_ns = cluster->options.timeout_ns / 10,
+                             .delete_grace_ns = cluster->options.grace_ns,
+                             .replace_after_ns = cluster->options.replace_after_ns,
+                             .cluster_name = "test",
+                             .client_address = node->address,
+                             .rack = "",
+                             .seeds = cluster->seats,
+                             .seed_count = (uint32_t)cluster->options.nodes,
+                             .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
+                             .requests_max = cluster->options.requests_max};
+    memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
     return err;
 }
 
-static enum pyr_err station_begin(struct town_station *station, struct pyr_error *reterr)
+static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_error *reterr)
 {
-    struct town_node *node = station->node;
+    struct cluster_sim_node *node = broker->node;
     struct shard_report report = {0};
-    uint64_t cache_bytes = node->town->options.cache_bytes;
+    uint64_t cache_bytes = node->cluster->options.cache_bytes;
     cache_bytes = cache_bytes > 0 ? cache_bytes : 4 * MIB;
-    const struct station_options options = {
-        .node = &node->node,
-        .world = {.ctx = station,
-                  .room_take = room_take,
-                  .room_drop = room_drop,
-                  .peer_send = peer_send,
-                  .client_send = client_send,
-                  .frame_release = frame_release,
-                  .note_post = note_post,
-                  .tell = tell},
-        .shard = {.folder = &node->folder,
-                  .index = station->index,
-                  .cache_bytes_max = cache_bytes,
-                  .buffer_time_ns = NS_PER_S,
-                  .wal_file_bytes = cache_bytes / 16,
-                  .wal_files_max = 16,
-                  .delete_grace_ns = node->node.delete_grace_ns},
-        .seed = prng_next(&node->town->prng)};
-    return station_open(station->loop, &options, &station->station, &report, reterr);
+    const struct broker_options options = {.node = &node->node,
+                                           .env = {.ctx = broker,
+                                                   .buffer_acquire = buffer_acquire,
+                                                   .buffer_release = buffer_release,
+                                                   .peer_send = peer_send,
+                                                   .client_send = client_send,
+                                                   .frame_release = frame_release,
+                                                   .post_shard_msg = shard_msg_post,
+                                                   .log_event = log_event},
+                                           .shard = {.dir = &node->dir,
+                                                     .index = broker->index,
+                                                     .cache_bytes_max = cache_bytes,
+                                                     .buffer_time_ns = NS_PER_S,
+                                                     .wal_file_bytes = cache_bytes / 16,
+                                                     .wal_files_max = 16,
+                                                     .delete_grace_ns = node->node.delete_grace_ns},
+                                           .seed = prng_next(&node->cluster->prng)};
+    return broker_open(broker->loop, &options, &broker->broker, &report, reterr);
 }
 
-void town_start(struct town *town, int32_t number)
+void cluster_sim_start(struct cluster_sim *cluster, int32_t number)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     struct pyr_error error = {0};
     ASSERT(!node->is_up);
     node->sim = sim_create(&(struct sim_options){.disk = node->disk,
-                                                 .seed = prng_next(&town->prng),
-                                                 .now_ns = town->now_ns});
+                                                 .seed = prng_next(&cluster->prng),
+                                                 .now_ns = cluster->now_ns});
     sim_step_wall(node->sim, node->wall_ms);
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        struct town_station *station = &node->stations[index];
-        *station = (struct town_station){.node = node, .index = index};
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        struct cluster_sim_broker *broker = &node->brokers[index];
+        *broker = (struct cluster_sim_broker){.node = node, .index = index};
         int errnum = io_loop_create(sim_io(node->sim),
-                                    &(struct io_loop_options){.ops_max = LOOP_OPS}, &station->loop);
+                                    &(struct io_loop_options){.ops_max = LOOP_OPS}, &broker->loop);
         ASSERT(errnum == 0);
     }
     enum pyr_err err = node_begin(node, &error);
-    for (uint32_t index = 0; index < node->station_count && err == PYR_OK; index++) {
-        err = station_begin(&node->stations[index], &error);
+    for (uint32_t index = 0; index < node->broker_count && err == PYR_OK; index++) {
+        err = broker_begin(&node->brokers[index], &error);
     }
     if (err == PYR_OK) {
-        err = folder_set_ready(&node->folder, &error);
+        err = dir_set_ready(&node->dir, &error);
     }
     if (err != PYR_OK) {
         (void)fprintf(stderr, "# node %d failed to start: %s\n", number + 1, error.message);
@@ -208,152 +208,153 @@ void town_start(struct town *town, int32_t number)
     ASSERT(err == PYR_OK);
     node->is_up = true;
     node->is_stopping = false;
-    node->is_fallen = false;
+    node->is_crashed = false;
     node->is_paused = false;
     node->is_stale = true;
-    for (int32_t other = 0; other < town->options.nodes; other++) {
-        if (!town->is_cut[number][other]) {
-            links_greet(town, other, number);
-            links_greet(town, number, other);
+    for (int32_t other = 0; other < cluster->options.nodes; other++) {
+        if (!cluster->is_cut[number][other]) {
+            links_handshake(cluster, other, number);
+            links_handshake(cluster, number, other);
         }
     }
 }
 
-static void node_leave(struct town_node *node)
+static void node_close(struct cluster_sim_node *node)
 {
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        struct town_station *station = &node->stations[index];
-        while (station->notes) {
-            struct station_note *next = station->notes->next;
-            station_note_free(station->station, station->notes);
-            station->notes = next;
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        struct cluster_sim_broker *broker = &node->brokers[index];
+        while (broker->notes) {
+            struct shard_msg *next = broker->notes->next;
+            shard_msg_free(broker->broker, broker->notes);
+            broker->notes = next;
         }
     }
-    for (uint32_t index = node->station_count; index > 0; index--) {
-        station_close(node->stations[index - 1].station);
+    for (uint32_t index = node->broker_count; index > 0; index--) {
+        broker_close(node->brokers[index - 1].broker);
     }
-    folder_close(&node->folder);
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        io_loop_destroy(node->stations[index].loop);
+    dir_close(&node->dir);
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        io_loop_destroy(node->brokers[index].loop);
     }
     sim_destroy(node->sim);
     node->is_up = false;
-    for (int32_t other = TOWN_CLIENT; other < node->town->options.nodes; other++) {
-        links_drop(node->town, other, node->number); /* Frames that it sent may still arrive. */
+    for (int32_t other = CLUSTER_SIM_CLIENT; other < node->cluster->options.nodes; other++) {
+        links_drop(node->cluster, other, node->number); /* Frames that it sent may still arrive. */
     }
 }
 
 /* Close @node without writing to its disk. */
-static void node_fall(struct town_node *node)
+static void node_abort(struct cluster_sim_node *node)
 {
     const struct pyr_error crash = {.code = PYR_ERR_IO, .message = "crash"};
-    node->is_fallen = true;
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        shard_fail(station_shard(node->stations[index].station), &crash);
+    node->is_crashed = true;
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        shard_fail(broker_storage_shard(node->brokers[index].broker), &crash);
     }
-    node_leave(node);
+    node_close(node);
 }
 
-void town_crash(struct town *town, int32_t number)
+void cluster_sim_crash(struct cluster_sim *cluster, int32_t number)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     ASSERT(node->is_up);
-    struct sim_disk *image = sim_disk_crash(node->disk, SIM_CRASH_RANDOM, prng_next(&town->prng));
-    node_fall(node);
+    struct sim_disk *image =
+        sim_disk_crash(node->disk, SIM_CRASH_RANDOM, prng_next(&cluster->prng));
+    node_abort(node);
     sim_disk_destroy(node->disk);
     node->disk = image;
     sim_disk_set_space(node->disk, UINT64_MAX);
 }
 
-void town_disk_replace(struct town *town, int32_t number)
+void cluster_sim_disk_replace(struct cluster_sim *cluster, int32_t number)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     ASSERT(!node->is_up);
     sim_disk_destroy(node->disk);
     node->disk = sim_disk_create();
 }
 
-void town_stop(struct town *town, int32_t number)
+void cluster_sim_stop(struct cluster_sim *cluster, int32_t number)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     ASSERT(node->is_up);
     if (!node->is_stopping) {
         node->is_stopping = true;
         node->is_stale = true;
-        for (uint32_t index = 0; index < node->station_count; index++) {
-            station_stop(node->stations[index].station);
+        for (uint32_t index = 0; index < node->broker_count; index++) {
+            broker_stop(node->brokers[index].broker);
         }
     }
 }
 
-void town_pause(struct town *town, int32_t number, bool is_paused)
+void cluster_sim_pause(struct cluster_sim *cluster, int32_t number, bool is_paused)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     ASSERT(node->is_up);
     ASSERT(node->is_paused != is_paused);
     node->is_paused = is_paused;
     if (!is_paused) {
-        links_resume(town, number);
+        links_resume(cluster, number);
     }
 }
 
-void town_destroy(struct town *town)
+void cluster_sim_destroy(struct cluster_sim *cluster)
 {
-    for (int32_t number = 0; number < town->options.nodes; number++) {
-        if (town->nodes[number].is_up) {
-            node_fall(&town->nodes[number]);
+    for (int32_t number = 0; number < cluster->options.nodes; number++) {
+        if (cluster->nodes[number].is_up) {
+            node_abort(&cluster->nodes[number]);
         }
-        sim_disk_destroy(town->nodes[number].disk);
+        sim_disk_destroy(cluster->nodes[number].disk);
     }
-    links_deinit(town);
-    free(town);
+    links_deinit(cluster);
+    free(cluster);
 }
 
 /* -- Accessors and fault injection -- */
 
-bool town_is_up(const struct town *town, int32_t number)
+bool cluster_sim_is_up(const struct cluster_sim *cluster, int32_t number)
 {
-    return town->nodes[number].is_up;
+    return cluster->nodes[number].is_up;
 }
 
-bool town_has_formed(const struct town *town, int32_t number)
+bool cluster_sim_has_formed(const struct cluster_sim *cluster, int32_t number)
 {
-    ASSERT(town->nodes[number].is_up);
-    return town->nodes[number].identity.state == IDENTITY_FORMED;
+    ASSERT(cluster->nodes[number].is_up);
+    return cluster->nodes[number].identity.state == IDENTITY_FORMED;
 }
 
-uint32_t town_stations(const struct town *town, int32_t number)
+uint32_t cluster_sim_shard_count(const struct cluster_sim *cluster, int32_t number)
 {
-    return town->nodes[number].station_count;
+    return cluster->nodes[number].broker_count;
 }
 
-struct station *town_station(struct town *town, int32_t number, uint32_t index)
+struct broker_shard *cluster_sim_broker(struct cluster_sim *cluster, int32_t number, uint32_t index)
 {
-    ASSERT(town->nodes[number].is_up);
-    ASSERT(index < town->nodes[number].station_count);
-    return town->nodes[number].stations[index].station;
+    ASSERT(cluster->nodes[number].is_up);
+    ASSERT(index < cluster->nodes[number].broker_count);
+    return cluster->nodes[number].brokers[index].broker;
 }
 
-void town_slow(struct town *town, int32_t number, uint64_t ns)
+void cluster_sim_slow(struct cluster_sim *cluster, int32_t number, uint64_t ns)
 {
-    town->nodes[number].slow_ns = ns;
+    cluster->nodes[number].slow_ns = ns;
 }
 
-void town_slow_disk(struct town *town, int32_t number, uint64_t ns)
+void cluster_sim_slow_disk(struct cluster_sim *cluster, int32_t number, uint64_t ns)
 {
-    ASSERT(town->nodes[number].is_up);
-    sim_set_latency(town->nodes[number].sim, 0, ns);
+    ASSERT(cluster->nodes[number].is_up);
+    sim_set_latency(cluster->nodes[number].sim, 0, ns);
 }
 
-void town_fill_disk(struct town *town, int32_t number, uint64_t blocks)
+void cluster_sim_fill_disk(struct cluster_sim *cluster, int32_t number, uint64_t blocks)
 {
-    sim_disk_set_space(town->nodes[number].disk, blocks);
-    town->nodes[number].is_stale = true;
+    sim_disk_set_space(cluster->nodes[number].disk, blocks);
+    cluster->nodes[number].is_stale = true;
 }
 
-void town_step_clock(struct town *town, int32_t number, int64_t ms)
+void cluster_sim_step_clock(struct cluster_sim *cluster, int32_t number, int64_t ms)
 {
-    struct town_node *node = &town->nodes[number];
+    struct cluster_sim_node *node = &cluster->nodes[number];
     node->wall_ms += ms;
     if (node->is_up) {
         sim_step_wall(node->sim, ms);
@@ -361,29 +362,29 @@ void town_step_clock(struct town *town, int32_t number, int64_t ms)
     }
 }
 
-uint64_t town_now_ns(const struct town *town)
+uint64_t cluster_sim_now_ns(const struct cluster_sim *cluster)
 {
-    return town->now_ns;
+    return cluster->now_ns;
 }
 
-uint64_t town_hash(const struct town *town)
+uint64_t cluster_sim_hash(const struct cluster_sim *cluster)
 {
-    return town->hash;
+    return cluster->hash;
 }
 
 /* -- Time -- */
 
 /* Find the shard of @node with the earliest event. */
-static void node_look(struct town_node *node)
+static void node_find_next(struct cluster_sim_node *node)
 {
     node->is_stale = false;
     node->next_ns = UINT64_MAX;
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        const struct town_station *station = &node->stations[index];
-        uint64_t loop_ns = sim_next_ns(node->sim, station->loop);
-        uint64_t step_ns = station_deadline_ns(station->station);
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        const struct cluster_sim_broker *broker = &node->brokers[index];
+        uint64_t loop_ns = sim_next_ns(node->sim, broker->loop);
+        uint64_t step_ns = broker_deadline_ns(broker->broker);
         uint64_t next_ns = loop_ns < step_ns ? loop_ns : step_ns;
-        next_ns = station->notes ? 0 : next_ns;
+        next_ns = broker->notes ? 0 : next_ns;
         if (next_ns < node->next_ns) {
             node->next_ns = next_ns;
             node->next = index;
@@ -391,18 +392,18 @@ static void node_look(struct town_node *node)
     }
 }
 
-/* Return the node with the earliest event, and its time, or TOWN_CLIENT if there is none. */
-static int32_t node_first(struct town *town, uint64_t *ret_ns)
+/* Return the node with the earliest event, and its time, or CLUSTER_SIM_CLIENT if there is none. */
+static int32_t node_first(struct cluster_sim *cluster, uint64_t *ret_ns)
 {
-    int32_t first = TOWN_CLIENT;
+    int32_t first = CLUSTER_SIM_CLIENT;
     *ret_ns = UINT64_MAX;
-    for (int32_t number = 0; number < town->options.nodes; number++) {
-        struct town_node *node = &town->nodes[number];
+    for (int32_t number = 0; number < cluster->options.nodes; number++) {
+        struct cluster_sim_node *node = &cluster->nodes[number];
         if (!node->is_up || node->is_paused) {
             continue;
         }
         if (node->is_stale) {
-            node_look(node);
+            node_find_next(node);
         }
         if (node->next_ns < *ret_ns) {
             *ret_ns = node->next_ns;
@@ -413,74 +414,74 @@ static int32_t node_first(struct town *town, uint64_t *ret_ns)
 }
 
 /* Close @node if it is stopping and all its shards are idle. */
-static void node_end(struct town_node *node)
+static void node_end(struct cluster_sim_node *node)
 {
     bool is_quiet = node->is_stopping;
-    for (uint32_t index = 0; index < node->station_count; index++) {
-        is_quiet = is_quiet && station_is_quiet(node->stations[index].station);
+    for (uint32_t index = 0; index < node->broker_count; index++) {
+        is_quiet = is_quiet && broker_is_stopped(node->brokers[index].broker);
     }
     if (is_quiet) {
-        node_leave(node);
+        node_close(node);
     }
 }
 
 /* Run one event loop iteration on the next shard of @node. */
-static void node_step(struct town_node *node)
+static void node_step(struct cluster_sim_node *node)
 {
-    struct town_station *station = &node->stations[node->next];
+    struct cluster_sim_broker *broker = &node->brokers[node->next];
     struct pyr_error error;
-    sim_set_now(node->sim, node->town->now_ns);
-    (void)io_loop_dispatch(station->loop);
-    while (station->notes) {
-        struct station_note *note = station->notes;
-        station->notes = note->next;
-        station->note_count--;
-        station_take_note(station->station, note);
+    sim_set_now(node->sim, node->cluster->now_ns);
+    (void)io_loop_dispatch(broker->loop);
+    while (broker->notes) {
+        struct shard_msg *note = broker->notes;
+        broker->notes = note->next;
+        broker->note_count--;
+        broker_on_shard_msg(broker->broker, note);
     }
-    station_step(station->station);
-    enum pyr_err err = station_health(station->station, &error);
+    broker_step(broker->broker);
+    enum pyr_err err = broker_health(broker->broker, &error);
     ASSERT(err == PYR_OK);
     node->is_stale = true;
     node_end(node);
 }
 
-bool town_step(struct town *town, uint64_t end_ns)
+bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns)
 {
     uint64_t node_ns = 0;
-    int32_t number = node_first(town, &node_ns);
-    uint64_t frame_ns = links_next_ns(town);
+    int32_t number = node_first(cluster, &node_ns);
+    uint64_t frame_ns = links_next_ns(cluster);
     uint64_t next_ns = node_ns < frame_ns ? node_ns : frame_ns;
     if (next_ns > end_ns) {
-        town->now_ns = end_ns;
+        cluster->now_ns = end_ns;
         return false;
     }
-    town->now_ns = next_ns > town->now_ns ? next_ns : town->now_ns;
+    cluster->now_ns = next_ns > cluster->now_ns ? next_ns : cluster->now_ns;
     if (frame_ns <= node_ns) {
-        links_arrive(town);
+        links_deliver(cluster);
     } else {
-        node_step(&town->nodes[number]);
+        node_step(&cluster->nodes[number]);
     }
     return true;
 }
 
-void town_run(struct town *town, uint64_t ns)
+void cluster_sim_run(struct cluster_sim *cluster, uint64_t ns)
 {
-    uint64_t end_ns = town->now_ns + ns;
-    while (town_step(town, end_ns)) {
+    uint64_t end_ns = cluster->now_ns + ns;
+    while (cluster_sim_step(cluster, end_ns)) {
     }
 }
 
-struct town *town_of(int32_t nodes, uint64_t seed)
+struct cluster_sim *cluster_sim_bootstrap(int32_t nodes, uint64_t seed)
 {
-    struct town *town =
-        town_create(&(struct town_options){.nodes = nodes,
-                                           .seed = seed,
-                                           .link_ns = NS_PER_S / 5000,
-                                           .stations = {1, 2, 3},
-                                           .is_loud = getenv("PYRALOG_TOWN_LOUD") != NULL});
+    struct cluster_sim *cluster = cluster_sim_create(
+        &(struct cluster_sim_options){.nodes = nodes,
+                                      .seed = seed,
+                                      .link_ns = NS_PER_S / 5000,
+                                      .shards = {1, 2, 3},
+                                      .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
     for (int32_t number = 0; number < nodes; number++) {
-        town_start(town, number);
+        cluster_sim_start(cluster, number);
     }
-    town_run(town, 10 * NS_PER_S);
-    return town;
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    return cluster;
 }

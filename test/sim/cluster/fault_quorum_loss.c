@@ -20,10 +20,10 @@
 
 /* -- Choosing the victims -- */
 
-/* Return whether the log of @resident has a voter outside the node bitmask @victims. */
-static bool survives(const struct resident *resident, uint32_t victims)
+/* Return whether the log of @hosted_partition has a voter outside the node bitmask @victims. */
+static bool survives(const struct hosted_partition *hosted, uint32_t victims)
 {
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     bool has_one = false;
     for (int32_t voter = 0; voter < set->member_count; voter++) {
         has_one |= (victims >> (set->members[voter].node.value - 1) & 1) == 0;
@@ -32,26 +32,26 @@ static bool survives(const struct resident *resident, uint32_t victims)
 }
 
 /* Return whether every log on node @number survives the loss of @victims. */
-static bool all_survive(struct storm *storm, int32_t number, uint32_t victims)
+static bool all_survive(struct fuzz *fuzz, int32_t number, uint32_t victims)
 {
     bool do_all = true;
-    for (uint32_t index = 0; index < town_stations(storm->town, number); index++) {
-        const struct station *station = town_station(storm->town, number, index);
-        for (const struct resident *one = station->all; one; one = one->all_next) {
+    for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
+        const struct broker_shard *broker = cluster_sim_broker(fuzz->cluster, number, index);
+        for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
             do_all = do_all && survives(one, victims);
         }
     }
     return do_all;
 }
 
-uint32_t ruin_draw(struct storm *storm)
+uint32_t quorum_loss_draw(struct fuzz *fuzz)
 {
-    uint64_t nodes = (uint64_t)storm->options->nodes;
-    uint64_t first = prng_below(&storm->prng, nodes);
-    uint64_t second = nodes > 2 ? (first + 1 + prng_below(&storm->prng, nodes - 1)) % nodes : first;
+    uint64_t nodes = (uint64_t)fuzz->options->nodes;
+    uint64_t first = prng_below(&fuzz->prng, nodes);
+    uint64_t second = nodes > 2 ? (first + 1 + prng_below(&fuzz->prng, nodes - 1)) % nodes : first;
     uint32_t victims = UINT32_C(1) << first | UINT32_C(1) << second;
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        victims = all_survive(storm, number, victims) ? victims : 0;
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        victims = all_survive(fuzz, number, victims) ? victims : 0;
     }
     return victims;
 }
@@ -59,79 +59,86 @@ uint32_t ruin_draw(struct storm *storm)
 /* -- The operator -- */
 
 /* Return whether the node of @voter is up but no longer hosts that replica of the log. */
-static bool has_left(struct storm *storm,
-                     const struct resident *resident,
-                     const struct quorum_member *voter)
+static bool has_left(struct fuzz *fuzz,
+                     const struct hosted_partition *hosted,
+                     const struct replica_id *voter)
 {
     int32_t number = voter->node.value - 1;
-    if (!town_is_up(storm->town, number)) {
+    if (!cluster_sim_is_up(fuzz->cluster, number)) {
         return false;
     }
-    uint32_t index = folder_shard_of(resident->partition->name, town_stations(storm->town, number));
-    const struct resident *copy =
-        resident_find(town_station(storm->town, number, index), &resident->id);
-    return !copy || !quorum_member_equal(&copy->self, voter);
+    uint32_t index =
+        dir_shard_of(hosted->partition->name, cluster_sim_shard_count(fuzz->cluster, number));
+    const struct hosted_partition *copy =
+        hosted_find(cluster_sim_broker(fuzz->cluster, number, index), &hosted->id);
+    return !copy || !replica_id_equal(&copy->self, voter);
 }
 
-/* Return whether to declare voter @number of @resident lost. Like `pyralog cluster elect`, never
+/* Return whether to declare voter @number of @hosted_partition lost. Like `pyralog cluster elect`, never
  * name a running node that this replica cannot reach. */
-static bool is_named(struct storm *storm, const struct resident *resident, int32_t number)
+static bool should_declare_lost(struct fuzz *fuzz,
+                                const struct hosted_partition *hosted,
+                                int32_t number)
 {
-    const struct replica *replica = member_replica(resident->member);
-    const struct quorum_member *voter = &replica->set.members[number];
-    const struct neighbour *neighbour = station_neighbour(resident->station, voter->node);
-    bool is_awaited = (replica_awaited(replica) >> number & 1) != 0;
-    return neighbour && beats_is_alive(neighbour) &&
-           (is_awaited ? has_left(storm, resident, voter)
-                       : storm->is_ruined && disks_is_gone(storm, voter));
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_id *voter = &consensus->set.members[number];
+    const struct peer *peer = broker_find_peer(hosted->broker, voter->node);
+    bool is_awaited = (consensus_awaited_voters(consensus) >> number & 1) != 0;
+    return peer && peer_is_alive(peer) &&
+           (is_awaited ? has_left(fuzz, hosted, voter)
+                       : fuzz->has_lost_quorum && disks_is_gone(fuzz, voter));
 }
 
-/* Send a forced reconfiguration to @resident on node @number, if it has no leader. */
-static void order_give(struct storm *storm, int32_t number, const struct resident *resident)
+/* Send a forced reconfiguration to @hosted_partition on node @number, if it has no leader. */
+static void force_reconfigure(struct fuzz *fuzz,
+                              int32_t number,
+                              const struct hosted_partition *hosted)
 {
-    const struct quorum_set *set = &member_replica(resident->member)->set;
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     struct wire_replica_node nodes[QUORUM_MEMBERS_MAX];
     uint32_t count = 0;
     for (int32_t voter = 0; voter < set->member_count; voter++) {
-        if (is_named(storm, resident, voter)) {
+        if (should_declare_lost(fuzz, hosted, voter)) {
             nodes[count++].node = set->members[voter].node;
         }
     }
-    if (count == 0 || resident_leader(resident).value > 0) {
+    if (count == 0 || hosted_leader(hosted).value > 0) {
         return;
     }
-    struct wire_message order = {
-        .kind = WIRE_VOTERS_BURY,
-        .correlation = TOWN_POSTED, /* Matches no call; the response is not awaited. */
-        .shard = folder_shard_key(resident->partition->name),
-        .as.voters_bury = {.log = resident->partition->id, .nodes = nodes, .node_count = count}};
-    storm_tell(storm,
+    struct wire_message request = {
+        .kind = WIRE_FORCE_RECONFIGURE,
+        .correlation = CLUSTER_SIM_POSTED, /* Matches no call; the response is not awaited. */
+        .shard = dir_shard_key(hosted->partition->name),
+        .as.force_reconfigure = {.log = hosted->partition->id,
+                                 .nodes = nodes,
+                                 .node_count = count}};
+    fuzz_trace(fuzz,
                "log '%s' on node %d is forced to continue without %u disks, the first on node %d",
-               resident->partition->name, number + 1, count, nodes[0].node.value);
-    storm_count(storm, STORM_COUNT_forced_reconfigs);
-    town_post(storm->town, number, &order);
+               hosted->partition->name, number + 1, count, nodes[0].node.value);
+    fuzz_count(fuzz, FUZZ_COUNT_forced_reconfigs);
+    cluster_sim_post(fuzz->cluster, number, &request);
 }
 
-static void orders_give(struct storm *storm, int32_t number)
+static void force_reconfigure_node(struct fuzz *fuzz, int32_t number)
 {
-    for (uint32_t index = 0; index < town_stations(storm->town, number); index++) {
-        const struct station *station = town_station(storm->town, number, index);
-        for (const struct resident *one = station->all; one; one = one->all_next) {
-            order_give(storm, number, one);
+    for (uint32_t index = 0; index < cluster_sim_shard_count(fuzz->cluster, number); index++) {
+        const struct broker_shard *broker = cluster_sim_broker(fuzz->cluster, number, index);
+        for (const struct hosted_partition *one = broker->all; one; one = one->all_next) {
+            force_reconfigure(fuzz, number, one);
         }
     }
 }
 
-void ruin_step(struct storm *storm)
+void quorum_loss_step(struct fuzz *fuzz)
 {
-    uint64_t now_ns = town_now_ns(storm->town);
-    bool is_wanted = storm->is_ruined || (storm->options->is_hasty && storm->is_calm);
-    if (!is_wanted || storm->order_ns > now_ns) {
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    bool is_wanted = fuzz->has_lost_quorum || (fuzz->options->is_relaxed && fuzz->is_draining);
+    if (!is_wanted || fuzz->order_ns > now_ns) {
         return;
     }
-    storm->order_ns = now_ns + prng_below(&storm->prng, ORDER_NS) / (uint64_t)storm->options->nodes;
-    int32_t number = (int32_t)prng_below(&storm->prng, (uint64_t)storm->options->nodes);
-    if (town_is_up(storm->town, number)) {
-        orders_give(storm, number);
+    fuzz->order_ns = now_ns + prng_below(&fuzz->prng, ORDER_NS) / (uint64_t)fuzz->options->nodes;
+    int32_t number = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
+    if (cluster_sim_is_up(fuzz->cluster, number)) {
+        force_reconfigure_node(fuzz, number);
     }
 }

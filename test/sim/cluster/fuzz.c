@@ -21,8 +21,8 @@ enum {
 
 /* Deadlines after the faults end: for all responses and leaders, and for the preferred leaders. The
  * latter move one at a time, and only to nodes that have been up for a while. */
-#define ANSWERS_NS (90 * NS_PER_S)
-#define REST_NS    (240 * NS_PER_S)
+#define RESPONSES_NS         (90 * NS_PER_S)
+#define PREFERRED_LEADERS_NS (240 * NS_PER_S)
 
 /* -- Options -- */
 
@@ -32,7 +32,7 @@ static bool is_chosen(struct prng *prng, uint64_t tenths)
 }
 
 /* Enable reassignments in some runs, adding nodes if necessary. */
-static void moves_draw(struct storm_options *options)
+static void moves_draw(struct fuzz_options *options)
 {
     struct prng prng = prng_of(options->seed, 4);
     if (!is_chosen(&prng, 4)) {
@@ -40,13 +40,13 @@ static void moves_draw(struct storm_options *options)
     }
     options->move_ns = (200 + prng_below(&prng, 4000)) * NS_PER_MS;
     while (options->nodes < MOVERS_NODES_MIN || (options->nodes < 5 && is_chosen(&prng, 3))) {
-        options->stations[options->nodes] = 1 + (uint32_t)prng_below(&prng, 3);
+        options->shards[options->nodes] = 1 + (uint32_t)prng_below(&prng, 3);
         options->nodes++;
     }
 }
 
 /* In some runs, force compaction of the metadata log with frequent changes and small limits. */
-static void metadata_draw(struct storm_options *options)
+static void metadata_draw(struct fuzz_options *options)
 {
     struct prng prng = prng_of(options->seed, 8);
     if (!is_chosen(&prng, 4)) {
@@ -60,143 +60,145 @@ static void metadata_draw(struct storm_options *options)
 }
 
 /* In a tenth of the seeds, the cluster is in the middle of a rolling upgrade. */
-static void versions_draw(struct storm_options *options)
+static void versions_draw(struct fuzz_options *options)
 {
     struct prng prng = prng_of(options->seed, 11);
     bool is_mixed = is_chosen(&prng, 1);
     for (int32_t node = 0; is_mixed && node < options->nodes; node++) {
         bool is_old = node == 0 || is_chosen(&prng, 5);
         options->versions[node] =
-            is_old ? (uint8_t)prng_between(&prng, WIRE_VERSION_LEAST, WIRE_VERSION) : 0;
+            is_old ? (uint8_t)prng_between(&prng, WIRE_VERSION_MIN, WIRE_VERSION) : 0;
     }
 }
 
-void storm_options_draw(uint64_t seed, struct storm_options *ret_options)
+void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
     struct prng prng = prng_of(seed, 0);
-    struct storm_options options = {.seed = seed};
+    struct fuzz_options options = {.seed = seed};
     options.nodes = sizes[prng_below(&prng, sizeof sizes / sizeof *sizes)];
-    uint32_t stations_max = is_chosen(&prng, 4) ? 1 : 1 + (uint32_t)prng_below(&prng, 3);
+    uint32_t brokers_max = is_chosen(&prng, 4) ? 1 : 1 + (uint32_t)prng_below(&prng, 3);
     for (int32_t node = 0; node < options.nodes; node++) {
-        options.stations[node] = 1 + (uint32_t)prng_below(&prng, stations_max);
+        options.shards[node] = 1 + (uint32_t)prng_below(&prng, brokers_max);
     }
-    options.notes_max = is_chosen(&prng, 5) ? 0 : 1 + (uint32_t)prng_below(&prng, 4);
+    options.mailbox_max = is_chosen(&prng, 5) ? 0 : 1 + (uint32_t)prng_below(&prng, 4);
     options.link_ns = (50 + prng_below(&prng, 2000)) * 1000;
     options.timeout_ns = (300 + prng_below(&prng, 700)) * NS_PER_MS;
     options.grace_ns = (is_chosen(&prng, 6) ? 3600 : 1 + prng_below(&prng, 12)) * NS_PER_S;
     options.admins = 1 + (uint32_t)prng_below(&prng, ADMINS_MAX);
     options.writers = (uint32_t)prng_below(&prng, WRITERS_MAX + 1);
     options.think_ns = (10 + prng_below(&prng, 600)) * NS_PER_MS;
-    options.trouble_ns = (4 + prng_below(&prng, 16)) * NS_PER_S;
+    options.fault_phase_ns = (4 + prng_below(&prng, 16)) * NS_PER_S;
     options.fault_ns = (200 + prng_below(&prng, 3000)) * NS_PER_MS;
     options.life_ns = (100 + prng_below(&prng, is_chosen(&prng, 9) ? 4000 : 15000)) * NS_PER_MS;
     options.is_early = is_chosen(&prng, 2);
     options.is_long = is_chosen(&prng, 3);
-    for (int fault = 0; fault < STORM_FAULT_lost_disk; fault++) {
+    for (int fault = 0; fault < FUZZ_FAULT_lost_disk; fault++) {
         options.weights[fault] = is_chosen(&prng, 6) ? 1 + (uint32_t)prng_below(&prng, 10) : 0;
     }
-    options.weights[STORM_FAULT_crash_controller] += 4;
+    options.weights[FUZZ_FAULT_crash_controller] += 4;
     struct prng disks = prng_of(seed, 2); /* Leaves the other draws unchanged. */
-    options.weights[STORM_FAULT_lost_disk] =
+    options.weights[FUZZ_FAULT_lost_disk] =
         is_chosen(&disks, 3) ? 5 + (uint32_t)prng_below(&disks, 20) : 0;
     struct prng late = prng_of(seed, 3); /* Likewise. */
-    options.weights[STORM_FAULT_full_disk] =
+    options.weights[FUZZ_FAULT_full_disk] =
         is_chosen(&late, 3) ? 1 + (uint32_t)prng_below(&late, 15) : 0;
-    options.weights[STORM_FAULT_clock_jump] =
+    options.weights[FUZZ_FAULT_clock_jump] =
         is_chosen(&late, 2) ? 1 + (uint32_t)prng_below(&late, 10) : 0;
-    struct prng haste = prng_of(seed, 12);
-    options.is_hasty = is_chosen(&haste, 3);
-    options.is_ruinous = is_chosen(&haste, 2) && options.nodes > 1;
+    struct prng relaxed_ack = prng_of(seed, 12);
+    options.is_relaxed = is_chosen(&relaxed_ack, 3);
+    options.has_quorum_loss = is_chosen(&relaxed_ack, 2) && options.nodes > 1;
     moves_draw(&options);
     metadata_draw(&options);
     versions_draw(&options);
     *ret_options = options;
 }
 
-const char *storm_fault_name(enum storm_fault fault)
+const char *fuzz_fault_name(enum fuzz_fault fault)
 {
     static const char *const names[] = {
-#define X(name, text) [STORM_FAULT_##name] = #name,
-        STORM_FAULTS(X)
+#define X(name, text) [FUZZ_FAULT_##name] = #name,
+        FUZZ_FAULTS(X)
 #undef X
-            [STORM_FAULT_END] = "none"};
+            [FUZZ_FAULT_END] = "none"};
     return names[fault];
 }
 
-const char *storm_count_name(enum storm_count count)
+const char *fuzz_count_name(enum fuzz_count count)
 {
     static const char *const names[] = {
-#define X(name) [STORM_COUNT_##name] = #name,
-        STORM_COUNTS(X)
+#define X(name) [FUZZ_COUNT_##name] = #name,
+        FUZZ_COUNTS(X)
 #undef X
-            [STORM_COUNT_END] = "none"};
+            [FUZZ_COUNT_END] = "none"};
     return names[count];
 }
 
 /* -- Tracing and callbacks -- */
 
-void storm_tell(const struct storm *storm, const char *format, ...)
+void fuzz_trace(const struct fuzz *fuzz, const char *format, ...)
 {
-    char text[STORM_VIOLATION_BYTES];
+    char text[FUZZ_VIOLATION_BYTES];
     va_list arguments;
-    if (!storm->options->history) {
+    if (!fuzz->options->history) {
         return;
     }
     va_start(arguments, format);
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    (void)fprintf(storm->options->history, "[%10.3f] %s\n",
-                  (double)town_now_ns(storm->town) / (double)NS_PER_MS, text);
+    (void)fprintf(fuzz->options->history, "[%10.3f] %s\n",
+                  (double)cluster_sim_now_ns(fuzz->cluster) / (double)NS_PER_MS, text);
 }
 
-void storm_violate(struct storm *storm, const char *format, ...)
+void fuzz_violate(struct fuzz *fuzz, const char *format, ...)
 {
     va_list arguments;
-    if (storm->result->is_violated) {
+    if (fuzz->result->is_violated) {
         return;
     }
-    storm->result->is_violated = true;
+    fuzz->result->is_violated = true;
     va_start(arguments, format);
-    (void)vsnprintf(storm->result->violation, sizeof storm->result->violation, format, arguments);
+    (void)vsnprintf(fuzz->result->violation, sizeof fuzz->result->violation, format, arguments);
     va_end(arguments);
-    judge_tell(storm);
-    storm_tell(storm, "VIOLATION: %s", storm->result->violation);
+    checker_trace_replicas(fuzz);
+    fuzz_trace(fuzz, "VIOLATION: %s", fuzz->result->violation);
 }
 
-static void told(void *ctx, int32_t number, const char *event, const char *text)
+static void on_log(void *ctx, int32_t number, const char *event, const char *text)
 {
-    storm_tell(ctx, "node %d: %s: %s", number + 1, event, text);
+    fuzz_trace(ctx, "node %d: %s: %s", number + 1, event, text);
 }
 
-static void answered(void *ctx, const struct wire_message *answer)
+static void on_response(void *ctx, const struct wire_message *response)
 {
-    struct storm *storm = ctx;
-    uint32_t asker = (uint32_t)((answer->correlation & ~TOWN_POSTED) >> 32);
-    if (answer->kind == WIRE_VOTERS_BURY_ANSWER) {
-        const struct bytes text = answer->as.log_answer.message;
-        storm_tell(storm, "forced reconfiguration response: %.*s", (int)text.count,
+    struct fuzz *fuzz = ctx;
+    uint32_t client = (uint32_t)((response->correlation & ~CLUSTER_SIM_POSTED) >> 32);
+    if (response->kind == WIRE_FORCE_RECONFIGURE_RESPONSE) {
+        const struct bytes text = response->as.log_response.message;
+        fuzz_trace(fuzz, "forced reconfiguration response: %.*s", (int)text.count,
                    (const char *)text.data);
-    } else if (asker < ADMINS_MAX) {
-        admin_take(storm, asker, answer);
-    } else if (asker < ADMINS_MAX + WRITERS_MAX) {
-        writer_take(storm, asker - ADMINS_MAX, answer);
+    } else if (client < ADMINS_MAX) {
+        admin_on_response(fuzz, client, response);
+    } else if (client < ADMINS_MAX + WRITERS_MAX) {
+        writer_on_response(fuzz, client - ADMINS_MAX, response);
     } else {
-        mover_take(storm, answer);
+        mover_on_response(fuzz, response);
     }
 }
 
 /* -- Faults -- */
 
-int32_t storm_controller(const struct storm *storm)
+int32_t fuzz_controller(const struct fuzz *fuzz)
 {
-    int32_t controller = NOBODY;
+    int32_t controller = NO_NODE;
     int32_t epoch_most = -1;
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         int32_t epoch = 0;
-        const struct office *office =
-            town_is_up(storm->town, number) ? town_station(storm->town, number, 0)->office : NULL;
-        if (office && office->log && member_leads(office->log->member, &epoch) &&
+        const struct metadata_manager *manager =
+            cluster_sim_is_up(fuzz->cluster, number)
+                ? cluster_sim_broker(fuzz->cluster, number, 0)->manager
+                : NULL;
+        if (manager && manager->log && replica_leads(manager->log->replica, &epoch) &&
             epoch > epoch_most) {
             epoch_most = epoch;
             controller = number;
@@ -205,304 +207,303 @@ int32_t storm_controller(const struct storm *storm)
     return controller;
 }
 
-static enum storm_fault fault_draw(struct storm *storm)
+static enum fuzz_fault fault_draw(struct fuzz *fuzz)
 {
     uint64_t sum = 0;
-    for (int fault = 0; fault < STORM_FAULT_END; fault++) {
-        sum += storm->options->weights[fault];
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        sum += fuzz->options->weights[fault];
     }
-    uint64_t dice = prng_below(&storm->prng, sum);
+    uint64_t dice = prng_below(&fuzz->prng, sum);
     int fault = 0;
-    while (dice >= storm->options->weights[fault]) {
-        dice -= storm->options->weights[fault];
+    while (dice >= fuzz->options->weights[fault]) {
+        dice -= fuzz->options->weights[fault];
         fault++;
     }
-    return (enum storm_fault)fault;
+    return (enum fuzz_fault)fault;
 }
 
 /* Cut the links of node @number to all others, or to one, until @end_ns. */
-static void cut(struct storm *storm, int32_t number, bool is_one, uint64_t end_ns)
+static void cut(struct fuzz *fuzz, int32_t number, bool is_one, uint64_t end_ns)
 {
-    int32_t only = (int32_t)prng_below(&storm->prng, (uint64_t)storm->options->nodes);
-    for (int32_t other = 0; other < storm->options->nodes; other++) {
+    int32_t only = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
+    for (int32_t other = 0; other < fuzz->options->nodes; other++) {
         if (other != number && (!is_one || other == only)) {
-            town_cut(storm->town, number, other, true);
-            storm->cut_ns[number][other] = end_ns;
-            storm->cut_ns[other][number] = end_ns;
+            cluster_sim_cut(fuzz->cluster, number, other, true);
+            fuzz->cut_ns[number][other] = end_ns;
+            fuzz->cut_ns[other][number] = end_ns;
         }
     }
 }
 
-static void fall(struct storm *storm, int32_t number, uint64_t end_ns)
+static void crash(struct fuzz *fuzz, int32_t number, uint64_t end_ns)
 {
-    if (town_is_up(storm->town, number)) {
-        town_crash(storm->town, number);
-        haste_fell(storm, number);
-        storm->down_ns[number] = end_ns;
+    if (cluster_sim_is_up(fuzz->cluster, number)) {
+        cluster_sim_crash(fuzz->cluster, number);
+        relaxed_ack_on_crash(fuzz, number);
+        fuzz->down_ns[number] = end_ns;
     }
 }
 
 /* Inject @fault on node @number until @end_ns. */
-static void fault_begin(struct storm *storm,
-                        enum storm_fault fault,
-                        int32_t number,
-                        uint64_t end_ns)
+static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number, uint64_t end_ns)
 {
-    uint64_t timeout_ns = storm->options->timeout_ns;
+    uint64_t timeout_ns = fuzz->options->timeout_ns;
     switch (fault) {
-    case STORM_FAULT_crash:
-    case STORM_FAULT_crash_controller:
-        fall(storm, number, end_ns);
+    case FUZZ_FAULT_crash:
+    case FUZZ_FAULT_crash_controller:
+        crash(fuzz, number, end_ns);
         break;
-    case STORM_FAULT_quick_restart:
-        fall(storm, number, town_now_ns(storm->town));
+    case FUZZ_FAULT_quick_restart:
+        crash(fuzz, number, cluster_sim_now_ns(fuzz->cluster));
         break;
-    case STORM_FAULT_crash_all:
-        for (int32_t other = 0; other < storm->options->nodes; other++) {
-            fall(storm, other, end_ns - prng_below(&storm->prng, storm->options->life_ns) / 2);
+    case FUZZ_FAULT_crash_all:
+        for (int32_t other = 0; other < fuzz->options->nodes; other++) {
+            crash(fuzz, other, end_ns - prng_below(&fuzz->prng, fuzz->options->life_ns) / 2);
         }
         break;
-    case STORM_FAULT_stop:
-        town_stop(storm->town, number);
-        storm->down_ns[number] = end_ns;
+    case FUZZ_FAULT_stop:
+        cluster_sim_stop(fuzz->cluster, number);
+        fuzz->down_ns[number] = end_ns;
         break;
-    case STORM_FAULT_isolate:
-    case STORM_FAULT_isolate_controller:
-        cut(storm, number, false, end_ns);
+    case FUZZ_FAULT_isolate:
+    case FUZZ_FAULT_isolate_controller:
+        cut(fuzz, number, false, end_ns);
         break;
-    case STORM_FAULT_cut_link:
-        cut(storm, number, true, end_ns);
+    case FUZZ_FAULT_cut_link:
+        cut(fuzz, number, true, end_ns);
         break;
-    case STORM_FAULT_slow_link:
-        town_slow(storm->town, number, prng_below(&storm->prng, timeout_ns / 2));
-        storm->slow_ns[number] = end_ns;
+    case FUZZ_FAULT_slow_link:
+        cluster_sim_slow(fuzz->cluster, number, prng_below(&fuzz->prng, timeout_ns / 2));
+        fuzz->slow_ns[number] = end_ns;
         break;
-    case STORM_FAULT_slow_disk:
-        town_slow_disk(storm->town, number,
-                       prng_below(&storm->prng, timeout_ns * SLOW_DISK_TIMEOUTS));
-        storm->disk_ns[number] = end_ns;
+    case FUZZ_FAULT_slow_disk:
+        cluster_sim_slow_disk(fuzz->cluster, number,
+                              prng_below(&fuzz->prng, timeout_ns * SLOW_DISK_TIMEOUTS));
+        fuzz->disk_ns[number] = end_ns;
         break;
-    case STORM_FAULT_slow_start:
-        fall(storm, number, end_ns);
-        storm->start_ns[number] = prng_below(&storm->prng, timeout_ns * SLOW_START_TIMEOUTS);
+    case FUZZ_FAULT_slow_start:
+        crash(fuzz, number, end_ns);
+        fuzz->start_ns[number] = prng_below(&fuzz->prng, timeout_ns * SLOW_START_TIMEOUTS);
         break;
-    case STORM_FAULT_lost_disk:
-        fall(storm, number, end_ns);
-        town_disk_replace(storm->town, number);
+    case FUZZ_FAULT_lost_disk:
+        crash(fuzz, number, end_ns);
+        cluster_sim_disk_replace(fuzz->cluster, number);
         break;
-    case STORM_FAULT_full_disk:
-        town_fill_disk(storm->town, number, prng_below(&storm->prng, FULL_DISK_BLOCKS));
-        storm->full_ns[number] = end_ns;
+    case FUZZ_FAULT_full_disk:
+        cluster_sim_fill_disk(fuzz->cluster, number, prng_below(&fuzz->prng, FULL_DISK_BLOCKS));
+        fuzz->full_ns[number] = end_ns;
         break;
-    case STORM_FAULT_clock_jump:
-        town_step_clock(storm->town, number, prng_between(&storm->prng, -JUMP_MS_MAX, JUMP_MS_MAX));
+    case FUZZ_FAULT_clock_jump:
+        cluster_sim_step_clock(fuzz->cluster, number,
+                               prng_between(&fuzz->prng, -JUMP_MS_MAX, JUMP_MS_MAX));
         break;
-    case STORM_FAULT_END:
+    case FUZZ_FAULT_END:
         break;
     }
 }
 
 /* Inject the next fault if it is due. */
-static void faults_step(struct storm *storm)
+static void faults_step(struct fuzz *fuzz)
 {
-    uint64_t now_ns = town_now_ns(storm->town);
-    if (storm->fault_ns > now_ns) {
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    if (fuzz->fault_ns > now_ns) {
         return;
     }
-    storm->fault_ns = now_ns + prng_below(&storm->prng, storm->options->fault_ns);
-    enum storm_fault fault = fault_draw(storm);
-    int32_t number = (int32_t)prng_below(&storm->prng, (uint64_t)storm->options->nodes);
-    uint64_t end_ns = now_ns + prng_below(&storm->prng, storm->options->life_ns);
-    if (fault == STORM_FAULT_crash_controller || fault == STORM_FAULT_isolate_controller) {
-        number = storm_controller(storm);
+    fuzz->fault_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->fault_ns);
+    enum fuzz_fault fault = fault_draw(fuzz);
+    int32_t number = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
+    uint64_t end_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns);
+    if (fault == FUZZ_FAULT_crash_controller || fault == FUZZ_FAULT_isolate_controller) {
+        number = fuzz_controller(fuzz);
     }
-    if (number == NOBODY || !town_is_up(storm->town, number) ||
-        (fault == STORM_FAULT_lost_disk && !disks_may_be_lost(storm))) {
+    if (number == NO_NODE || !cluster_sim_is_up(fuzz->cluster, number) ||
+        (fault == FUZZ_FAULT_lost_disk && !disks_may_be_lost(fuzz))) {
         return;
     }
-    storm->result->faults[fault]++;
-    storm_tell(storm, "%s: node %d, until %.3f", storm_fault_name(fault), number + 1,
+    fuzz->result->faults[fault]++;
+    fuzz_trace(fuzz, "%s: node %d, until %.3f", fuzz_fault_name(fault), number + 1,
                (double)end_ns / (double)NS_PER_MS);
-    fault_begin(storm, fault, number, end_ns);
+    fault_begin(fuzz, fault, number, end_ns);
 }
 
 /* Upgrade node @number before it starts: at random, and always once the faults have ended. */
-static void node_upgrade(struct storm *storm, int32_t number)
+static void node_upgrade(struct fuzz *fuzz, int32_t number)
 {
-    if (storm->is_old[number] && (storm->is_calm || is_chosen(&storm->prng, 2))) {
-        storm->is_old[number] = false;
-        town_set_version(storm->town, number, WIRE_VERSION);
-        storm_count(storm, STORM_COUNT_upgrades);
-        storm_tell(storm, "node %d is upgraded from version %d", number + 1,
-                   storm->options->versions[number]);
+    if (fuzz->is_old[number] && (fuzz->is_draining || is_chosen(&fuzz->prng, 2))) {
+        fuzz->is_old[number] = false;
+        cluster_sim_set_version(fuzz->cluster, number, WIRE_VERSION);
+        fuzz_count(fuzz, FUZZ_COUNT_upgrades);
+        fuzz_trace(fuzz, "node %d is upgraded from version %d", number + 1,
+                   fuzz->options->versions[number]);
     }
 }
 
 /* End the faults on node @number that expire by @now_ns. */
-static void node_mend(struct storm *storm, int32_t number, uint64_t now_ns)
+static void node_end_faults(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
 {
-    if (!town_is_up(storm->town, number) && storm->down_ns[number] <= now_ns) {
-        node_upgrade(storm, number);
-        storm_tell(storm, "node %d starts", number + 1);
-        town_fill_disk(storm->town, number, UINT64_MAX); /* Startup may need free space. */
-        town_start(storm->town, number);
-        storm->disk_ns[number] = 0;
-        if (storm->start_ns[number] > 0 && !storm->is_calm) {
-            town_slow_disk(storm->town, number, storm->start_ns[number]);
-            storm->disk_ns[number] = now_ns + prng_below(&storm->prng, storm->options->life_ns);
+    if (!cluster_sim_is_up(fuzz->cluster, number) && fuzz->down_ns[number] <= now_ns) {
+        node_upgrade(fuzz, number);
+        fuzz_trace(fuzz, "node %d starts", number + 1);
+        cluster_sim_fill_disk(fuzz->cluster, number, UINT64_MAX); /* Startup may need free space. */
+        cluster_sim_start(fuzz->cluster, number);
+        fuzz->disk_ns[number] = 0;
+        if (fuzz->start_ns[number] > 0 && !fuzz->is_draining) {
+            cluster_sim_slow_disk(fuzz->cluster, number, fuzz->start_ns[number]);
+            fuzz->disk_ns[number] = now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns);
         }
-        storm->start_ns[number] = 0;
+        fuzz->start_ns[number] = 0;
     }
-    if (storm->slow_ns[number] > 0 && storm->slow_ns[number] <= now_ns) {
-        town_slow(storm->town, number, 0);
-        storm->slow_ns[number] = 0;
+    if (fuzz->slow_ns[number] > 0 && fuzz->slow_ns[number] <= now_ns) {
+        cluster_sim_slow(fuzz->cluster, number, 0);
+        fuzz->slow_ns[number] = 0;
     }
-    if (storm->disk_ns[number] > 0 && storm->disk_ns[number] <= now_ns) {
-        storm->disk_ns[number] = 0;
-        if (town_is_up(storm->town, number)) {
-            town_slow_disk(storm->town, number, NS_PER_MS / 10);
+    if (fuzz->disk_ns[number] > 0 && fuzz->disk_ns[number] <= now_ns) {
+        fuzz->disk_ns[number] = 0;
+        if (cluster_sim_is_up(fuzz->cluster, number)) {
+            cluster_sim_slow_disk(fuzz->cluster, number, NS_PER_MS / 10);
         }
     }
-    if (storm->full_ns[number] > 0 && storm->full_ns[number] <= now_ns) {
-        storm->full_ns[number] = 0;
-        town_fill_disk(storm->town, number, UINT64_MAX);
+    if (fuzz->full_ns[number] > 0 && fuzz->full_ns[number] <= now_ns) {
+        fuzz->full_ns[number] = 0;
+        cluster_sim_fill_disk(fuzz->cluster, number, UINT64_MAX);
     }
-    for (int32_t other = 0; other < storm->options->nodes; other++) {
-        if (storm->cut_ns[number][other] <= now_ns) {
-            town_cut(storm->town, number, other, false);
+    for (int32_t other = 0; other < fuzz->options->nodes; other++) {
+        if (fuzz->cut_ns[number][other] <= now_ns) {
+            cluster_sim_cut(fuzz->cluster, number, other, false);
         }
     }
 }
 
 /* -- The run -- */
 
-/* Run one tick. No new faults start once is_calm is set. */
-static void storm_tick(struct storm *storm)
+/* Run one tick. No new faults start once is_draining is set. */
+static void fuzz_tick(struct fuzz *fuzz)
 {
-    uint64_t now_ns = town_now_ns(storm->town);
-    if (!storm->is_calm) {
-        faults_step(storm);
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    if (!fuzz->is_draining) {
+        faults_step(fuzz);
     }
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        node_mend(storm, number, storm->is_calm ? UINT64_MAX : now_ns);
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        node_end_faults(fuzz, number, fuzz->is_draining ? UINT64_MAX : now_ns);
     }
-    admins_step(storm);
-    writers_step(storm);
-    mover_step(storm);
-    haste_step(storm);
-    ruin_step(storm);
-    town_run(storm->town, TICK_NS);
-    int32_t controller = storm_controller(storm);
-    if (controller != NOBODY && controller != storm->controller) {
-        storm->controller = controller;
-        storm_count(storm, STORM_COUNT_controller_changes);
-        storm_tell(storm, "node %d is the controller", controller + 1);
+    admins_step(fuzz);
+    writers_step(fuzz);
+    mover_step(fuzz);
+    relaxed_ack_step(fuzz);
+    quorum_loss_step(fuzz);
+    cluster_sim_run(fuzz->cluster, TICK_NS);
+    int32_t controller = fuzz_controller(fuzz);
+    if (controller != NO_NODE && controller != fuzz->controller) {
+        fuzz->controller = controller;
+        fuzz_count(fuzz, FUZZ_COUNT_controller_changes);
+        fuzz_trace(fuzz, "node %d is the controller", controller + 1);
     }
 }
 
 /* Run until the cluster converges, including preferred leaders if @is_late, for at most @ns. */
-static void storm_rest(struct storm *storm, bool is_late, uint64_t ns)
+static void await_convergence(struct fuzz *fuzz, bool is_late, uint64_t ns)
 {
-    uint64_t end_ns = town_now_ns(storm->town) + ns;
-    const char *unrest = "";
-    while (!storm->result->is_violated && unrest) {
-        storm_tick(storm);
-        bool is_done = admins_are_done(storm) && writers_are_done(storm) && mover_is_done(storm);
-        unrest = is_done ? judge_unrest(storm, is_late) : "a request has no response";
-        if (unrest && town_now_ns(storm->town) > end_ns) {
-            storm_violate(storm, "%.0f s after the faults ended: %s", (double)ns / 1e9, unrest);
+    uint64_t end_ns = cluster_sim_now_ns(fuzz->cluster) + ns;
+    const char *reason = "";
+    while (!fuzz->result->is_violated && reason) {
+        fuzz_tick(fuzz);
+        bool is_done = admins_are_done(fuzz) && writers_are_done(fuzz) && mover_is_done(fuzz);
+        reason = is_done ? checker_why_not_converged(fuzz, is_late) : "a request has no response";
+        if (reason && cluster_sim_now_ns(fuzz->cluster) > end_ns) {
+            fuzz_violate(fuzz, "%.0f s after the faults ended: %s", (double)ns / 1e9, reason);
         }
     }
 }
 
-static void storm_begin(struct storm *storm)
+static void fuzz_begin(struct fuzz *fuzz)
 {
-    const struct storm_options *options = storm->options;
-    struct town_options town = {.nodes = options->nodes,
-                                .seed = prng_next(&storm->prng),
-                                .link_ns = options->link_ns,
-                                .timeout_ns = options->timeout_ns,
-                                .grace_ns = options->grace_ns,
-                                .notes_max = options->notes_max,
-                                .metadata_segment_bytes = options->metadata_segment_bytes,
-                                .requests_max = options->requests_max,
-                                .answered = answered,
-                                .told = told,
-                                .ctx = storm};
-    memcpy(town.stations, options->stations, sizeof town.stations);
-    storm->town = town_create(&town);
-    storm->controller = NOBODY;
+    const struct fuzz_options *options = fuzz->options;
+    struct cluster_sim_options cluster = {.nodes = options->nodes,
+                                          .seed = prng_next(&fuzz->prng),
+                                          .link_ns = options->link_ns,
+                                          .timeout_ns = options->timeout_ns,
+                                          .grace_ns = options->grace_ns,
+                                          .mailbox_max = options->mailbox_max,
+                                          .metadata_segment_bytes = options->metadata_segment_bytes,
+                                          .requests_max = options->requests_max,
+                                          .on_response = on_response,
+                                          .on_log = on_log,
+                                          .ctx = fuzz};
+    memcpy(cluster.shards, options->shards, sizeof cluster.shards);
+    fuzz->cluster = cluster_sim_create(&cluster);
+    fuzz->controller = NO_NODE;
     for (int32_t number = 0; number < options->nodes; number++) {
-        storm->down_ns[number] = NS_PER_S + prng_below(&storm->prng, NS_PER_S);
-        storm->is_old[number] = options->versions[number] > 0;
-        town_set_version(storm->town, number,
-                         storm->is_old[number] ? options->versions[number] : WIRE_VERSION);
+        fuzz->down_ns[number] = NS_PER_S + prng_below(&fuzz->prng, NS_PER_S);
+        fuzz->is_old[number] = options->versions[number] > 0;
+        cluster_sim_set_version(fuzz->cluster, number,
+                                fuzz->is_old[number] ? options->versions[number] : WIRE_VERSION);
     }
-    storm->fault_ns = options->is_early ? 0 : 10 * NS_PER_S;
-    admins_init(storm);
-    writers_init(storm);
-    mover_init(storm);
+    fuzz->fault_ns = options->is_early ? 0 : 10 * NS_PER_S;
+    admins_init(fuzz);
+    writers_init(fuzz);
+    mover_init(fuzz);
 }
 
 /* Inject faults until @end_ns, then wait for convergence. */
-static void storm_weather(struct storm *storm, uint64_t end_ns)
+static void run_fault_phase(struct fuzz *fuzz, uint64_t end_ns)
 {
-    const struct storm_options *options = storm->options;
-    storm->is_calm = false;
-    while (town_now_ns(storm->town) < end_ns && !storm->result->is_violated) {
-        storm_tick(storm);
+    const struct fuzz_options *options = fuzz->options;
+    fuzz->is_draining = false;
+    while (cluster_sim_now_ns(fuzz->cluster) < end_ns && !fuzz->result->is_violated) {
+        fuzz_tick(fuzz);
     }
-    storm->is_calm = true;
-    uint64_t calm_ns = town_now_ns(storm->town);
-    storm_tell(storm, "all faults end");
+    fuzz->is_draining = true;
+    uint64_t calm_ns = cluster_sim_now_ns(fuzz->cluster);
+    fuzz_trace(fuzz, "all faults end");
     for (int32_t number = 0; number < options->nodes; number++) {
-        if (storm->is_old[number]) {
+        if (fuzz->is_old[number]) {
             /* Restart it to upgrade; reassignment and log reset need that. */
-            fall(storm, number, calm_ns);
+            crash(fuzz, number, calm_ns);
         }
     }
-    storm_rest(storm, false, ANSWERS_NS);
+    await_convergence(fuzz, false, RESPONSES_NS);
     if (options->is_long) {
-        storm_rest(storm, true, REST_NS);
+        await_convergence(fuzz, true, PREFERRED_LEADERS_NS);
     }
-    storm->result->heal_ns = town_now_ns(storm->town) - calm_ns;
+    fuzz->result->heal_ns = cluster_sim_now_ns(fuzz->cluster) - calm_ns;
 }
 
 /* Wipe the disks of the nodes in the bitmask @victims at once, then run another fault phase. */
-static void storm_ruin(struct storm *storm, uint32_t victims)
+static void run_quorum_loss(struct fuzz *fuzz, uint32_t victims)
 {
-    uint64_t now_ns = town_now_ns(storm->town);
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         if ((victims >> number & 1) != 0) {
-            storm_tell(storm, "quorum loss: node %d", number + 1);
-            fault_begin(storm, STORM_FAULT_lost_disk, number,
-                        now_ns + prng_below(&storm->prng, storm->options->life_ns));
+            fuzz_trace(fuzz, "quorum loss: node %d", number + 1);
+            fault_begin(fuzz, FUZZ_FAULT_lost_disk, number,
+                        now_ns + prng_below(&fuzz->prng, fuzz->options->life_ns));
         }
     }
-    storm->is_ruined = true;
-    storm_count(storm, STORM_COUNT_quorum_losses);
-    storm_weather(storm, now_ns + storm->options->trouble_ns);
+    fuzz->has_lost_quorum = true;
+    fuzz_count(fuzz, FUZZ_COUNT_quorum_losses);
+    run_fault_phase(fuzz, now_ns + fuzz->options->fault_phase_ns);
 }
 
-void storm_run(const struct storm_options *options, struct storm_result *ret_result)
+void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result)
 {
-    struct storm *storm = calloc(1, sizeof *storm);
-    ASSERT(storm);
-    *ret_result = (struct storm_result){.is_violated = false};
-    storm->options = options;
-    storm->result = ret_result;
-    storm->prng = prng_of(options->seed, 1);
-    storm_begin(storm);
-    storm_weather(storm, storm->fault_ns + options->trouble_ns);
-    uint32_t victims = options->is_ruinous && !ret_result->is_violated ? ruin_draw(storm) : 0;
+    struct fuzz *fuzz = calloc(1, sizeof *fuzz);
+    ASSERT(fuzz);
+    *ret_result = (struct fuzz_result){.is_violated = false};
+    fuzz->options = options;
+    fuzz->result = ret_result;
+    fuzz->prng = prng_of(options->seed, 1);
+    fuzz_begin(fuzz);
+    run_fault_phase(fuzz, fuzz->fault_ns + options->fault_phase_ns);
+    uint32_t victims =
+        options->has_quorum_loss && !ret_result->is_violated ? quorum_loss_draw(fuzz) : 0;
     if (victims != 0) {
-        storm_ruin(storm, victims);
+        run_quorum_loss(fuzz, victims);
     }
     if (!ret_result->is_violated) {
-        judge_all(storm);
+        checker_verify_all(fuzz);
     }
-    ret_result->virtual_ns = town_now_ns(storm->town);
-    ret_result->hash = town_hash(storm->town);
-    town_destroy(storm->town);
-    free(storm);
+    ret_result->virtual_ns = cluster_sim_now_ns(fuzz->cluster);
+    ret_result->hash = cluster_sim_hash(fuzz->cluster);
+    cluster_sim_destroy(fuzz->cluster);
+    free(fuzz);
 }

@@ -3,7 +3,7 @@
  * The cluster fuzzer: random admin and produce workloads with fault injection, on 1 to 5 simulated
  * nodes of 1 to 3 shards each.
  *
- *      seed -> storm_options_draw -> options -> storm_run -> verdict, counters, hash
+ *      seed -> fuzz_options_draw -> options -> fuzz_run -> verdict, counters, hash
  *
  * Admin clients create, alter, delete and restore topics. Writers produce, fetch and transfer
  * leadership. A run has three phases:
@@ -22,10 +22,10 @@
 
 #include "sim/cluster/cluster.h"
 
-enum { STORM_VIOLATION_BYTES = 512 };
+enum { FUZZ_VIOLATION_BYTES = 512 };
 
 /* The injectable faults: X(name, description). */
-#define STORM_FAULTS(X)                                                        \
+#define FUZZ_FAULTS(X)                                                         \
     X(crash, "crash a node")                                                   \
     X(crash_controller, "crash the controller")                                \
     X(quick_restart, "crash a node and restart it immediately")                \
@@ -41,16 +41,16 @@ enum { STORM_VIOLATION_BYTES = 512 };
     X(full_disk, "fill a node's disk almost completely")                       \
     X(clock_jump, "step a node's wall clock by up to ten years")
 
-enum storm_fault {
+enum fuzz_fault {
 
-#define X(name, text) STORM_FAULT_##name,
-    STORM_FAULTS(X)
+#define X(name, text) FUZZ_FAULT_##name,
+    FUZZ_FAULTS(X)
 #undef X
-        STORM_FAULT_END,
+        FUZZ_FAULT_END,
 };
 
 /* Counters other than faults: X(name). */
-#define STORM_COUNTS(X)                                                          \
+#define FUZZ_COUNTS(X)                                                           \
     X(created)                                                                   \
     X(altered)                                                                   \
     X(deleted)                                                                   \
@@ -76,61 +76,61 @@ enum storm_fault {
     X(compacted) /* Metadata logs whose start offset had advanced by the end. */ \
     X(records)   /* Records found by the final check, on one replica. */
 
-enum storm_count {
+enum fuzz_count {
 
-#define X(name) STORM_COUNT_##name,
-    STORM_COUNTS(X)
+#define X(name) FUZZ_COUNT_##name,
+    FUZZ_COUNTS(X)
 #undef X
-        STORM_COUNT_END,
+        FUZZ_COUNT_END,
 };
 
-struct storm_options {
+struct fuzz_options {
     uint64_t seed;
     int32_t nodes;
-    uint32_t stations[TOWN_NODES_MAX];
-    uint32_t notes_max; /* This and the next three: see struct town_options. */
+    uint32_t shards[CLUSTER_SIM_NODES_MAX];
+    uint32_t mailbox_max; /* This and the next three: see struct cluster_sim_options. */
     uint64_t link_ns;
     uint64_t timeout_ns;
     uint64_t grace_ns;
     uint32_t admins;
     uint32_t writers;
     uint64_t think_ns;               /* Maximum delay from a response to the next request. */
-    uint64_t trouble_ns;             /* Duration of the fault phase. */
+    uint64_t fault_phase_ns;         /* Duration of the fault phase. */
     uint64_t fault_ns;               /* Maximum interval between faults. */
     uint64_t life_ns;                /* Maximum duration of a fault. */
     uint64_t move_ns;                /* Interval between partition reassignments; 0: none. */
-    uint64_t metadata_segment_bytes; /* This and the next: see struct station_node. */
+    uint64_t metadata_segment_bytes; /* This and the next: see struct broker_node. */
     uint32_t requests_max;
-    uint8_t versions[TOWN_NODES_MAX]; /* Protocol version until upgraded; 0: newest. */
-    bool is_early;                    /* Faults start before the cluster has formed. */
-    bool is_hasty;   /* Topics use relaxed acknowledgement, at least temporarily. */
-    bool is_ruinous; /* After converging, lose too many disks and run again. */
-    bool is_long;    /* Run until every partition has its preferred leader. */
-    uint32_t weights[STORM_FAULT_END];
+    uint8_t versions[CLUSTER_SIM_NODES_MAX]; /* Protocol version until upgraded; 0: newest. */
+    bool is_early;                           /* Faults start before the cluster has formed. */
+    bool is_relaxed;      /* Topics use relaxed acknowledgement, at least temporarily. */
+    bool has_quorum_loss; /* After converging, lose too many disks and run again. */
+    bool is_long;         /* Run until every partition has its preferred leader. */
+    uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */
 };
 
-struct storm_result {
+struct fuzz_result {
     bool is_violated;
-    char violation[STORM_VIOLATION_BYTES]; /* Empty if the run passed. */
-    uint64_t hash;                         /* Hash of all frames. */
+    char violation[FUZZ_VIOLATION_BYTES]; /* Empty if the run passed. */
+    uint64_t hash;                        /* Hash of all frames. */
     uint64_t virtual_ns;
     uint64_t heal_ns; /* Time to converge after the faults ended. */
-    uint64_t faults[STORM_FAULT_END];
-    uint64_t counts[STORM_COUNT_END];
+    uint64_t faults[FUZZ_FAULT_END];
+    uint64_t counts[FUZZ_COUNT_END];
 };
 
 /** Fill @ret_options with the options that @seed determines. */
-void storm_options_draw(uint64_t seed, struct storm_options *ret_options);
+void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options);
 
 /** Return the name of @fault. */
-const char *storm_fault_name(enum storm_fault fault);
+const char *fuzz_fault_name(enum fuzz_fault fault);
 
 /** Return the name of @count. */
-const char *storm_count_name(enum storm_count count);
+const char *fuzz_count_name(enum fuzz_count count);
 
 /** Run the fuzzer until it ends or finds a violation. */
-void storm_run(const struct storm_options *options, struct storm_result *ret_result);
+void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result);
 
 #endif /* SIM_CLUSTER_FUZZ_H */

@@ -19,20 +19,20 @@ enum {
     STREAMS_MAX = 64,
     BATCH_RECORDS_MAX = 3,
     NAME_BYTES = 24,
-    NOBODY = -1,
+    NO_NODE = -1,
 };
 
 /* A request that is retried until it gets a definite response. */
-struct storm_call {
+struct fuzz_call {
     bool is_open;
-    uint32_t asker;    /* Client index: admins first, then writers. */
+    uint32_t client;   /* Client index: admins first, then writers. */
     uint64_t number;   /* With asker, identifies the responses to this call. */
     uint32_t sent;     /* Attempts sent. */
     uint32_t answered; /* Attempts that got a response. */
     uint64_t since_ns; /* Time of the first attempt. */
-    uint64_t again_ns; /* Time of the next attempt. */
-    uint64_t patience_ns;
-    int32_t node; /* Target of the next attempt; NOBODY: any node. */
+    uint64_t retry_ns; /* Time of the next attempt. */
+    uint64_t timeout_ns;
+    int32_t node; /* Target of the next attempt; NO_NODE: any node. */
 };
 
 /* The outcome of a topic change, recorded for the checker. */
@@ -43,7 +43,7 @@ enum request_end {
     REQUEST_UNKNOWN, /* Rejected, but a duplicate may have been applied later. */
 };
 
-struct storm_request {
+struct fuzz_request {
     struct request_id id;
     enum cluster_action action;
     enum request_end end;
@@ -53,24 +53,24 @@ struct storm_request {
 };
 
 /* A deleted topic. */
-struct storm_grave {
+struct fuzz_deleted_topic {
     struct topic_id id;
     uint64_t since_ns; /* The deletion happened after this time. */
 };
 
 /* A topic name that only one admin uses, so that this admin knows its expected state. */
-struct storm_name {
+struct fuzz_name {
     char name[NAME_BYTES];
     bool is_alive;
     struct topic_id id; /* ID of the live topic. */
     int32_t partition_count;
-    uint32_t grave_count;
-    struct storm_grave graves[DELETED_MAX]; /* Newest last. */
+    uint32_t deleted_count;
+    struct fuzz_deleted_topic deleted[DELETED_MAX]; /* Newest last. */
 };
 
 /* The parameters of a topic change, kept so that retries are identical. */
-struct storm_question {
-    struct storm_request *request; /* NULL: no request. */
+struct fuzz_topic_change {
+    struct fuzz_request *request; /* NULL: no request. */
     char name[NAME_BYTES];
     struct topic_id topic;
     int32_t partition_count;
@@ -79,23 +79,23 @@ struct storm_question {
     uint32_t sync_interval_ms;
 };
 
-struct storm_admin {
-    struct storm_call call;
+struct fuzz_admin {
+    struct fuzz_call call;
     uint64_t next_ns; /* Time of the next request. */
     uint32_t name_count;
-    struct storm_name names[NAMES_MAX];
+    struct fuzz_name names[NAMES_MAX];
 
-    struct storm_name *name; /* Subject of the pending request. */
-    struct storm_question question;
-    struct storm_question echo; /* A completed request that may be resent. */
+    struct fuzz_name *name; /* Subject of the pending request. */
+    struct fuzz_topic_change question;
+    struct fuzz_topic_change duplicate; /* A completed request that may be resent. */
 };
 
 /* The records that one producer writes to one partition. */
-struct storm_stream {
+struct fuzz_stream {
     uint32_t number;
     char name[NAME_BYTES];
     int32_t partition;
-    uint32_t key; /* See folder_shard_key. */
+    uint32_t key; /* See dir_shard_key. */
     struct log_id log;
     int64_t producer;
     int32_t epoch;
@@ -108,146 +108,145 @@ struct storm_stream {
     uint32_t safe;    /* Records that are durable on a quorum. */
     int64_t safe_end; /* Lower bound of their end offset. */
     uint32_t holders; /* Minimum number of nodes that held the unsynced records. */
-    uint32_t fallen;  /* Bitmask of nodes that crashed since those were sent. */
+    uint32_t crashed; /* Bitmask of nodes that crashed since those were sent. */
     bool is_exposed;  /* The unsynced records may have been lost. */
     bool is_over;     /* They are known to be lost. */
 };
 
 enum writer_task {
-    WRITER_LOOKS, /* Looking up a partition. */
+    WRITER_LOOKUP, /* Looking up a partition. */
     WRITER_BEGINS,
     WRITER_WRITES,
     WRITER_READS,
     WRITER_MOVES,
 };
 
-struct storm_writer {
-    struct storm_call call;
+struct fuzz_writer {
+    struct fuzz_call call;
     uint64_t next_ns;
     enum writer_task task;
-    struct storm_stream *stream; /* NULL: none yet. */
-    char name[NAME_BYTES];       /* The topic being looked up. */
-    int64_t offset_least;        /* The end offset that a read must reach. */
+    struct fuzz_stream *stream; /* NULL: none yet. */
+    char name[NAME_BYTES];      /* The topic being looked up. */
+    int64_t offset_least;       /* The end offset that a read must reach. */
     uint64_t exposed; /* Exposed streams at the read's start; an increase waives offset_least. */
     int32_t target;   /* Target of a leadership transfer. */
 };
 
 /* A simulated operator who reassigns partitions. */
-struct storm_mover {
-    struct storm_call call;
+struct fuzz_mover {
+    struct fuzz_call call;
     struct prng prng; /* Separate, so that other random draws are unaffected. */
     uint64_t next_ns;
     bool has_found; /* `log` identifies a partition. */
     struct log_id log;
     uint32_t moves;
     uint32_t node_count;
-    struct wire_replica_node nodes[TOWN_NODES_MAX]; /* Target replicas. */
+    struct wire_replica_node nodes[CLUSTER_SIM_NODES_MAX]; /* Target replicas. */
     struct node_id leaving; /* Node to decommission; 0: reassign the partition. */
     bool is_back;           /* Cancel the decommissioning instead. */
 };
 
-struct storm {
-    const struct storm_options *options;
-    struct storm_result *result;
-    struct town *town;
+struct fuzz {
+    const struct fuzz_options *options;
+    struct fuzz_result *result;
+    struct cluster_sim *cluster;
     struct prng prng;
-    bool is_calm;   /* Clients start only the work needed to finish the run. */
-    bool is_ruined; /* More disks were lost than the quorums tolerate. */
+    bool is_draining;     /* Clients start only the work needed to finish the run. */
+    bool has_lost_quorum; /* More disks were lost than the quorums tolerate. */
 
-    struct storm_admin admins[ADMINS_MAX];
-    struct storm_writer writers[WRITERS_MAX];
-    struct storm_mover mover;
+    struct fuzz_admin admins[ADMINS_MAX];
+    struct fuzz_writer writers[WRITERS_MAX];
+    struct fuzz_mover mover;
     uint32_t request_count;
-    struct storm_request requests[REQUESTS_MADE_MAX];
+    struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
-    struct storm_stream streams[STREAMS_MAX];
+    struct fuzz_stream streams[STREAMS_MAX];
     uint32_t names_made;
 
     /* Fault state. The times are when each fault ends; 0: not active. */
-    bool is_old[TOWN_NODES_MAX]; /* The node runs an older protocol version. */
-    uint64_t down_ns[TOWN_NODES_MAX];
-    uint64_t slow_ns[TOWN_NODES_MAX];
-    uint64_t disk_ns[TOWN_NODES_MAX];
-    uint64_t full_ns[TOWN_NODES_MAX];
-    uint64_t start_ns[TOWN_NODES_MAX]; /* Disk latency from the next start on. */
-    uint64_t cut_ns[TOWN_NODES_MAX][TOWN_NODES_MAX];
+    bool is_old[CLUSTER_SIM_NODES_MAX]; /* The node runs an older protocol version. */
+    uint64_t down_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t slow_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t disk_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t full_ns[CLUSTER_SIM_NODES_MAX];
+    uint64_t start_ns[CLUSTER_SIM_NODES_MAX]; /* Disk latency from the next start on. */
+    uint64_t cut_ns[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
     uint64_t fault_ns; /* Time of the next fault. */
     uint64_t order_ns; /* When the operator next checks for stuck replicas. */
     int32_t controller;
 };
 
 /** Report a violation. Only the first one is kept. */
-void storm_violate(struct storm *storm, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+void fuzz_violate(struct fuzz *fuzz, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /** Add a line to the history, if enabled. */
-void storm_tell(const struct storm *storm, const char *format, ...)
+void fuzz_trace(const struct fuzz *fuzz, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-static inline void storm_count(struct storm *storm, enum storm_count count)
+static inline void fuzz_count(struct fuzz *fuzz, enum fuzz_count count)
 {
-    storm->result->counts[count]++;
+    fuzz->result->counts[count]++;
 }
 
-/** Return a node that considers itself leader of the metadata log, or NOBODY. */
-int32_t storm_controller(const struct storm *storm);
+/** Return a node that considers itself leader of the metadata log, or NO_NODE. */
+int32_t fuzz_controller(const struct fuzz *fuzz);
 
 /* -- retry.c -- */
 
 /** Start @call; its first attempt is due now. */
-void call_open(struct storm *storm, struct storm_call *call, uint64_t patience_ns);
+void call_open(struct fuzz *fuzz, struct fuzz_call *call, uint64_t timeout_ns);
 
-/** Send @question for @call if an attempt is due, occasionally to two nodes. */
-void call_ask(struct storm *storm, struct storm_call *call, struct wire_message *question);
+/** Send @request for @call if an attempt is due, occasionally to two nodes. */
+void call_send(struct fuzz *fuzz, struct fuzz_call *call, struct wire_message *request);
 
-/** Return whether @answer belongs to the open @call, and count it if so. */
-bool call_takes(struct storm_call *call, const struct wire_message *answer);
+/** Return whether @response belongs to the open @call, and count it if so. */
+bool call_matches(struct fuzz_call *call, const struct wire_message *response);
 
 /** Schedule a retry, on node @hint if that is set. */
-void call_again(struct storm *storm, struct storm_call *call, struct node_id hint);
+void call_retry(struct fuzz *fuzz, struct fuzz_call *call, struct node_id hint);
 
 /** Return whether a retry, later or on another node, may resolve @error. */
-bool call_is_vague(enum pyr_err error);
+bool call_is_retriable(enum pyr_err error);
 
 /* -- workload_admin.c -- */
 
 /** Set up the admins. */
-void admins_init(struct storm *storm);
+void admins_init(struct fuzz *fuzz);
 
 /** Run all admin actions that are due. */
-void admins_step(struct storm *storm);
+void admins_step(struct fuzz *fuzz);
 
 /** Deliver the response @message to admin @index. */
-void admin_take(struct storm *storm, uint32_t index, const struct wire_message *message);
+void admin_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message);
 
 /** Return whether no admin has pending work. */
-bool admins_are_done(const struct storm *storm);
+bool admins_are_done(const struct fuzz *fuzz);
 
 /* -- workload_produce.c -- */
 
-void writers_init(struct storm *storm);
-void writers_step(struct storm *storm);
-void writer_take(struct storm *storm, uint32_t index, const struct wire_message *message);
-bool writers_are_done(const struct storm *storm);
+void writers_init(struct fuzz *fuzz);
+void writers_step(struct fuzz *fuzz);
+void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message);
+bool writers_are_done(const struct fuzz *fuzz);
 
 /* -- check_relaxed_ack.c -- */
 
 /** Choose a random sync policy for the topic in @question. */
-void haste_draw(struct storm *storm, struct storm_question *question);
+void relaxed_ack_draw(struct fuzz *fuzz, struct fuzz_topic_change *question);
 
 /** Record that node @number crashed and lost its unsynced writes. */
-void haste_fell(struct storm *storm, int32_t number);
+void relaxed_ack_on_crash(struct fuzz *fuzz, int32_t number);
 
 /** Record the durability reported by @receipt, which acknowledges all of @stream. */
-void haste_receipt(struct storm *storm,
-                   struct storm_stream *stream,
-                   const struct wire_produce_answer *receipt);
+void relaxed_ack_receipt(struct fuzz *fuzz,
+                         struct fuzz_stream *stream,
+                         const struct wire_produce_response *receipt);
 
 /** Update which records have become durable. */
-void haste_step(struct storm *storm);
+void relaxed_ack_step(struct fuzz *fuzz);
 
 /** Return an offset that the log of @stream is guaranteed to keep reaching. */
-static inline int64_t haste_end(const struct storm_stream *stream)
+static inline int64_t relaxed_ack_end(const struct fuzz_stream *stream)
 {
     return stream->is_exposed ? stream->safe_end : stream->offset_end;
 }
@@ -256,50 +255,50 @@ static inline int64_t haste_end(const struct storm_stream *stream)
 
 /** Choose the nodes that lose their disks, as a bitmask. Returns 0 if a log would lose every
  * replica. */
-uint32_t ruin_draw(struct storm *storm);
+uint32_t quorum_loss_draw(struct fuzz *fuzz);
 
 /** Send the forced reconfigurations that are due. */
-void ruin_step(struct storm *storm);
+void quorum_loss_step(struct fuzz *fuzz);
 
 /* -- workload_reassign.c -- */
 
-void mover_init(struct storm *storm);
-void mover_step(struct storm *storm);
-void mover_take(struct storm *storm, const struct wire_message *message);
-bool mover_is_done(const struct storm *storm);
+void mover_init(struct fuzz *fuzz);
+void mover_step(struct fuzz *fuzz);
+void mover_on_response(struct fuzz *fuzz, const struct wire_message *message);
+bool mover_is_done(const struct fuzz *fuzz);
 
 /* -- fault_disk_loss.c -- */
 
 /** Return whether a disk may be lost now: only one may be lost until the cluster has fully
  * recovered. */
-bool disks_may_be_lost(struct storm *storm);
+bool disks_may_be_lost(struct fuzz *fuzz);
 
 /** Return whether the node of @member is up with a different disk. */
-bool disks_is_gone(struct storm *storm, const struct quorum_member *member);
+bool disks_is_gone(struct fuzz *fuzz, const struct replica_id *member);
 
 /* -- check_final.c -- */
 
 /** Return why the cluster has not converged yet, or NULL. The text is valid until the next call.
  * Preferred leaders are required only if @is_late. */
-const char *judge_unrest(struct storm *storm, bool is_late);
+const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late);
 
 /** Check the metadata log, all metadata images, all replicas and all records. */
-void judge_all(struct storm *storm);
+void checker_verify_all(struct fuzz *fuzz);
 
 /** Check the metadata log against the model in model_metadata.c. */
-void judge_metadata(struct storm *storm);
+void checker_verify_metadata(struct fuzz *fuzz);
 
 /** Print the state of every replica to the history. */
-void judge_tell(struct storm *storm);
+void checker_trace_replicas(struct fuzz *fuzz);
 
 /** Read the committed batches of @log (shard key @key) on node @number from @offset on. The caller
  * must free *@ret_batches. Returns false after reporting a read error, or if the metadata log's
  * start has moved past @offset. */
-bool judge_read(struct storm *storm,
-                int32_t number,
-                const struct log_id *log,
-                uint32_t key,
-                int64_t offset,
-                struct bytes_mut *ret_batches);
+bool checker_read_log(struct fuzz *fuzz,
+                      int32_t number,
+                      const struct log_id *log,
+                      uint32_t key,
+                      int64_t offset,
+                      struct bytes_mut *ret_batches);
 
 #endif /* SIM_CLUSTER_FUZZ_INTERNAL_H */

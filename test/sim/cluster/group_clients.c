@@ -18,43 +18,44 @@ static const struct topic_id topic = {{7}};
 
 /* -- Requests -- */
 
-/* Return the coordinator named in the group response @answer, or -1. */
-static int32_t leader_of(const struct wire_message *answer)
+/* Return the coordinator named in the group response @response, or -1. */
+static int32_t leader_of(const struct wire_message *response)
 {
-    switch ((uint32_t)answer->kind) {
-    case WIRE_OFFSETS_COMMIT_ANSWER:
-    case WIRE_OFFSETS_FETCH_ANSWER:
-        return answer->as.offsets_answer.leader.value - 1;
-    case WIRE_GROUP_JOIN_ANSWER:
-        return answer->as.group_join_answer.leader.value - 1;
-    case WIRE_GROUP_SYNC_ANSWER:
-        return answer->as.group_sync_answer.leader.value - 1;
-    case WIRE_GROUP_LIST_ANSWER:
-        return answer->as.group_list_answer.leader.value - 1;
-    case WIRE_GROUP_DESCRIBE_ANSWER:
-        return answer->as.group_describe_answer.leader.value - 1;
+    switch ((uint32_t)response->kind) {
+    case WIRE_OFFSETS_COMMIT_RESPONSE:
+    case WIRE_OFFSETS_FETCH_RESPONSE:
+        return response->as.offsets_response.leader.value - 1;
+    case WIRE_GROUP_JOIN_RESPONSE:
+        return response->as.group_join_response.leader.value - 1;
+    case WIRE_GROUP_SYNC_RESPONSE:
+        return response->as.group_sync_response.leader.value - 1;
+    case WIRE_GROUP_LIST_RESPONSE:
+        return response->as.group_list_response.leader.value - 1;
+    case WIRE_GROUP_DESCRIBE_RESPONSE:
+        return response->as.group_describe_response.leader.value - 1;
     default:
-        return answer->as.group_answer.leader.value - 1;
+        return response->as.group_response.leader.value - 1;
     }
 }
 
 bool readers_ask(struct readers *readers,
-                 struct wire_message *question,
-                 struct wire_message *ret_answer)
+                 struct wire_message *request,
+                 struct wire_message *ret_response)
 {
-    question->shard = readers->shard;
+    request->shard = readers->shard;
     for (int32_t tries = 0; tries < TRIES; tries++) {
         int32_t node = readers->coordinator;
-        bool is_answered = town_is_up(readers->town, node) &&
-                           town_ask(readers->town, node, question, 7 * S, ret_answer);
-        enum pyr_err err = is_answered ? ret_answer->as.outcome.error : PYR_ERR_NOT_LEADER;
+        bool is_answered =
+            cluster_sim_is_up(readers->cluster, node) &&
+            cluster_sim_request(readers->cluster, node, request, 7 * S, ret_response);
+        enum pyr_err err = is_answered ? ret_response->as.outcome.error : PYR_ERR_NOT_LEADER;
         if (err != PYR_ERR_NOT_LEADER && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_FOUND &&
             err != PYR_ERR_TIMEOUT) {
             return true;
         }
-        int32_t leader = is_answered ? leader_of(ret_answer) : -1;
+        int32_t leader = is_answered ? leader_of(ret_response) : -1;
         readers->coordinator = leader >= 0 ? leader : (node + 1) % readers->nodes;
-        town_run(readers->town, 50 * MS);
+        cluster_sim_run(readers->cluster, 50 * MS);
     }
     return false;
 }
@@ -63,67 +64,70 @@ bool readers_ask(struct readers *readers,
 static bool log_find(struct readers *readers)
 {
     struct wire_topic_name names[1] = {{.name = bytes_of_text(OFFSETS_TOPIC)}};
-    struct wire_message question = {.kind = WIRE_METADATA,
-                                    .as.metadata = {.topics = names, .topic_count = 1}};
-    struct wire_message answer;
-    if (!town_ask(readers->town, 0, &question, S, &answer) ||
-        answer.as.metadata_answer.topic_count != 1 ||
-        answer.as.metadata_answer.topics[0].partition_count == 0) {
+    struct wire_message request = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = names, .topic_count = 1}};
+    struct wire_message response;
+    if (!cluster_sim_request(readers->cluster, 0, &request, S, &response) ||
+        response.as.metadata_response.topic_count != 1 ||
+        response.as.metadata_response.topics[0].partition_count == 0) {
         return false;
     }
-    const struct wire_topic *found = &answer.as.metadata_answer.topics[0];
+    const struct wire_topic *found = &response.as.metadata_response.topics[0];
     int32_t number =
         offsets_partition(bytes_of_text(readers->group), (int32_t)found->partition_count);
     char name[32];
     (void)snprintf(name, sizeof name, OFFSETS_TOPIC "-%d", (int)number);
     readers->log = found->partitions[number].log;
-    readers->shard = folder_shard_key(name);
+    readers->shard = dir_shard_key(name);
     return true;
 }
 
-void readers_begin(struct readers *readers, struct town *town, int32_t nodes, const char *group)
+void readers_begin(struct readers *readers,
+                   struct cluster_sim *cluster,
+                   int32_t nodes,
+                   const char *group)
 {
-    *readers = (struct readers){.town = town, .nodes = nodes, .group = group};
+    *readers = (struct readers){.cluster = cluster, .nodes = nodes, .group = group};
     for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
         readers->committed[partition] = -1;
     }
     for (int32_t tries = 0; tries < TRIES; tries++) {
-        struct wire_message answer;
-        struct wire_message question = {.kind = WIRE_TOPIC_CREATE,
-                                        .as.topic_create = {.request = {{200}},
-                                                            .name = bytes_of_text(OFFSETS_TOPIC),
-                                                            .timeout_ms = 5000}};
-        if (town_ask(town, tries % nodes, &question, 6 * S, &answer) &&
-            answer.as.topic_answer.error == PYR_OK) {
+        struct wire_message response;
+        struct wire_message request = {.kind = WIRE_TOPIC_CREATE,
+                                       .as.topic_create = {.request = {{200}},
+                                                           .name = bytes_of_text(OFFSETS_TOPIC),
+                                                           .timeout_ms = 5000}};
+        if (cluster_sim_request(cluster, tries % nodes, &request, 6 * S, &response) &&
+            response.as.topic_response.error == PYR_OK) {
             break;
         }
-        town_run(town, 100 * MS);
+        cluster_sim_run(cluster, 100 * MS);
     }
-    town_run(town, S);
+    cluster_sim_run(cluster, S);
     CHECK(log_find(readers));
 }
 
 /* -- Joining -- */
 
 /* Record the generation and members in the join response. */
-static void joined_note(struct readers *readers,
+static void record_join(struct readers *readers,
                         struct reader *reader,
-                        const struct wire_group_join_answer *answer)
+                        const struct wire_group_join_response *response)
 {
-    CHECK(answer->generation > 0 && answer->generation < GENERATIONS_MAX);
+    CHECK(response->generation > 0 && response->generation < GENERATIONS_MAX);
     reader->generation_old = reader->generation;
-    reader->generation = answer->generation;
-    reader->is_chief = bytes_equal(answer->chief, bytes_of_text(reader->id));
-    reader->is_shared = answer->is_shared;
+    reader->generation = response->generation;
+    reader->is_leader = bytes_equal(response->group_leader, bytes_of_text(reader->id));
+    reader->is_assigned = response->has_assignment;
     reader->members = 0;
-    for (uint32_t index = 0; index < answer->member_count; index++) {
-        struct bytes id = answer->members[index].member;
+    for (uint32_t index = 0; index < response->member_count; index++) {
+        struct bytes id = response->members[index].member;
         CHECK(index < READERS_MAX * 2 && id.count < sizeof reader->id);
         memcpy(reader->member_ids[reader->members], id.data, id.count);
         reader->member_ids[reader->members++][id.count] = '\0';
     }
-    if (answer->generation > readers->generation_most) {
-        readers->generation_most = answer->generation;
+    if (response->generation > readers->generation_max) {
+        readers->generation_max = response->generation;
     }
     reader->state = READER_SYNCING;
 }
@@ -131,31 +135,31 @@ static void joined_note(struct readers *readers,
 static enum wire_verdict join_step(struct readers *readers, struct reader *reader, uint32_t number)
 {
     struct wire_group_protocol protocols[1] = {{bytes_of_text("bits"), bytes_of_text("all")}};
-    struct wire_message answer;
+    struct wire_message response;
     if (reader->state == READER_OUT) {
         (void)snprintf(reader->id, sizeof reader->id, "r%u-%u", number, reader->ids++);
         reader->is_new = true;
         reader->state = READER_JOINING;
     }
-    struct wire_message question = {.kind = WIRE_GROUP_JOIN,
-                                    .as.group_join = {.log = readers->log,
-                                                      .group = bytes_of_text(readers->group),
-                                                      .member = bytes_of_text(reader->id),
-                                                      .is_new = reader->is_new,
-                                                      .instance = bytes_of_text(reader->instance),
-                                                      .client = bytes_of_text("test"),
-                                                      .session_ms = SESSION_MS,
-                                                      .rebalance_ms = REBALANCE_MS,
-                                                      .wait_ms = WAIT_MS,
-                                                      .type = bytes_of_text("consumer"),
-                                                      .protocols = protocols,
-                                                      .protocol_count = 1}};
-    if (!readers_ask(readers, &question, &answer)) {
+    struct wire_message request = {.kind = WIRE_GROUP_JOIN,
+                                   .as.group_join = {.log = readers->log,
+                                                     .group = bytes_of_text(readers->group),
+                                                     .member = bytes_of_text(reader->id),
+                                                     .is_new = reader->is_new,
+                                                     .instance = bytes_of_text(reader->instance),
+                                                     .client = bytes_of_text("test"),
+                                                     .session_ms = SESSION_MS,
+                                                     .rebalance_ms = REBALANCE_MS,
+                                                     .wait_ms = WAIT_MS,
+                                                     .type = bytes_of_text("consumer"),
+                                                     .protocols = protocols,
+                                                     .protocol_count = 1}};
+    if (!readers_ask(readers, &request, &response)) {
         return WIRE_VERDICT_WAIT;
     }
-    enum wire_verdict verdict = (enum wire_verdict)answer.as.group_join_answer.verdict;
+    enum wire_verdict verdict = (enum wire_verdict)response.as.group_join_response.verdict;
     if (verdict == WIRE_VERDICT_DONE) {
-        joined_note(readers, reader, &answer.as.group_join_answer);
+        record_join(readers, reader, &response.as.group_join_response);
     }
     return verdict;
 }
@@ -163,7 +167,7 @@ static enum wire_verdict join_step(struct readers *readers, struct reader *reade
 /* -- Assignment -- */
 
 /* Record that member @number was assigned the partitions in @bits for its generation. */
-static void owned_note(struct readers *readers, uint32_t number, uint8_t bits)
+static void record_assignment(struct readers *readers, uint32_t number, uint8_t bits)
 {
     struct reader *reader = &readers->all[number];
     uint8_t *owners = readers->owners[reader->generation];
@@ -175,26 +179,26 @@ static void owned_note(struct readers *readers, uint32_t number, uint8_t bits)
             owners[partition] = owner;
         }
     }
-    readers->shared_count++;
+    readers->assigned_count++;
     reader->owned = bits;
     reader->state = READER_IN;
 }
 
 static enum wire_verdict sync_step(struct readers *readers, struct reader *reader, uint32_t number)
 {
-    struct wire_group_share shares[READERS_MAX * 2];
+    struct wire_group_assignment shares[READERS_MAX * 2];
     uint8_t bits[READERS_MAX * 2] = {0};
-    struct wire_message answer;
+    struct wire_message response;
     for (uint32_t index = 0; index < reader->members; index++) {
         for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {
             bool is_its = partition % reader->members == index;
             bits[index] |= (uint8_t)(is_its ? 1U << partition : 0);
         }
-        shares[index] =
-            (struct wire_group_share){bytes_of_text(reader->member_ids[index]), {&bits[index], 1}};
+        shares[index] = (struct wire_group_assignment){bytes_of_text(reader->member_ids[index]),
+                                                       {&bits[index], 1}};
     }
-    bool is_sharing = reader->is_chief && !reader->is_shared;
-    struct wire_message question = {
+    bool is_sharing = reader->is_leader && !reader->is_assigned;
+    struct wire_message request = {
         .kind = WIRE_GROUP_SYNC,
         .as.group_sync = {.log = readers->log,
                           .group = bytes_of_text(readers->group),
@@ -204,12 +208,13 @@ static enum wire_verdict sync_step(struct readers *readers, struct reader *reade
                           .wait_ms = WAIT_MS,
                           .shares = shares,
                           .share_count = is_sharing ? reader->members : 0}};
-    if (!readers_ask(readers, &question, &answer)) {
+    if (!readers_ask(readers, &request, &response)) {
         return WIRE_VERDICT_WAIT;
     }
-    const struct wire_group_sync_answer *body = &answer.as.group_sync_answer;
+    const struct wire_group_sync_response *body = &response.as.group_sync_response;
     if (body->verdict == WIRE_VERDICT_DONE) {
-        owned_note(readers, number, body->assignment.count > 0 ? body->assignment.data[0] : 0);
+        record_assignment(readers, number,
+                          body->assignment.count > 0 ? body->assignment.data[0] : 0);
     }
     return (enum wire_verdict)body->verdict;
 }
@@ -219,18 +224,18 @@ static enum wire_verdict sync_step(struct readers *readers, struct reader *reade
 int64_t readers_offset(struct readers *readers, uint32_t partition)
 {
     struct wire_group_offset row = {.partition = partition};
-    struct wire_message answer;
+    struct wire_message response;
     memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
-    struct wire_message question = {.kind = WIRE_OFFSETS_FETCH,
-                                    .as.offsets = {.group = bytes_of_text(readers->group),
-                                                   .offsets = &row,
-                                                   .offset_count = 1,
-                                                   .log = readers->log}};
-    if (!readers_ask(readers, &question, &answer)) {
+    struct wire_message request = {.kind = WIRE_OFFSETS_FETCH,
+                                   .as.offsets = {.group = bytes_of_text(readers->group),
+                                                  .offsets = &row,
+                                                  .offset_count = 1,
+                                                  .log = readers->log}};
+    if (!readers_ask(readers, &request, &response)) {
         return -2;
     }
-    CHECK_INT(answer.as.offsets_answer.error, PYR_OK);
-    int64_t offset = answer.as.offsets_answer.offsets[0].offset;
+    CHECK_INT(response.as.offsets_response.error, PYR_OK);
+    int64_t offset = response.as.offsets_response.offsets[0].offset;
     CHECK(offset >= readers->committed[partition]); /* Committed offsets never decrease. */
     readers->committed[partition] = offset;
     return offset;
@@ -244,27 +249,27 @@ static enum wire_verdict commit(struct readers *readers,
                                 int64_t offset)
 {
     struct wire_group_offset row = {.partition = partition, .offset = offset};
-    struct wire_message answer;
+    struct wire_message response;
     memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
-    struct wire_message question = {.kind = WIRE_OFFSETS_COMMIT,
-                                    .as.offsets = {.group = bytes_of_text(readers->group),
-                                                   .offsets = &row,
-                                                   .offset_count = 1,
-                                                   .log = readers->log,
-                                                   .member = bytes_of_text(reader->id),
-                                                   .instance = bytes_of_text(reader->instance),
-                                                   .generation = generation}};
-    if (!readers_ask(readers, &question, &answer)) {
+    struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
+                                   .as.offsets = {.group = bytes_of_text(readers->group),
+                                                  .offsets = &row,
+                                                  .offset_count = 1,
+                                                  .log = readers->log,
+                                                  .member = bytes_of_text(reader->id),
+                                                  .instance = bytes_of_text(reader->instance),
+                                                  .generation = generation}};
+    if (!readers_ask(readers, &request, &response)) {
         return WIRE_VERDICT_WAIT;
     }
-    return (enum wire_verdict)answer.as.offsets_answer.verdict;
+    return (enum wire_verdict)response.as.offsets_response.verdict;
 }
 
 /* Advance the offset of the next partition, if @reader owns it, and send a heartbeat. */
 static enum wire_verdict read_step(struct readers *readers, struct reader *reader)
 {
     uint32_t partition = reader->turn++ % READER_PARTITIONS;
-    struct wire_message answer;
+    struct wire_message response;
     if ((reader->owned >> partition & 1) != 0) {
         int64_t offset = readers_offset(readers, partition);
         if (offset == -2) {
@@ -278,18 +283,18 @@ static enum wire_verdict read_step(struct readers *readers, struct reader *reade
             return verdict;
         }
     }
-    struct wire_message question = {.kind = WIRE_GROUP_HEARTBEAT,
-                                    .as.group_call = {.log = readers->log,
-                                                      .group = bytes_of_text(readers->group),
-                                                      .member = bytes_of_text(reader->id),
-                                                      .instance = bytes_of_text(reader->instance),
-                                                      .generation = reader->generation}};
-    return readers_ask(readers, &question, &answer)
-               ? (enum wire_verdict)answer.as.group_answer.verdict
+    struct wire_message request = {.kind = WIRE_GROUP_HEARTBEAT,
+                                   .as.group_request = {.log = readers->log,
+                                                        .group = bytes_of_text(readers->group),
+                                                        .member = bytes_of_text(reader->id),
+                                                        .instance = bytes_of_text(reader->instance),
+                                                        .generation = reader->generation}};
+    return readers_ask(readers, &request, &response)
+               ? (enum wire_verdict)response.as.group_response.verdict
                : WIRE_VERDICT_WAIT;
 }
 
-void reader_echo(struct readers *readers, uint32_t number)
+void reader_resend_old_commit(struct readers *readers, uint32_t number)
 {
     const struct reader *reader = &readers->all[number];
     if (reader->state != READER_IN || reader->generation_old == 0 ||
@@ -331,13 +336,13 @@ enum wire_verdict reader_step(struct readers *readers, uint32_t number)
 void reader_leave(struct readers *readers, uint32_t number)
 {
     struct reader *reader = &readers->all[number];
-    struct wire_message answer;
-    struct wire_message question = {.kind = WIRE_GROUP_LEAVE,
-                                    .as.group_call = {.log = readers->log,
-                                                      .group = bytes_of_text(readers->group),
-                                                      .member = bytes_of_text(reader->id)}};
+    struct wire_message response;
+    struct wire_message request = {.kind = WIRE_GROUP_LEAVE,
+                                   .as.group_request = {.log = readers->log,
+                                                        .group = bytes_of_text(readers->group),
+                                                        .member = bytes_of_text(reader->id)}};
     if (reader->state != READER_OUT) {
-        (void)readers_ask(readers, &question, &answer);
+        (void)readers_ask(readers, &request, &response);
         reader->state = READER_OUT;
     }
 }

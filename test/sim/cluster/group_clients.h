@@ -27,8 +27,8 @@ struct reader {
     bool is_new;
     int32_t generation;
     int32_t generation_old; /* An earlier generation that it was in. */
-    bool is_chief;
-    bool is_shared;
+    bool is_leader;
+    bool is_assigned;
     uint32_t members; /* Group size, known to the group leader. */
     char member_ids[READERS_MAX * 2][24];
     uint8_t owned; /* Bitmask of assigned partitions. */
@@ -36,27 +36,30 @@ struct reader {
 };
 
 struct readers {
-    struct town *town;
+    struct cluster_sim *cluster;
     int32_t nodes;
     const char *group;
     struct log_id log; /* The log that stores the group. */
     uint32_t shard;
     int32_t coordinator; /* Presumed coordinator node. */
     struct reader all[READERS_MAX];
-    size_t beside_bytes; /* Metadata bytes in commits by non-members. */
-    uint32_t places;     /* Partitions per posted commit; 0: one. */
+    size_t metadata_bytes; /* Metadata bytes in commits by non-members. */
+    uint32_t places;       /* Partitions per posted commit; 0: one. */
 
     /* The checker's state. */
-    int32_t generation_most;
+    int32_t generation_max;
     uint8_t owners[GENERATIONS_MAX][READER_PARTITIONS]; /* Member index + 1; 0: none. */
     int64_t committed[READER_PARTITIONS];               /* Lower bounds. */
-    uint32_t shared_count; /* Generations with a non-empty assignment. */
+    uint32_t assigned_count; /* Generations with a non-empty assignment. */
     uint32_t commit_count;
     uint32_t refused_count; /* Rejected commits from old generations. */
 };
 
-/** Create the offsets topic in @town, which has @nodes nodes, and set up @readers as @group. */
-void readers_begin(struct readers *readers, struct town *town, int32_t nodes, const char *group);
+/** Create the offsets topic in @cluster_sim, which has @nodes nodes, and set up @readers as @group. */
+void readers_begin(struct readers *readers,
+                   struct cluster_sim *cluster,
+                   int32_t nodes,
+                   const char *group);
 
 /** Send the next request of member @number and return its verdict, or WAIT if no response came. */
 enum wire_verdict reader_step(struct readers *readers, uint32_t number);
@@ -65,16 +68,16 @@ enum wire_verdict reader_step(struct readers *readers, uint32_t number);
 void reader_leave(struct readers *readers, uint32_t number);
 
 /** Make member @number resend a commit from an earlier generation. */
-void reader_echo(struct readers *readers, uint32_t number);
+void reader_resend_old_commit(struct readers *readers, uint32_t number);
 
 /** Return the group's committed offset for @partition, -1 if it has none, or -2 if no node
  * responds. */
 int64_t readers_offset(struct readers *readers, uint32_t partition);
 
-/** Send @question to the group's coordinator, and return false if no node responds. The caller must
- * set the log in @question. */
+/** Send @request to the group's coordinator, and return false if no node responds. The caller must
+ * set the log in @request. */
 bool readers_ask(struct readers *readers,
-                 struct wire_message *question,
-                 struct wire_message *ret_answer);
+                 struct wire_message *request,
+                 struct wire_message *ret_response);
 
 #endif /* SIM_CLUSTER_GROUP_CLIENTS_H */

@@ -9,47 +9,47 @@
 #include "node/shard_msg.h"
 #include "sim/cluster/cluster.h"
 
-enum { TOWN_CLIENT = -1, TOWN_CONNECTION = 1, TOWN_FRAMES_MAX = 65536 };
+enum { CLUSTER_SIM_CLIENT = -1, CLUSTER_SIM_CONNECTION = 1, CLUSTER_SIM_FRAMES_MAX = 65536 };
 
 /* A frame in transit. */
-struct town_frame {
+struct cluster_sim_frame {
     uint64_t time_ns;
     uint64_t order; /* Send order; breaks ties in time_ns. */
-    int32_t from;   /* TOWN_CLIENT, or a node. */
+    int32_t from;   /* CLUSTER_SIM_CLIENT, or a node. */
     int32_t to;
     size_t count;
     uint8_t *data;
 };
 
-struct town_node;
+struct cluster_sim_node;
 
 /* One shard of a node, with its mailbox. */
-struct town_station {
-    struct town_node *node;
+struct cluster_sim_broker {
+    struct cluster_sim_node *node;
     uint32_t index;
     struct io_loop *loop;
-    struct station *station;
-    struct station_note *notes; /* Queued messages, oldest first. */
-    struct station_note *notes_last;
+    struct broker_shard *broker;
+    struct shard_msg *notes; /* Queued messages, oldest first. */
+    struct shard_msg *notes_last;
     uint32_t note_count;
 };
 
-struct town_node {
-    struct town *town;
+struct cluster_sim_node {
+    struct cluster_sim *cluster;
     int32_t number;
-    uint32_t station_count;
+    uint32_t broker_count;
     bool is_up;
     bool is_stopping;
-    bool is_fallen; /* Crashed: frames sent during teardown are dropped. */
-    bool is_paused; /* Not scheduled; incoming frames are held. */
+    bool is_crashed; /* Crashed: frames sent during teardown are dropped. */
+    bool is_paused;  /* Not scheduled; incoming frames are held. */
     struct sim_disk *disk;
     struct sim *sim;
     uint8_t versions_behind; /* Peer protocol versions behind the newest. */
     int64_t wall_ms;         /* Wall clock offset. */
-    struct folder folder;
+    struct dir dir;
     struct identity identity;
-    struct station_node node;
-    struct town_station stations[TOWN_STATIONS_MAX];
+    struct broker_node node;
+    struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     char address[32];
     uint64_t slow_ns; /* Extra network latency. */
 
@@ -59,57 +59,58 @@ struct town_node {
     uint64_t next_ns;
 };
 
-struct town {
-    struct town_options options;
+struct cluster_sim {
+    struct cluster_sim_options options;
     struct prng prng;
     uint64_t now_ns;
     uint64_t hash;
-    struct town_node nodes[TOWN_NODES_MAX];
-    struct station_seat seats[TOWN_NODES_MAX];
-    bool is_cut[TOWN_NODES_MAX][TOWN_NODES_MAX];
+    struct cluster_sim_node nodes[CLUSTER_SIM_NODES_MAX];
+    struct seed_node seats[CLUSTER_SIM_NODES_MAX];
+    bool is_cut[CLUSTER_SIM_NODES_MAX][CLUSTER_SIM_NODES_MAX];
 
     size_t frame_count;
-    struct town_frame *frames[TOWN_FRAMES_MAX]; /* A binary heap, by time. */
+    struct cluster_sim_frame *frames[CLUSTER_SIM_FRAMES_MAX]; /* A binary heap, by time. */
     uint64_t frame_order;
     uint64_t burst_ns; /* Start of the current burst of frames. */
     uint32_t burst;    /* Frames in the burst, to detect message loops. */
-    uint64_t last_ns[TOWN_NODES_MAX + 1][TOWN_NODES_MAX + 1]; /* Last arrival time per link. */
+    uint64_t last_ns[CLUSTER_SIM_NODES_MAX + 1]
+                    [CLUSTER_SIM_NODES_MAX + 1]; /* Last arrival time per link. */
 
-    uint64_t questions;
-    struct town_frame *answer; /* Response to the last town_ask(). */
-    uint64_t correlation;      /* Its correlation ID. */
-    uint8_t *room;             /* Decode buffer for town_ask(). */
-    uint8_t *posted_room;      /* Decode buffer for town_post(). */
+    uint64_t request_count;
+    struct cluster_sim_frame *response; /* Response to the last cluster_sim_request(). */
+    uint64_t correlation;               /* Its correlation ID. */
+    uint8_t *decode_buffer;             /* Decode buffer for cluster_sim_request(). */
+    uint8_t *posted_buffer;             /* Decode buffer for cluster_sim_post(). */
 };
 
 /** Run the next event if it is due by @end_ns; otherwise advance the clock to @end_ns. */
-bool town_step(struct town *town, uint64_t end_ns);
+bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns);
 
 /** Allocate the response buffers. */
-void links_init(struct town *town);
+void links_init(struct cluster_sim *cluster);
 
 /** Free all frames in transit. */
-void links_deinit(struct town *town);
+void links_deinit(struct cluster_sim *cluster);
 
 /** Send @data from @from to @to, taking ownership of it. Each link delivers in order. */
-void links_send(struct town *town, int32_t from, int32_t to, uint8_t *data, size_t count);
+void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count);
 
 /** Send a handshake from @from to @to, as on a new connection, if both are up. */
-void links_greet(struct town *town, int32_t from, int32_t to);
+void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to);
 
 /** Drop the frames in transit from @from to @to, as a closed connection would. */
-void links_drop(struct town *town, int32_t from, int32_t to);
+void links_drop(struct cluster_sim *cluster, int32_t from, int32_t to);
 
 /** Deliver the frames that were held while node @number was paused. */
-void links_resume(struct town *town, int32_t number);
+void links_resume(struct cluster_sim *cluster, int32_t number);
 
 /** Return the arrival time of the next frame, or UINT64_MAX if there is none. */
-uint64_t links_next_ns(const struct town *town);
+uint64_t links_next_ns(const struct cluster_sim *cluster);
 
 /** Deliver the next frame. */
-void links_arrive(struct town *town);
+void links_deliver(struct cluster_sim *cluster);
 
 /** Free @frame, which may be NULL. */
-void links_free(struct town_frame *frame);
+void links_free(struct cluster_sim_frame *frame);
 
 #endif /* SIM_CLUSTER_INTERNAL_H */

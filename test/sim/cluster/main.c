@@ -17,17 +17,17 @@
 
 #include "sim/cluster/fuzz.h"
 
-enum { SECONDS_MAX = 300, TELL_EVERY = 1000 };
+enum { SECONDS_MAX = 300, REPORT_EVERY = 1000 };
 
-static void print(const struct storm_result *sum)
+static void print(const struct fuzz_result *sum)
 {
-    for (int fault = 0; fault < STORM_FAULT_END; fault++) {
-        (void)printf("%s %" PRIu64 "  ", storm_fault_name((enum storm_fault)fault),
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
+        (void)printf("%s %" PRIu64 "  ", fuzz_fault_name((enum fuzz_fault)fault),
                      sum->faults[fault]);
     }
     (void)printf("\n");
-    for (int count = 0; count < STORM_COUNT_END; count++) {
-        (void)printf("%s %" PRIu64 "  ", storm_count_name((enum storm_count)count),
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
+        (void)printf("%s %" PRIu64 "  ", fuzz_count_name((enum fuzz_count)count),
                      sum->counts[count]);
     }
     (void)printf("\nvirtual time %.0f s; longest time to converge %.1f s; hash %016" PRIx64 "\n",
@@ -35,20 +35,20 @@ static void print(const struct storm_result *sum)
 }
 
 /* Run @seed, printing its events to @history unless that is NULL. */
-static void run(uint64_t seed, FILE *history, struct storm_result *ret_result)
+static void run(uint64_t seed, FILE *history, struct fuzz_result *ret_result)
 {
-    struct storm_options options;
-    storm_options_draw(seed, &options);
+    struct fuzz_options options;
+    fuzz_options_draw(seed, &options);
     options.history = history;
-    storm_run(&options, ret_result);
+    fuzz_run(&options, ret_result);
 }
 
 /* Run @seed in another process. */
-static void run_apart(uint64_t seed, struct storm_result *ret_result)
+static void run_in_child(uint64_t seed, struct fuzz_result *ret_result)
 {
     int ends[2];
     *ret_result =
-        (struct storm_result){.is_violated = true, .violation = "the process died or timed out"};
+        (struct fuzz_result){.is_violated = true, .violation = "the process died or timed out"};
     if (pipe(ends) != 0) {
         return;
     }
@@ -60,7 +60,7 @@ static void run_apart(uint64_t seed, struct storm_result *ret_result)
         _exit(count == (ssize_t)sizeof *ret_result ? 0 : 1);
     }
     (void)close(ends[1]);
-    struct storm_result result;
+    struct fuzz_result result;
     if (read(ends[0], &result, sizeof result) == (ssize_t)sizeof result) {
         *ret_result = result;
     }
@@ -68,12 +68,12 @@ static void run_apart(uint64_t seed, struct storm_result *ret_result)
     (void)waitpid(pid, NULL, 0);
 }
 
-static void add(struct storm_result *sum, const struct storm_result *result)
+static void add(struct fuzz_result *sum, const struct fuzz_result *result)
 {
-    for (int fault = 0; fault < STORM_FAULT_END; fault++) {
+    for (int fault = 0; fault < FUZZ_FAULT_END; fault++) {
         sum->faults[fault] += result->faults[fault];
     }
-    for (int count = 0; count < STORM_COUNT_END; count++) {
+    for (int count = 0; count < FUZZ_COUNT_END; count++) {
         sum->counts[count] += result->counts[count];
     }
     sum->virtual_ns += result->virtual_ns;
@@ -83,26 +83,26 @@ static void add(struct storm_result *sum, const struct storm_result *result)
 
 static bool is_of_kind(uint64_t seed, const char *kind)
 {
-    struct storm_options options;
-    storm_options_draw(seed, &options);
-    return strcmp(kind, "relaxed") == 0 ? options.is_hasty : options.is_ruinous;
+    struct fuzz_options options;
+    fuzz_options_draw(seed, &options);
+    return strcmp(kind, "relaxed") == 0 ? options.is_relaxed : options.has_quorum_loss;
 }
 
 int main(int argc, char **argv)
 {
     uint64_t first = argc > 1 ? strtoull(argv[1], NULL, 10) : 1;
     uint64_t last = argc > 2 ? strtoull(argv[2], NULL, 10) : first;
-    struct storm_result sum = {0};
+    struct fuzz_result sum = {0};
     uint64_t violated = 0;
     uint64_t count = 0;
     for (uint64_t seed = first; seed <= last; seed++) {
-        struct storm_result result;
+        struct fuzz_result result;
         if (argc > 3 && !is_of_kind(seed, argv[3])) {
             continue;
         }
         count++;
         if (argc > 2) {
-            run_apart(seed, &result);
+            run_in_child(seed, &result);
         } else {
             run(seed, stdout, &result);
         }
@@ -111,7 +111,7 @@ int main(int argc, char **argv)
             violated++;
             (void)printf("seed %" PRIu64 ": %s\n", seed, result.violation);
         }
-        if (seed % TELL_EVERY == 0) {
+        if (seed % REPORT_EVERY == 0) {
             (void)printf("up to seed %" PRIu64 ": %" PRIu64 " violated\n", seed, violated);
         }
         (void)fflush(stdout);

@@ -28,16 +28,16 @@
 struct row {
     struct bytes key; /* Key and value point into the log's bytes. */
     struct bytes value;
-    struct cluster_fact fact;
+    struct metadata_record fact;
 };
 
 struct model {
-    struct storm *storm;
+    struct fuzz *fuzz;
     size_t row_count;
-    size_t row_room;
+    size_t row_capacity;
     struct row *rows;
     size_t request_count; /* Requests in log order. */
-    size_t request_room;
+    size_t request_capacity;
     struct cluster_request *requests;
     int64_t offset_start; /* Of the log. */
 };
@@ -54,15 +54,15 @@ static struct row *row_find(const struct model *model, struct bytes key)
     return NULL;
 }
 
-/* Grow the array @things, which has @count elements of @bytes and capacity *@room, to fit one
+/* Grow the array @things, which has @count elements of @bytes and capacity *@capacity, to fit one
  * more. */
-static void *room_make(void *things, size_t count, size_t *room, size_t bytes)
+static void *array_grow(void *things, size_t count, size_t *capacity, size_t bytes)
 {
-    if (count < *room) {
+    if (count < *capacity) {
         return things;
     }
-    *room = *room * 2 + 64;
-    void *more = realloc(things, *room * bytes);
+    *capacity = *capacity * 2 + 64;
+    void *more = realloc(things, *capacity * bytes);
     ASSERT(more);
     return more;
 }
@@ -70,14 +70,14 @@ static void *room_make(void *things, size_t count, size_t *room, size_t bytes)
 static void row_set(struct model *model, const struct row *row)
 {
     struct row *old = row_find(model, row->key);
-    if (row->fact.is_retracted) {
+    if (row->fact.is_tombstone) {
         if (old) {
             *old = model->rows[--model->row_count];
         }
         return;
     }
     if (!old) {
-        model->rows = room_make(model->rows, model->row_count, &model->row_room, sizeof *row);
+        model->rows = array_grow(model->rows, model->row_count, &model->row_capacity, sizeof *row);
         old = &model->rows[model->row_count++];
     }
     *old = *row;
@@ -86,25 +86,25 @@ static void row_set(struct model *model, const struct row *row)
 /* -- Checks during the replay -- */
 
 /* Check the topic state transition in @row before it is applied. */
-static void topic_judge(struct model *model, const struct row *row)
+static void check_topic(struct model *model, const struct row *row)
 {
     const struct cluster_topic *topic = &row->fact.as.topic;
     const struct row *old = row_find(model, row->key);
     enum cluster_topic_state before = old ? old->fact.as.topic.state : (enum cluster_topic_state)0;
     enum cluster_topic_state now =
-        row->fact.is_retracted ? (enum cluster_topic_state)0 : topic->state;
-    bool is_way = (now == CLUSTER_TOPIC_ALIVE && before != CLUSTER_TOPIC_GONE) ||
-                  (now == CLUSTER_TOPIC_DELETED && before == CLUSTER_TOPIC_ALIVE) ||
-                  (now == CLUSTER_TOPIC_GONE && before == CLUSTER_TOPIC_DELETED) ||
-                  (!now && before == CLUSTER_TOPIC_GONE);
+        row->fact.is_tombstone ? (enum cluster_topic_state)0 : topic->state;
+    bool is_legal = (now == CLUSTER_TOPIC_ACTIVE && before != CLUSTER_TOPIC_PURGED) ||
+                    (now == CLUSTER_TOPIC_DELETED && before == CLUSTER_TOPIC_ACTIVE) ||
+                    (now == CLUSTER_TOPIC_PURGED && before == CLUSTER_TOPIC_DELETED) ||
+                    (!now && before == CLUSTER_TOPIC_PURGED);
     bool is_again = old && bytes_equal(old->value, row->value);
-    if (!is_way && !is_again && (old || model->offset_start == 0)) {
-        storm_violate(model->storm, "topic '%s' went from state %d to %d", topic->name, (int)before,
-                      (int)now);
+    if (!is_legal && !is_again && (old || model->offset_start == 0)) {
+        fuzz_violate(model->fuzz, "topic '%s' went from state %d to %d", topic->name, (int)before,
+                     (int)now);
     }
 }
 
-static void request_judge(struct model *model, const struct cluster_request *request)
+static void check_request(struct model *model, const struct cluster_request *request)
 {
     for (size_t index = 0; index < model->request_count; index++) {
         const struct cluster_request *before = &model->requests[index];
@@ -113,23 +113,23 @@ static void request_judge(struct model *model, const struct cluster_request *req
         }
         if (before->time_ms != request->time_ms || before->action != request->action ||
             !topic_id_equal(&before->topic, &request->topic)) {
-            storm_violate(model->storm, "a request was applied twice");
+            fuzz_violate(model->fuzz, "a request was applied twice");
         }
         return;
     }
-    model->requests =
-        room_make(model->requests, model->request_count, &model->request_room, sizeof *request);
+    model->requests = array_grow(model->requests, model->request_count, &model->request_capacity,
+                                 sizeof *request);
     model->requests[model->request_count++] = *request;
 }
 
 /* Check the replicas of each partition of @topic, and return the number of partitions. */
-static int32_t partitions_judge(const struct model *model, const struct cluster_topic *topic)
+static int32_t check_partitions(const struct model *model, const struct cluster_topic *topic)
 {
     int32_t count = 0;
     for (size_t index = 0; index < model->row_count; index++) {
-        const struct cluster_fact *fact = &model->rows[index].fact;
+        const struct metadata_record *fact = &model->rows[index].fact;
         const struct cluster_partition *partition = &fact->as.partition;
-        if (fact->kind != CLUSTER_KIND_PARTITION ||
+        if (fact->kind != METADATA_RECORD_PARTITION ||
             !topic_id_equal(&partition->topic, &topic->id)) {
             continue;
         }
@@ -138,8 +138,8 @@ static int32_t partitions_judge(const struct model *model, const struct cluster_
             nodes |= UINT32_C(1) << partition->replicas[replica].node.value;
         }
         if (__builtin_popcount(nodes) != topic->rules.voter_count) {
-            storm_violate(model->storm, "'%s-%d' is not on %d nodes", topic->name,
-                          partition->number, topic->rules.voter_count);
+            fuzz_violate(model->fuzz, "'%s-%d' is not on %d nodes", topic->name, partition->number,
+                         topic->rules.voter_count);
         }
         count++;
     }
@@ -147,12 +147,12 @@ static int32_t partitions_judge(const struct model *model, const struct cluster_
 }
 
 /* Return whether an earlier row has a live topic with the same name as row @index. */
-static bool has_namesake(const struct model *model, size_t index)
+static bool has_duplicate_name(const struct model *model, size_t index)
 {
     const struct cluster_topic *topic = &model->rows[index].fact.as.topic;
     for (size_t other = 0; other < index; other++) {
-        const struct cluster_fact *fact = &model->rows[other].fact;
-        if (fact->kind == CLUSTER_KIND_TOPIC && fact->as.topic.state == CLUSTER_TOPIC_ALIVE &&
+        const struct metadata_record *fact = &model->rows[other].fact;
+        if (fact->kind == METADATA_RECORD_TOPIC && fact->as.topic.state == CLUSTER_TOPIC_ACTIVE &&
             strcmp(fact->as.topic.name, topic->name) == 0) {
             return true;
         }
@@ -161,60 +161,60 @@ static bool has_namesake(const struct model *model, size_t index)
 }
 
 /* Check the whole model at a batch boundary. */
-static void batch_judge(const struct model *model)
+static void check_model(const struct model *model)
 {
     for (size_t index = 0; index < model->row_count; index++) {
         const struct cluster_topic *topic = &model->rows[index].fact.as.topic;
-        if (model->rows[index].fact.kind != CLUSTER_KIND_TOPIC) {
+        if (model->rows[index].fact.kind != METADATA_RECORD_TOPIC) {
             continue;
         }
-        int32_t wanted = topic->state == CLUSTER_TOPIC_GONE ? 0 : topic->partition_count;
-        int32_t count = partitions_judge(model, topic);
+        int32_t wanted = topic->state == CLUSTER_TOPIC_PURGED ? 0 : topic->partition_count;
+        int32_t count = check_partitions(model, topic);
         if (count != wanted) {
-            storm_violate(model->storm, "topic '%s' has %d partitions, not %d", topic->name, count,
-                          wanted);
+            fuzz_violate(model->fuzz, "topic '%s' has %d partitions, not %d", topic->name, count,
+                         wanted);
         }
-        if (topic->state == CLUSTER_TOPIC_ALIVE && has_namesake(model, index)) {
-            storm_violate(model->storm, "two live topics are named '%s'", topic->name);
+        if (topic->state == CLUSTER_TOPIC_ACTIVE && has_duplicate_name(model, index)) {
+            fuzz_violate(model->fuzz, "two live topics are named '%s'", topic->name);
         }
     }
 }
 
 /* -- Reading -- */
 
-static void record_take(struct model *model, const struct record_view *record)
+static void apply_record(struct model *model, const struct record_view *record)
 {
     struct row row = {.key = record->key, .value = record->value};
-    enum pyr_err err = cluster_fact_read(record->key, record->value, &row.fact, NULL);
+    enum pyr_err err = metadata_record_decode(record->key, record->value, &row.fact, NULL);
     if (err != PYR_OK) {
-        storm_violate(model->storm, "the metadata record at offset %lld is invalid",
-                      (long long)record->offset);
+        fuzz_violate(model->fuzz, "the metadata record at offset %lld is invalid",
+                     (long long)record->offset);
         return;
     }
-    storm_count(model->storm, STORM_COUNT_metadata_records);
-    if (row.fact.kind == CLUSTER_KIND_TOPIC) {
-        topic_judge(model, &row);
-    } else if (row.fact.kind == CLUSTER_KIND_REQUEST && !row.fact.is_retracted) {
-        request_judge(model, &row.fact.as.request);
+    fuzz_count(model->fuzz, FUZZ_COUNT_metadata_records);
+    if (row.fact.kind == METADATA_RECORD_TOPIC) {
+        check_topic(model, &row);
+    } else if (row.fact.kind == METADATA_RECORD_REQUEST && !row.fact.is_tombstone) {
+        check_request(model, &row.fact.as.request);
     }
     row_set(model, &row);
 }
 
-static void log_take(struct model *model, struct bytes batches)
+static void apply_log(struct model *model, struct bytes batches)
 {
-    while (batches.count > 0 && !model->storm->result->is_violated) {
+    while (batches.count > 0 && !model->fuzz->result->is_violated) {
         struct batch_header header;
-        struct walk walk;
+        struct record_iter walk;
         struct record_view record;
         enum pyr_err err = batch_header_read(batches, &header, NULL);
         ASSERT(err == PYR_OK);
-        walk_init(&walk, &header, batch_records(batches, &header));
-        while (!batch_is_control(&header) && walk_next(&walk, &record)) {
-            record_take(model, &record);
+        record_iter_init(&walk, &header, batch_records(batches, &header));
+        while (!batch_is_control(&header) && record_iter_next(&walk, &record)) {
+            apply_record(model, &record);
         }
         batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
         if (model->offset_start == 0 || batches.count == 0) {
-            batch_judge(model);
+            check_model(model);
         }
     }
 }
@@ -222,35 +222,34 @@ static void log_take(struct model *model, struct bytes batches)
 /* -- Final checks -- */
 
 /* Compare the metadata image of node @number with the model. */
-static void fold_judge(const struct model *model, int32_t number)
+static void check_image(const struct model *model, int32_t number)
 {
-    struct storm *storm = model->storm;
-    const struct cluster_meta *meta = town_station(storm->town, number, 0)->office->meta;
+    struct fuzz *fuzz = model->fuzz;
+    const struct metadata_image *meta = cluster_sim_broker(fuzz->cluster, number, 0)->manager->meta;
     struct pyr_error error;
     size_t count = 0;
-    const struct kv_entry *entry = kv_rows_after(&meta->facts, (struct bytes){0});
-    for (; entry; entry = kv_rows_after(&meta->facts, kv_entry_key(entry))) {
+    const struct kv_entry *entry = kv_local_table_after(&meta->records, (struct bytes){0});
+    for (; entry; entry = kv_local_table_after(&meta->records, kv_entry_key(entry))) {
         const struct row *row = row_find(model, kv_entry_key(entry));
         if (!row || !bytes_equal(row->value, kv_entry_value(entry))) {
-            storm_violate(storm, "node %d has a metadata record that is not in the log",
-                          number + 1);
+            fuzz_violate(fuzz, "node %d has a metadata record that is not in the log", number + 1);
         }
         count++;
     }
     if (count != model->row_count) {
-        storm_violate(storm, "node %d has %zu metadata records instead of %zu", number + 1, count,
-                      model->row_count);
+        fuzz_violate(fuzz, "node %d has %zu metadata records instead of %zu", number + 1, count,
+                     model->row_count);
     }
-    if (cluster_meta_check(meta, &error) != PYR_OK) {
-        storm_violate(storm, "node %d: %s", number + 1, error.message);
+    if (metadata_image_check(meta, &error) != PYR_OK) {
+        fuzz_violate(fuzz, "node %d: %s", number + 1, error.message);
     }
 }
 
 /* Compare the outcome that the client saw for @request with the log. */
-static void answer_judge(const struct model *model, const struct storm_request *request)
+static void check_response(const struct model *model, const struct fuzz_request *request)
 {
     const struct cluster_request *done = NULL;
-    unsigned number = (unsigned)(request - model->storm->requests);
+    unsigned number = (unsigned)(request - model->fuzz->requests);
     for (size_t index = 0; index < model->request_count && !done; index++) {
         bool is_it = memcmp(&model->requests[index].id, &request->id, sizeof request->id) == 0;
         done = is_it ? &model->requests[index] : NULL;
@@ -259,33 +258,35 @@ static void answer_judge(const struct model *model, const struct storm_request *
         return; /* Its record may have been compacted away. */
     }
     if (request->end == REQUEST_DONE && !done) {
-        storm_violate(model->storm, "request %u succeeded but is not in the log", number);
+        fuzz_violate(model->fuzz, "request %u succeeded but is not in the log", number);
     } else if (request->end == REQUEST_DECLINED && done) {
-        storm_violate(model->storm, "request %u was rejected but applied", number);
+        fuzz_violate(model->fuzz, "request %u was rejected but applied", number);
     } else if (request->end == REQUEST_DONE && (done->action != request->action ||
                                                 !topic_id_equal(&done->topic, &request->topic))) {
-        storm_violate(model->storm, "request %u had a different effect than its response reported",
-                      number);
+        fuzz_violate(model->fuzz, "request %u had a different effect than its response reported",
+                     number);
     }
 }
 
 /* Return the end offset of all nodes' metadata images, or -1 if they differ. */
-static int64_t fold_end(struct storm *storm)
+static int64_t image_end(struct fuzz *fuzz)
 {
-    int64_t end = cluster_meta_end(town_station(storm->town, 0, 0)->office->meta);
-    for (int32_t number = 1; number < storm->options->nodes; number++) {
-        const struct cluster_meta *meta = town_station(storm->town, number, 0)->office->meta;
-        end = cluster_meta_end(meta) == end ? end : -1;
+    int64_t end = metadata_image_end(cluster_sim_broker(fuzz->cluster, 0, 0)->manager->meta);
+    for (int32_t number = 1; number < fuzz->options->nodes; number++) {
+        const struct metadata_image *meta =
+            cluster_sim_broker(fuzz->cluster, number, 0)->manager->meta;
+        end = metadata_image_end(meta) == end ? end : -1;
     }
     return end;
 }
 
 /* Return the highest start offset of the metadata log on any node. */
-static int64_t log_start(struct storm *storm)
+static int64_t log_start(struct fuzz *fuzz)
 {
     int64_t start = 0;
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        const struct resident *log = town_station(storm->town, number, 0)->office->log;
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        const struct hosted_partition *log =
+            cluster_sim_broker(fuzz->cluster, number, 0)->manager->log;
         start = log->partition->offset_start > start ? log->partition->offset_start : start;
     }
     return start;
@@ -293,18 +294,18 @@ static int64_t log_start(struct storm *storm)
 
 /* Read the log from @start on every node and compare the replicas. The caller must free the
  * result. */
-static struct bytes_mut log_read(struct storm *storm, int64_t start)
+static struct bytes_mut log_read(struct fuzz *fuzz, int64_t start)
 {
     struct bytes_mut first = {0};
-    const struct identity *identity = town_station(storm->town, 0, 0)->node->identity;
-    const struct log_id log = cluster_own_log(&identity->cluster);
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
+    const struct identity *identity = cluster_sim_broker(fuzz->cluster, 0, 0)->node->identity;
+    const struct log_id log = cluster_metadata_log_id(&identity->cluster);
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
         struct bytes_mut batches = {0};
-        bool is_read = judge_read(storm, number, &log, 0, start, &batches);
+        bool is_read = checker_read_log(fuzz, number, &log, 0, start, &batches);
         size_t count = batches.count < first.count ? batches.count : first.count;
         bool is_alike = count == 0 || memcmp(first.data, batches.data, count) == 0;
         if (is_read && !is_alike) {
-            storm_violate(storm, "nodes 1 and %d have different metadata", number + 1);
+            fuzz_violate(fuzz, "nodes 1 and %d have different metadata", number + 1);
         }
         if (number == 0) {
             first = batches;
@@ -315,30 +316,30 @@ static struct bytes_mut log_read(struct storm *storm, int64_t start)
     return first;
 }
 
-void judge_metadata(struct storm *storm)
+void checker_verify_metadata(struct fuzz *fuzz)
 {
-    struct model model = {.storm = storm};
+    struct model model = {.fuzz = fuzz};
     struct bytes_mut batches = {0};
     int64_t end = -1;
-    while (!storm->result->is_violated && (end < 0 || fold_end(storm) != end)) {
+    while (!fuzz->result->is_violated && (end < 0 || image_end(fuzz) != end)) {
         free(batches.data); /* Retry: the log changed during the read. */
-        town_run(storm->town, NS_PER_S / 2);
-        end = fold_end(storm);
-        model.offset_start = log_start(storm);
+        cluster_sim_run(fuzz->cluster, NS_PER_S / 2);
+        end = image_end(fuzz);
+        model.offset_start = log_start(fuzz);
         /* The leader's start may be ahead of the others. */
         bool is_known = model.offset_start < end;
-        batches = is_known ? log_read(storm, model.offset_start) : (struct bytes_mut){0};
-        end = is_known && log_start(storm) == model.offset_start ? end : -1;
+        batches = is_known ? log_read(fuzz, model.offset_start) : (struct bytes_mut){0};
+        end = is_known && log_start(fuzz) == model.offset_start ? end : -1;
     }
     if (model.offset_start > 0) {
-        storm_count(storm, STORM_COUNT_compacted);
+        fuzz_count(fuzz, FUZZ_COUNT_compacted);
     }
-    log_take(&model, (struct bytes){batches.data, batches.count});
-    for (int32_t number = 0; number < storm->options->nodes; number++) {
-        fold_judge(&model, number);
+    apply_log(&model, (struct bytes){batches.data, batches.count});
+    for (int32_t number = 0; number < fuzz->options->nodes; number++) {
+        check_image(&model, number);
     }
-    for (uint32_t index = 0; index < storm->request_count; index++) {
-        answer_judge(&model, &storm->requests[index]);
+    for (uint32_t index = 0; index < fuzz->request_count; index++) {
+        check_response(&model, &fuzz->requests[index]);
     }
     free(model.rows);
     free(model.requests);

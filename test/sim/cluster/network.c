@@ -8,8 +8,8 @@
 #include "base/checksum.h"
 #include "sim/cluster/internal.h"
 
-#define ROOM_BYTES ((size_t)(8 * MIB))
-#define BURST_NS   UINT64_C(10000000)
+#define DECODE_BUFFER_BYTES ((size_t)(8 * MIB))
+#define BURST_NS            UINT64_C(10000000)
 
 /* The arrival time of a frame held for a paused node. */
 #define WAITING_NS (UINT64_MAX - 1)
@@ -18,7 +18,7 @@ enum { BURST_FRAMES_MAX = 20000 };
 
 /* -- The heap -- */
 
-void links_free(struct town_frame *frame)
+void links_free(struct cluster_sim_frame *frame)
 {
     if (frame) {
         free(frame->data);
@@ -26,229 +26,238 @@ void links_free(struct town_frame *frame)
     }
 }
 
-static bool is_before(const struct town_frame *left, const struct town_frame *right)
+static bool is_before(const struct cluster_sim_frame *left, const struct cluster_sim_frame *right)
 {
     return left->time_ns != right->time_ns ? left->time_ns < right->time_ns
                                            : left->order < right->order;
 }
 
-static void frames_push(struct town *town, struct town_frame *frame)
+static void frames_push(struct cluster_sim *cluster, struct cluster_sim_frame *frame)
 {
-    size_t place = town->frame_count++;
-    while (place > 0 && is_before(frame, town->frames[(place - 1) / 2])) {
-        town->frames[place] = town->frames[(place - 1) / 2];
+    size_t place = cluster->frame_count++;
+    while (place > 0 && is_before(frame, cluster->frames[(place - 1) / 2])) {
+        cluster->frames[place] = cluster->frames[(place - 1) / 2];
         place = (place - 1) / 2;
     }
-    town->frames[place] = frame;
+    cluster->frames[place] = frame;
 }
 
-static struct town_frame *frames_pop(struct town *town)
+static struct cluster_sim_frame *frames_pop(struct cluster_sim *cluster)
 {
-    ASSERT(town->frame_count > 0);
-    struct town_frame *first = town->frames[0];
-    struct town_frame *last = town->frames[--town->frame_count];
+    ASSERT(cluster->frame_count > 0);
+    struct cluster_sim_frame *first = cluster->frames[0];
+    struct cluster_sim_frame *last = cluster->frames[--cluster->frame_count];
     size_t place = 0;
-    for (size_t child = 1; child < town->frame_count; child = 2 * place + 1) {
-        if (child + 1 < town->frame_count &&
-            is_before(town->frames[child + 1], town->frames[child])) {
+    for (size_t child = 1; child < cluster->frame_count; child = 2 * place + 1) {
+        if (child + 1 < cluster->frame_count &&
+            is_before(cluster->frames[child + 1], cluster->frames[child])) {
             child++;
         }
-        if (!is_before(town->frames[child], last)) {
+        if (!is_before(cluster->frames[child], last)) {
             break;
         }
-        town->frames[place] = town->frames[child];
+        cluster->frames[place] = cluster->frames[child];
         place = child;
     }
-    town->frames[place] = last;
+    cluster->frames[place] = last;
     return first;
 }
 
-void links_init(struct town *town)
+void links_init(struct cluster_sim *cluster)
 {
-    town->room = malloc(ROOM_BYTES);
-    town->posted_room = malloc(ROOM_BYTES);
-    ASSERT(town->room && town->posted_room);
+    cluster->decode_buffer = malloc(DECODE_BUFFER_BYTES);
+    cluster->posted_buffer = malloc(DECODE_BUFFER_BYTES);
+    ASSERT(cluster->decode_buffer && cluster->posted_buffer);
 }
 
-void links_deinit(struct town *town)
+void links_deinit(struct cluster_sim *cluster)
 {
-    while (town->frame_count > 0) {
-        links_free(town->frames[--town->frame_count]);
+    while (cluster->frame_count > 0) {
+        links_free(cluster->frames[--cluster->frame_count]);
     }
-    links_free(town->answer);
-    free(town->room);
-    free(town->posted_room);
+    links_free(cluster->response);
+    free(cluster->decode_buffer);
+    free(cluster->posted_buffer);
 }
 
-void links_drop(struct town *town, int32_t from, int32_t to)
+void links_drop(struct cluster_sim *cluster, int32_t from, int32_t to)
 {
-    size_t count = town->frame_count;
-    town->frame_count = 0; /* Kept frames are pushed to already visited slots. */
+    size_t count = cluster->frame_count;
+    cluster->frame_count = 0; /* Kept frames are pushed to already visited slots. */
     for (size_t index = 0; index < count; index++) {
-        struct town_frame *frame = town->frames[index];
+        struct cluster_sim_frame *frame = cluster->frames[index];
         if (frame->from == from && frame->to == to) {
             links_free(frame);
         } else {
-            frames_push(town, frame);
+            frames_push(cluster, frame);
         }
     }
 }
 
-void links_resume(struct town *town, int32_t number)
+void links_resume(struct cluster_sim *cluster, int32_t number)
 {
-    size_t count = town->frame_count;
-    town->frame_count = 0;
+    size_t count = cluster->frame_count;
+    cluster->frame_count = 0;
     for (size_t index = 0; index < count; index++) {
-        struct town_frame *frame = town->frames[index];
+        struct cluster_sim_frame *frame = cluster->frames[index];
         bool has_waited = frame->to == number && frame->time_ns == WAITING_NS;
-        frame->time_ns = has_waited ? town->now_ns : frame->time_ns;
-        frames_push(town, frame);
+        frame->time_ns = has_waited ? cluster->now_ns : frame->time_ns;
+        frames_push(cluster, frame);
     }
 }
 
 /* -- Sending -- */
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): ownership of data is transferred. */
-void links_send(struct town *town, int32_t from, int32_t to, uint8_t *data, size_t count)
+void links_send(struct cluster_sim *cluster, int32_t from, int32_t to, uint8_t *data, size_t count)
 {
-    bool is_lost = from != TOWN_CLIENT && to != TOWN_CLIENT && town->is_cut[from][to];
-    is_lost |= from != TOWN_CLIENT && town->nodes[from].is_fallen;
-    if (is_lost || town->frame_count == TOWN_FRAMES_MAX) {
+    bool is_lost =
+        from != CLUSTER_SIM_CLIENT && to != CLUSTER_SIM_CLIENT && cluster->is_cut[from][to];
+    is_lost |= from != CLUSTER_SIM_CLIENT && cluster->nodes[from].is_crashed;
+    if (is_lost || cluster->frame_count == CLUSTER_SIM_FRAMES_MAX) {
         free(data);
         return;
     }
-    struct town_frame *frame = calloc(1, sizeof *frame);
+    struct cluster_sim_frame *frame = calloc(1, sizeof *frame);
     ASSERT(frame);
-    uint64_t link_ns = town->options.link_ns;
-    uint64_t slow_ns = (from == TOWN_CLIENT ? 0 : town->nodes[from].slow_ns) +
-                       (to == TOWN_CLIENT ? 0 : town->nodes[to].slow_ns);
-    uint64_t *last_ns = &town->last_ns[from + 1][to + 1];
-    uint64_t time_ns = town->now_ns + link_ns + slow_ns + prng_below(&town->prng, link_ns + 1);
+    uint64_t link_ns = cluster->options.link_ns;
+    uint64_t slow_ns = (from == CLUSTER_SIM_CLIENT ? 0 : cluster->nodes[from].slow_ns) +
+                       (to == CLUSTER_SIM_CLIENT ? 0 : cluster->nodes[to].slow_ns);
+    uint64_t *last_ns = &cluster->last_ns[from + 1][to + 1];
+    uint64_t time_ns =
+        cluster->now_ns + link_ns + slow_ns + prng_below(&cluster->prng, link_ns + 1);
     *last_ns = time_ns > *last_ns ? time_ns : *last_ns;
-    *frame = (struct town_frame){.time_ns = *last_ns,
-                                 .order = town->frame_order++,
-                                 .from = from,
-                                 .to = to,
-                                 .count = count,
-                                 .data = data};
-    frames_push(town, frame);
+    *frame = (struct cluster_sim_frame){.time_ns = *last_ns,
+                                        .order = cluster->frame_order++,
+                                        .from = from,
+                                        .to = to,
+                                        .count = count,
+                                        .data = data};
+    frames_push(cluster, frame);
 }
 
-void town_set_version(struct town *town, int32_t number, uint8_t version)
+void cluster_sim_set_version(struct cluster_sim *cluster, int32_t number, uint8_t version)
 {
-    ASSERT(!town->nodes[number].is_up);
-    town->nodes[number].versions_behind = WIRE_VERSION - version;
+    ASSERT(!cluster->nodes[number].is_up);
+    cluster->nodes[number].versions_behind = WIRE_VERSION - version;
 }
 
-/* Lower the highest protocol version in @greeting by @versions, so that the receiver treats the
+/* Lower the highest protocol version in @handshake by @versions, so that the receiver treats the
  * sender as an older release. */
-static void greeting_age(struct bytes_mut greeting, uint8_t versions)
+static void downgrade_handshake(struct bytes_mut handshake, uint8_t versions)
 {
     uint8_t copy[BLOCK_BYTES];
     struct wire_message message;
     size_t count = 0;
-    memcpy(copy, greeting.data, greeting.count);
+    memcpy(copy, handshake.data, handshake.count);
     enum pyr_err err =
-        wire_decode((struct bytes){copy, greeting.count}, &(struct wire_room){0}, &message, NULL);
+        wire_decode((struct bytes){copy, handshake.count}, &(struct wire_arena){0}, &message, NULL);
     ASSERT(err == PYR_OK);
-    message.as.hello.version_most = WIRE_VERSION - versions;
-    err = wire_encode(&message, greeting, &count, NULL);
-    ASSERT(err == PYR_OK && count == greeting.count);
+    message.as.hello.version_max = WIRE_VERSION - versions;
+    err = wire_encode(&message, handshake, &count, NULL);
+    ASSERT(err == PYR_OK && count == handshake.count);
 }
 
-void links_greet(struct town *town, int32_t from, int32_t to)
+void links_handshake(struct cluster_sim *cluster, int32_t from, int32_t to)
 {
-    if (from == to || !town->nodes[from].is_up || !town->nodes[to].is_up) {
+    if (from == to || !cluster->nodes[from].is_up || !cluster->nodes[to].is_up) {
         return;
     }
     uint8_t *data = malloc(BLOCK_BYTES);
-    size_t count = station_greeting(&town->nodes[from].node, (struct bytes_mut){data, BLOCK_BYTES});
+    size_t count =
+        broker_handshake(&cluster->nodes[from].node, (struct bytes_mut){data, BLOCK_BYTES});
     ASSERT(count > 0);
-    uint8_t one = town->nodes[from].versions_behind;
-    uint8_t other = town->nodes[to].versions_behind;
-    greeting_age((struct bytes_mut){data, count}, one > other ? one : other);
-    links_send(town, from, to, data, count);
+    uint8_t one = cluster->nodes[from].versions_behind;
+    uint8_t other = cluster->nodes[to].versions_behind;
+    downgrade_handshake((struct bytes_mut){data, count}, one > other ? one : other);
+    links_send(cluster, from, to, data, count);
 }
 
-void town_cut(struct town *town, int32_t left, int32_t right, bool is_cut)
+void cluster_sim_cut(struct cluster_sim *cluster, int32_t left, int32_t right, bool is_cut)
 {
-    if (left == right || town->is_cut[left][right] == is_cut) {
+    if (left == right || cluster->is_cut[left][right] == is_cut) {
         return;
     }
-    town->is_cut[left][right] = is_cut;
-    town->is_cut[right][left] = is_cut;
-    links_drop(town, left, right);
-    links_drop(town, right, left);
+    cluster->is_cut[left][right] = is_cut;
+    cluster->is_cut[right][left] = is_cut;
+    links_drop(cluster, left, right);
+    links_drop(cluster, right, left);
     if (!is_cut) { /* A new connection. */
-        links_greet(town, left, right);
-        links_greet(town, right, left);
+        links_handshake(cluster, left, right);
+        links_handshake(cluster, right, left);
     }
 }
 
-/* Send @question to node @number as a client. */
-static void question_send(struct town *town, int32_t number, const struct wire_message *question)
+/* Send @request to node @number as a client. */
+static void request_send(struct cluster_sim *cluster,
+                         int32_t number,
+                         const struct wire_message *request)
 {
-    size_t bytes = wire_head_bytes(question);
-    uint8_t *data = malloc(bytes + question->payload.count);
+    size_t bytes = wire_head_bytes(request);
+    uint8_t *data = malloc(bytes + request->payload.count);
     ASSERT(data);
-    enum pyr_err err = wire_encode(question, (struct bytes_mut){data, bytes}, &bytes, NULL);
+    enum pyr_err err = wire_encode(request, (struct bytes_mut){data, bytes}, &bytes, NULL);
     ASSERT(err == PYR_OK);
-    if (question->payload.count > 0) {
-        memcpy(data + bytes, question->payload.data, question->payload.count);
+    if (request->payload.count > 0) {
+        memcpy(data + bytes, request->payload.data, request->payload.count);
     }
-    links_send(town, TOWN_CLIENT, number, data, bytes + question->payload.count);
+    links_send(cluster, CLUSTER_SIM_CLIENT, number, data, bytes + request->payload.count);
 }
 
-void town_post(struct town *town, int32_t number, struct wire_message *question)
+void cluster_sim_post(struct cluster_sim *cluster, int32_t number, struct wire_message *request)
 {
-    ASSERT(question->correlation >= TOWN_POSTED);
-    question->version = WIRE_VERSION;
-    question_send(town, number, question);
+    ASSERT(request->correlation >= CLUSTER_SIM_POSTED);
+    request->version = WIRE_VERSION;
+    request_send(cluster, number, request);
 }
 
 /* -- Delivery -- */
 
-uint64_t links_next_ns(const struct town *town)
+uint64_t links_next_ns(const struct cluster_sim *cluster)
 {
-    return town->frame_count > 0 ? town->frames[0]->time_ns : UINT64_MAX;
+    return cluster->frame_count > 0 ? cluster->frames[0]->time_ns : UINT64_MAX;
 }
 
 /* Deliver the response @frame to the waiting client. */
-static void answer_arrive(struct town *town, struct town_frame *frame, uint64_t correlation)
+static void deliver_response(struct cluster_sim *cluster,
+                             struct cluster_sim_frame *frame,
+                             uint64_t correlation)
 {
-    if (correlation == town->correlation) {
-        links_free(town->answer);
-        town->answer = frame;
+    if (correlation == cluster->correlation) {
+        links_free(cluster->response);
+        cluster->response = frame;
         return;
     }
-    if (correlation >= TOWN_POSTED && town->options.answered) {
-        struct wire_room room = {.data = town->posted_room, .bytes = ROOM_BYTES};
-        struct wire_message answer;
+    if (correlation >= CLUSTER_SIM_POSTED && cluster->options.on_response) {
+        struct wire_arena space = {.data = cluster->posted_buffer, .bytes = DECODE_BUFFER_BYTES};
+        struct wire_message response;
         enum pyr_err err =
-            wire_decode((struct bytes){frame->data, frame->count}, &room, &answer, NULL);
+            wire_decode((struct bytes){frame->data, frame->count}, &space, &response, NULL);
         ASSERT(err == PYR_OK);
-        town->options.answered(town->options.ctx, &answer);
+        cluster->options.on_response(cluster->options.ctx, &response);
     }
     links_free(frame);
 }
 
 /* Deliver @frame to shard @index of @node. */
-static void station_arrive(struct town_node *node, uint32_t index, struct town_frame *frame)
+static void deliver_to_shard(struct cluster_sim_node *node,
+                             uint32_t index,
+                             struct cluster_sim_frame *frame)
 {
-    struct station *station = node->stations[index].station;
-    const struct station_frame taken = {.bytes = {frame->data, frame->count}, .handle = frame};
-    ASSERT(index < node->station_count);
-    if (frame->from == TOWN_CLIENT) {
-        station_take_client(station, TOWN_CONNECTION, &taken);
+    struct broker_shard *broker = node->brokers[index].broker;
+    const struct broker_frame taken = {.bytes = {frame->data, frame->count}, .handle = frame};
+    ASSERT(index < node->broker_count);
+    if (frame->from == CLUSTER_SIM_CLIENT) {
+        broker_on_client_frame(broker, CLUSTER_SIM_CONNECTION, &taken);
     } else {
-        station_take_peer(station, &taken);
+        broker_on_peer_frame(broker, &taken);
     }
-    station_step(station);
+    broker_step(broker);
 }
 
-static struct town_frame *frame_copy(const struct town_frame *frame)
+static struct cluster_sim_frame *frame_copy(const struct cluster_sim_frame *frame)
 {
-    struct town_frame *copy = malloc(sizeof *copy);
+    struct cluster_sim_frame *copy = malloc(sizeof *copy);
     ASSERT(copy);
     *copy = *frame;
     copy->data = malloc(frame->count);
@@ -257,69 +266,70 @@ static struct town_frame *frame_copy(const struct town_frame *frame)
     return copy;
 }
 
-void links_arrive(struct town *town)
+void links_deliver(struct cluster_sim *cluster)
 {
-    struct town_frame *frame = frames_pop(town);
-    if (frame->to != TOWN_CLIENT && town->nodes[frame->to].is_paused) {
+    struct cluster_sim_frame *frame = frames_pop(cluster);
+    if (frame->to != CLUSTER_SIM_CLIENT && cluster->nodes[frame->to].is_paused) {
         frame->time_ns = WAITING_NS;
-        frames_push(town, frame);
+        frames_push(cluster, frame);
         return;
     }
     struct bytes data = {frame->data, frame->count};
     struct frame_header header;
     enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, NULL);
     ASSERT(err == PYR_OK);
-    if (town->burst_ns + BURST_NS < town->now_ns) {
-        town->burst_ns = town->now_ns;
-        town->burst = 0;
+    if (cluster->burst_ns + BURST_NS < cluster->now_ns) {
+        cluster->burst_ns = cluster->now_ns;
+        cluster->burst = 0;
     }
-    town->burst++;
-    ASSERT(town->burst < BURST_FRAMES_MAX); /* Detects an endless message loop. */
-    town->hash = checksum_hash64(town->hash ^ frame->time_ns, data);
-    if (frame->to == TOWN_CLIENT) {
-        answer_arrive(town, frame, header.correlation);
+    cluster->burst++;
+    ASSERT(cluster->burst < BURST_FRAMES_MAX); /* Detects an endless message loop. */
+    cluster->hash = checksum_hash64(cluster->hash ^ frame->time_ns, data);
+    if (frame->to == CLUSTER_SIM_CLIENT) {
+        deliver_response(cluster, frame, header.correlation);
         return;
     }
-    struct town_node *node = &town->nodes[frame->to];
+    struct cluster_sim_node *node = &cluster->nodes[frame->to];
     if (!node->is_up) {
         links_free(frame);
         return;
     }
-    sim_set_now(node->sim, town->now_ns);
+    sim_set_now(node->sim, cluster->now_ns);
     node->is_stale = true;
     if (header.kind != WIRE_HELLO) {
-        station_arrive(node, header.shard % node->station_count, frame);
+        deliver_to_shard(node, header.shard % node->broker_count, frame);
         return;
     }
-    for (uint32_t index = 1; index < node->station_count; index++) {
-        station_arrive(node, index, frame_copy(frame));
+    for (uint32_t index = 1; index < node->broker_count; index++) {
+        deliver_to_shard(node, index, frame_copy(frame));
     }
-    station_arrive(node, 0, frame);
+    deliver_to_shard(node, 0, frame);
 }
 
 /* -- Synchronous requests -- */
 
-bool town_ask(struct town *town,
-              int32_t number,
-              struct wire_message *question,
-              uint64_t wait_ns,
-              struct wire_message *ret_answer)
+bool cluster_sim_request(struct cluster_sim *cluster,
+                         int32_t number,
+                         struct wire_message *request,
+                         uint64_t wait_ns,
+                         struct wire_message *ret_response)
 {
-    question->version = WIRE_VERSION;
-    question->correlation = ++town->questions;
-    links_free(town->answer);
-    town->answer = NULL;
-    town->correlation = question->correlation;
-    question_send(town, number, question);
-    uint64_t end_ns = town->now_ns + wait_ns;
-    while (!town->answer && town_step(town, end_ns)) {
+    request->version = WIRE_VERSION;
+    request->correlation = ++cluster->request_count;
+    links_free(cluster->response);
+    cluster->response = NULL;
+    cluster->correlation = request->correlation;
+    request_send(cluster, number, request);
+    uint64_t end_ns = cluster->now_ns + wait_ns;
+    while (!cluster->response && cluster_sim_step(cluster, end_ns)) {
     }
-    if (!town->answer) {
+    if (!cluster->response) {
         return false;
     }
-    struct wire_room room = {.data = town->room, .bytes = ROOM_BYTES};
-    enum pyr_err err = wire_decode((struct bytes){town->answer->data, town->answer->count}, &room,
-                                   ret_answer, NULL);
+    struct wire_arena space = {.data = cluster->decode_buffer, .bytes = DECODE_BUFFER_BYTES};
+    enum pyr_err err =
+        wire_decode((struct bytes){cluster->response->data, cluster->response->count}, &space,
+                    ret_response, NULL);
     ASSERT(err == PYR_OK);
     return true;
 }

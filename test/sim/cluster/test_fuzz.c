@@ -17,10 +17,10 @@ enum { SEEDS = 50, SEEDS_TWICE = 3, SEEDS_ALONE = 5 };
 #define S  (1000 * MS)
 
 /* Run @options, and fail the test on a violation. */
-static void run_storm(const struct storm_options *options)
+static void run_fuzz(const struct fuzz_options *options)
 {
-    struct storm_result result;
-    storm_run(options, &result);
+    struct fuzz_result result;
+    fuzz_run(options, &result);
     if (result.is_violated) {
         fail_msg("seed %" PRIu64 ": %s", options->seed, result.violation);
     }
@@ -29,17 +29,17 @@ static void run_storm(const struct storm_options *options)
 /* After every run, all nodes agree, responses match the metadata log, no acknowledged record is
  * missing, and each partition has the right replicas and leader (TOP-1, TOP-2, TOP-3, OFC-1, OFC-2,
  * DCN-1). */
-TEST(storm, converges_to_the_acknowledged_state)
+TEST(fuzz, converges_to_the_acknowledged_state)
 {
     for (uint64_t seed = 1; seed <= case_scale(SEEDS); seed++) {
-        struct storm_options options;
-        storm_options_draw(seed, &options);
-        run_storm(&options);
+        struct fuzz_options options;
+        fuzz_options_draw(seed, &options);
+        run_fuzz(&options);
     }
 }
 
 /* Seeds that once failed, with the cause. */
-TEST(storm, passes_regression_seeds)
+TEST(fuzz, passes_regression_seeds)
 {
     static const struct {
         uint64_t seed;
@@ -56,47 +56,47 @@ TEST(storm, passes_regression_seeds)
     };
 
     for (size_t row = 0; row < sizeof rows / sizeof rows[0]; row++) {
-        struct storm_options options;
-        storm_options_draw(rows[row].seed, &options);
-        options.is_hasty = false; /* As when the bugs were found. */
-        options.is_ruinous = false;
+        struct fuzz_options options;
+        fuzz_options_draw(rows[row].seed, &options);
+        options.is_relaxed = false; /* As when the bugs were found. */
+        options.has_quorum_loss = false;
         print_message("%s\n", rows[row].reason);
-        run_storm(&options);
+        run_fuzz(&options);
     }
 }
 
 /* DCN-1: with a slow disk, a restarted node leads before it has replayed its metadata, and must not
  * make decisions on that stale state. A single-node cluster hits this often. */
-TEST(storm, controller_uses_complete_metadata)
+TEST(fuzz, controller_uses_complete_metadata)
 {
     for (uint64_t seed = 1; seed <= SEEDS_ALONE; seed++) {
-        struct storm_options options;
-        storm_options_draw(seed, &options);
+        struct fuzz_options options;
+        fuzz_options_draw(seed, &options);
         options.nodes = 1;
         options.admins = 3;
         options.writers = 0;
         options.think_ns = 20 * MS;
         options.grace_ns = 3600 * S;
-        options.trouble_ns = 20 * S;
+        options.fault_phase_ns = 20 * S;
         options.fault_ns = 3 * S;
         options.life_ns = S;
         memset(options.weights, 0, sizeof options.weights);
-        options.weights[STORM_FAULT_slow_start] = 1;
-        run_storm(&options);
+        options.weights[FUZZ_FAULT_slow_start] = 1;
+        run_fuzz(&options);
     }
 }
 
 /* Determinism is what makes violations reproducible. */
-TEST(storm, repeats_a_seed_frame_for_frame)
+TEST(fuzz, repeats_a_seed_frame_for_frame)
 {
     for (uint64_t seed = 1; seed <= SEEDS_TWICE; seed++) {
-        struct storm_options options;
-        struct storm_result first;
-        struct storm_result again;
-        storm_options_draw(seed, &options);
+        struct fuzz_options options;
+        struct fuzz_result first;
+        struct fuzz_result again;
+        fuzz_options_draw(seed, &options);
 
-        storm_run(&options, &first);
-        storm_run(&options, &again);
+        fuzz_run(&options, &first);
+        fuzz_run(&options, &again);
 
         CHECK(first.hash == again.hash);
         CHECK_BYTES(first.counts, again.counts, sizeof first.counts);

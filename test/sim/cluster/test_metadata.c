@@ -21,92 +21,92 @@ enum {
     RECORDS_MAX = 5 * CLUSTER_REQUESTS_MAX,
 };
 
-static const struct office *office_at(struct town *town, int32_t number)
+static const struct metadata_manager *manager_at(struct cluster_sim *cluster, int32_t number)
 {
-    return town_station(town, number, 0)->office;
+    return cluster_sim_broker(cluster, number, 0)->manager;
 }
 
 /* Return a request, with ID @request, that changes a setting of the topic. */
-static struct wire_message question_of(struct town *town, uint32_t request)
+static struct wire_message alter_request(struct cluster_sim *cluster, uint32_t request)
 {
     struct cluster_topic topic;
-    CHECK(cluster_meta_topic_named(office_at(town, 0)->meta, ASK_TOPIC, &topic));
-    struct wire_message question = {.kind = WIRE_TOPIC_ALTER,
-                                    .as.topic_alter = {.timeout_ms = 5000}};
-    struct wire_topic_alter *asked = &question.as.topic_alter;
+    CHECK(metadata_image_topic_by_name(manager_at(cluster, 0)->meta, ASK_TOPIC, &topic));
+    struct wire_message message = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.timeout_ms = 5000}};
+    struct wire_topic_alter *asked = &message.as.topic_alter;
     put_be32(asked->request.value, request);
     memcpy(asked->topic.value, topic.id.value, TOPIC_ID_BYTES);
     asked->settings.retention_ms = 3600000 + request;
-    return question;
+    return message;
 }
 
-static void alter(struct town *town, uint32_t request)
+static void alter(struct cluster_sim *cluster, uint32_t request)
 {
-    struct wire_message question = question_of(town, request);
-    CHECK_INT(ask_topic(town, NODES - 1, &question), PYR_OK);
+    struct wire_message message = alter_request(cluster, request);
+    CHECK_INT(ask_topic_change(cluster, NODES - 1, &message), PYR_OK);
 }
 
 /* Use small segments for the metadata log, so that old ones can be deleted. */
-static void files_shrink(struct town *town)
+static void files_shrink(struct cluster_sim *cluster)
 {
     for (int32_t number = 0; number < NODES; number++) {
-        struct partition *partition = office_at(town, number)->log->partition;
+        struct partition *partition = manager_at(cluster, number)->log->partition;
         struct partition_options options = partition->options;
         options.segment_bytes = 64 << 10;
-        partition_adjust(partition, &options);
+        partition_update_options(partition, &options);
     }
 }
 
 /* Return how many records the metadata log has at node @number. */
-static int64_t records_at(struct town *town, int32_t number)
+static int64_t records_at(struct cluster_sim *cluster, int32_t number)
 {
-    const struct partition *partition = office_at(town, number)->log->partition;
+    const struct partition *partition = manager_at(cluster, number)->log->partition;
     return partition->offset_end - partition->offset_start;
 }
 
 /* Return whether node @number has a replica of the log of @name. */
-static bool has_replica(struct town *town, int32_t number, const char *name)
+static bool has_replica(struct cluster_sim *cluster, int32_t number, const char *name)
 {
-    uint32_t index = folder_shard_of(name, town_stations(town, number));
-    return shard_partition_find(town_station(town, number, index)->shard, name) != NULL;
+    uint32_t index = dir_shard_of(name, cluster_sim_shard_count(cluster, number));
+    return shard_partition_find(cluster_sim_broker(cluster, number, index)->shard, name) != NULL;
 }
 
 /* Query node @number for three seconds. It must never report the topic as missing just because it
  * is still reloading the metadata. */
-static void check_never_denies(struct town *town, int32_t number)
+static void check_never_denies(struct cluster_sim *cluster, int32_t number)
 {
-    uint64_t end_ns = town_now_ns(town) + 3 * S;
-    uint32_t answers = 0;
-    while (town_now_ns(town) < end_ns) {
+    uint64_t end_ns = cluster_sim_now_ns(cluster) + 3 * S;
+    uint32_t responses = 0;
+    while (cluster_sim_now_ns(cluster) < end_ns) {
         struct wire_topic_name names[1] = {{.name = ask_text(ASK_TOPIC)}};
-        struct wire_message question = {.kind = WIRE_METADATA,
-                                        .as.metadata = {.topics = names, .topic_count = 1}};
-        struct wire_message answer;
-        if (town_ask(town, number, &question, S, &answer) &&
-            answer.as.metadata_answer.error == PYR_OK) {
-            CHECK_INT(answer.as.metadata_answer.topics[0].error, PYR_OK);
-            answers++;
+        struct wire_message message = {.kind = WIRE_METADATA,
+                                       .as.metadata = {.topics = names, .topic_count = 1}};
+        struct wire_message response;
+        if (cluster_sim_request(cluster, number, &message, S, &response) &&
+            response.as.metadata_response.error == PYR_OK) {
+            CHECK_INT(response.as.metadata_response.topics[0].error, PYR_OK);
+            responses++;
         }
     }
-    CHECK(answers > 0);
+    CHECK(responses > 0);
 }
 
 /* Check that node @number has the current metadata and the matching replicas. */
-static void check_knows(struct town *town, int32_t number)
+static void check_up_to_date(struct cluster_sim *cluster, int32_t number)
 {
-    const struct office *office = office_at(town, number);
-    const struct cluster_meta *first = office_at(town, 0)->meta;
+    const struct metadata_manager *manager = manager_at(cluster, number);
+    const struct metadata_image *first = manager_at(cluster, 0)->meta;
     struct cluster_topic topic;
-    CHECK_INT(cluster_meta_end(office->meta), cluster_meta_end(first));
-    CHECK_INT(cluster_meta_check(office->meta, NULL), PYR_OK);
-    CHECK_INT(cluster_meta_counts(office->meta).requests, CLUSTER_REQUESTS_MAX);
-    CHECK_INT(cluster_meta_counts(office->meta).nodes, NODES);
-    CHECK(cluster_meta_topic_named(office->meta, ASK_TOPIC, &topic));
+    CHECK_INT(metadata_image_end(manager->meta), metadata_image_end(first));
+    CHECK_INT(metadata_image_check(manager->meta, NULL), PYR_OK);
+    CHECK_INT(metadata_image_counts(manager->meta).requests, CLUSTER_REQUESTS_MAX);
+    CHECK_INT(metadata_image_counts(manager->meta).nodes, NODES);
+    CHECK(metadata_image_topic_by_name(manager->meta, ASK_TOPIC, &topic));
     CHECK_INT(topic.settings.retention_ms, 3600000 + (CHANGES << 8));
-    CHECK(office->is_current);
-    CHECK(has_replica(town, number, ASK_TOPIC "-0"));
-    CHECK(has_replica(town, number, "late-0"));
-    CHECK(!has_replica(town, number, "gone-0"));
+    CHECK(manager->is_current);
+    CHECK(has_replica(cluster, number, ASK_TOPIC "-0"));
+    CHECK(has_replica(cluster, number, "late-0"));
+    CHECK(!has_replica(cluster, number, "gone-0"));
 }
 
 /* Each change and its result add records, and compaction must keep the log close to its live size.
@@ -114,64 +114,68 @@ static void check_knows(struct town *town, int32_t number)
  * log. */
 TEST(metadata, is_compacted_and_reloaded)
 {
-    struct town *town = town_of(NODES, 1);
-    CHECK_INT(ask_create(town, NODES, ASK_TOPIC, 1), PYR_OK);
-    CHECK_INT(ask_create(town, NODES, "gone", 2), PYR_OK);
-    files_shrink(town);
-    town_run(town, S);
-    CHECK(has_replica(town, 2, "gone-0"));
-    town_cut(town, 0, 2, true);
-    town_cut(town, 1, 2, true);
-    CHECK_INT(ask_choose(town, NODES - 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
-    CHECK_INT(ask_create(town, NODES - 1, "late", 4), PYR_OK);
+    struct cluster_sim *cluster = cluster_sim_bootstrap(NODES, 1);
+    CHECK_INT(ask_create(cluster, NODES, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(cluster, NODES, "gone", 2), PYR_OK);
+    files_shrink(cluster);
+    cluster_sim_run(cluster, S);
+    CHECK(has_replica(cluster, 2, "gone-0"));
+    cluster_sim_cut(cluster, 0, 2, true);
+    cluster_sim_cut(cluster, 1, 2, true);
+    CHECK_INT(ask_delete_or_restore(cluster, NODES - 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
+    CHECK_INT(ask_create(cluster, NODES - 1, "late", 4), PYR_OK);
 
     for (uint32_t change = 1; change <= CHANGES; change++) {
-        alter(town, change << 8);
+        alter(cluster, change << 8);
     }
-    town_run(town, START_WAIT_NS + 10 * S); /* The log start waits this long for a lagging node. */
+    cluster_sim_run(cluster,
+                    START_WAIT_NS + 10 * S); /* The log start waits this long for a lagging node. */
 
-    CHECK(records_at(town, 0) < RECORDS_MAX);
-    int64_t known = cluster_meta_end(office_at(town, 2)->meta);
-    CHECK(known < office_at(town, 0)->log->partition->offset_start);
-    town_cut(town, 0, 2, false);
-    town_cut(town, 1, 2, false);
-    check_never_denies(town, 2);
-    town_crash(town, 1);
-    town_start(town, 1);
-    town_run(town, 20 * S);
+    CHECK(records_at(cluster, 0) < RECORDS_MAX);
+    int64_t known = metadata_image_end(manager_at(cluster, 2)->meta);
+    CHECK(known < manager_at(cluster, 0)->log->partition->offset_start);
+    cluster_sim_cut(cluster, 0, 2, false);
+    cluster_sim_cut(cluster, 1, 2, false);
+    check_never_denies(cluster, 2);
+    cluster_sim_crash(cluster, 1);
+    cluster_sim_start(cluster, 1);
+    cluster_sim_run(cluster, 20 * S);
     for (int32_t number = 0; number < NODES; number++) {
-        check_knows(town, number);
+        check_up_to_date(cluster, number);
     }
-    town_destroy(town);
+    cluster_sim_destroy(cluster);
 }
 
-static void answer_drop(void *ctx, const struct wire_message *answer)
+static void response_drop(void *ctx, const struct wire_message *response)
 {
     CHECK(!ctx);
-    CHECK_INT(answer->kind, WIRE_TOPIC_ALTER_ANSWER);
+    CHECK_INT(response->kind, WIRE_TOPIC_ALTER_RESPONSE);
 }
 
 /* The controller's periodic tasks must run even when requests are always queued. Otherwise deleted
  * topics are never purged and reassignments never finish. */
 TEST(metadata, runs_periodic_tasks_under_load)
 {
-    struct town *town = town_create(
-        &(struct town_options){.nodes = 1, .seed = 2, .grace_ns = S, .answered = answer_drop});
-    town_start(town, 0);
-    town_run(town, 5 * S);
-    CHECK_INT(ask_create(town, 1, ASK_TOPIC, 1), PYR_OK);
-    CHECK_INT(ask_create(town, 1, "gone", 2), PYR_OK);
-    CHECK_INT(ask_choose(town, 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
-    town_slow_disk(town, 0, 20 * MS);
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
+                                                         .seed = 2,
+                                                         .grace_ns = S,
+                                                         .on_response = response_drop});
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 5 * S);
+    CHECK_INT(ask_create(cluster, 1, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(cluster, 1, "gone", 2), PYR_OK);
+    CHECK_INT(ask_delete_or_restore(cluster, 1, WIRE_TOPIC_DELETE, "gone", 3), PYR_OK);
+    cluster_sim_slow_disk(cluster, 0, 20 * MS);
 
     for (uint32_t change = 1; change <= 600; change++) {
-        struct wire_message question = question_of(town, change << 8);
-        question.correlation = TOWN_POSTED + change;
-        town_post(town, 0, &question);
+        struct wire_message message = alter_request(cluster, change << 8);
+        message.correlation = CLUSTER_SIM_POSTED + change;
+        cluster_sim_post(cluster, 0, &message);
     }
-    town_run(town, 3 * S);
+    cluster_sim_run(cluster, 3 * S);
 
-    CHECK(office_at(town, 0)->asking.first);
-    CHECK_INT(cluster_meta_counts(office_at(town, 0)->meta).topics_gone, 1);
-    town_destroy(town);
+    CHECK(manager_at(cluster, 0)->admin_requests.first);
+    CHECK_INT(metadata_image_counts(manager_at(cluster, 0)->meta).topics_purged, 1);
+    cluster_sim_destroy(cluster);
 }

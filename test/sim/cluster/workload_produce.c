@@ -13,94 +13,95 @@
 #include "record/builder.h"
 #include "sim/cluster/fuzz_internal.h"
 
-enum { TIMEOUT_MS = 2000, PLEASE_ALL = 2, LEVEL_LEADER = 1 };
+enum { TIMEOUT_MS = 2000, ACKS_ALL = 2, LEVEL_LEADER = 1 };
 
-#define PATIENCE_NS (3 * NS_PER_S)
+#define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
 /* A writer whose topic is missing for this long picks another one. */
-#define FRUITLESS_NS (6 * NS_PER_S)
+#define GIVE_UP_NS (6 * NS_PER_S)
 
-void writers_init(struct storm *storm)
+void writers_init(struct fuzz *fuzz)
 {
-    for (uint32_t index = 0; index < storm->options->writers; index++) {
-        storm->writers[index].call.asker = ADMINS_MAX + index;
+    for (uint32_t index = 0; index < fuzz->options->writers; index++) {
+        fuzz->writers[index].call.client = ADMINS_MAX + index;
     }
 }
 
 /* -- Choosing the next task -- */
 
 /* Choose a random topic name, and return whether its admin considers it alive. */
-static bool topic_draw(struct storm *storm, struct storm_writer *writer)
+static bool topic_draw(struct fuzz *fuzz, struct fuzz_writer *writer)
 {
-    struct storm_admin *admin = &storm->admins[prng_below(&storm->prng, storm->options->admins)];
-    const struct storm_name *name = &admin->names[prng_below(&storm->prng, admin->name_count)];
+    struct fuzz_admin *admin = &fuzz->admins[prng_below(&fuzz->prng, fuzz->options->admins)];
+    const struct fuzz_name *name = &admin->names[prng_below(&fuzz->prng, admin->name_count)];
     memcpy(writer->name, name->name, NAME_BYTES);
     return name->is_alive;
 }
 
 /* Pick a random stream and return it if no writer is using it. Its topic may have been restored. */
-static struct storm_stream *stream_resume(struct storm *storm)
+static struct fuzz_stream *stream_resume(struct fuzz *fuzz)
 {
-    uint64_t number = prng_below(&storm->prng, STREAMS_MAX);
-    if (number >= storm->stream_count || storm->streams[number].is_over) {
+    uint64_t number = prng_below(&fuzz->prng, STREAMS_MAX);
+    if (number >= fuzz->stream_count || fuzz->streams[number].is_over) {
         return NULL;
     }
-    for (uint32_t index = 0; index < storm->options->writers; index++) {
-        if (storm->writers[index].stream == &storm->streams[number]) {
+    for (uint32_t index = 0; index < fuzz->options->writers; index++) {
+        if (fuzz->writers[index].stream == &fuzz->streams[number]) {
             return NULL;
         }
     }
-    return &storm->streams[number];
+    return &fuzz->streams[number];
 }
 
 /* Return the highest offset that acknowledgements guarantee for @log. */
-static int64_t end_told(const struct storm *storm, const struct log_id *log)
+static int64_t acknowledged_end(const struct fuzz *fuzz, const struct log_id *log)
 {
     int64_t end = 0;
-    for (uint32_t number = 0; number < storm->stream_count; number++) {
-        const struct storm_stream *one = &storm->streams[number];
-        end = log_id_equal(&one->log, log) && haste_end(one) > end ? haste_end(one) : end;
+    for (uint32_t number = 0; number < fuzz->stream_count; number++) {
+        const struct fuzz_stream *one = &fuzz->streams[number];
+        end =
+            log_id_equal(&one->log, log) && relaxed_ack_end(one) > end ? relaxed_ack_end(one) : end;
     }
     return end;
 }
 
-static void writer_begin(struct storm *storm, struct storm_writer *writer)
+static void writer_begin(struct fuzz *fuzz, struct fuzz_writer *writer)
 {
-    uint64_t dice = prng_below(&storm->prng, 100);
-    writer->stream = writer->stream ? writer->stream : stream_resume(storm);
-    struct storm_stream *stream = writer->stream;
+    uint64_t dice = prng_below(&fuzz->prng, 100);
+    writer->stream = writer->stream ? writer->stream : stream_resume(fuzz);
+    struct fuzz_stream *stream = writer->stream;
     if (!stream || stream->is_over || (dice < 6 && stream->sent == stream->acknowledged)) {
-        bool has_room = storm->stream_count < STREAMS_MAX;
-        if (!has_room || !topic_draw(storm, writer)) {
+        bool has_space = fuzz->stream_count < STREAMS_MAX;
+        if (!has_space || !topic_draw(fuzz, writer)) {
             return;
         }
-        writer->task = WRITER_LOOKS;
+        writer->task = WRITER_LOOKUP;
         writer->stream = NULL;
         stream = NULL;
     } else if (stream->sent > stream->acknowledged || dice < 75) {
         writer->task = WRITER_WRITES;
     } else if (dice < 93) {
         writer->task = WRITER_READS;
-        writer->offset_least = end_told(storm, &stream->log);
-        writer->exposed = storm->result->counts[STORM_COUNT_exposed];
+        writer->offset_least = acknowledged_end(fuzz, &stream->log);
+        writer->exposed = fuzz->result->counts[FUZZ_COUNT_exposed];
     } else {
         writer->task = WRITER_MOVES;
-        writer->target = (int32_t)prng_below(&storm->prng, (uint64_t)storm->options->nodes);
+        writer->target = (int32_t)prng_below(&fuzz->prng, (uint64_t)fuzz->options->nodes);
     }
-    call_open(storm, &writer->call, PATIENCE_NS);
-    writer->call.node = stream && stream->leader.value > 0 ? stream->leader.value - 1 : NOBODY;
+    call_open(fuzz, &writer->call, ATTEMPT_TIMEOUT_NS);
+    writer->call.node = stream && stream->leader.value > 0 ? stream->leader.value - 1 : NO_NODE;
 }
 
 /* -- Requests -- */
 
 /* Build the next batch of @stream in @memory. */
-static struct bytes batch_make(struct storm *storm,
-                               struct storm_stream *stream,
+static struct bytes batch_make(struct fuzz *fuzz,
+                               struct fuzz_stream *stream,
                                struct bytes_mut memory)
 {
     struct builder builder;
     if (stream->sent == stream->acknowledged) {
-        stream->sent += 1 + (uint32_t)prng_below(&storm->prng, BATCH_RECORDS_MAX);
+        stream->sent += 1 + (uint32_t)prng_below(&fuzz->prng, BATCH_RECORDS_MAX);
     }
     builder_init(&builder, memory);
     for (uint32_t number = stream->acknowledged; number < stream->sent; number++) {
@@ -111,7 +112,7 @@ static struct bytes batch_make(struct storm *storm,
         enum pyr_err err = builder_add(&builder, &record, NULL);
         ASSERT(err == PYR_OK);
     }
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     stamp.producer_id = stream->producer;
     stamp.producer_epoch = (int16_t)stream->epoch;
     stamp.base_sequence = (int32_t)stream->acknowledged;
@@ -120,67 +121,67 @@ static struct bytes batch_make(struct storm *storm,
 }
 
 /* Send the request for the current task of @writer. */
-static void writer_ask(struct storm *storm, struct storm_writer *writer)
+static void writer_send(struct fuzz *fuzz, struct fuzz_writer *writer)
 {
-    struct storm_stream *stream = writer->stream;
+    struct fuzz_stream *stream = writer->stream;
     struct wire_topic_name name = {{(const uint8_t *)writer->name, strlen(writer->name)}};
-    struct wire_message question = {.shard = stream ? stream->key : 0};
+    struct wire_message request = {.shard = stream ? stream->key : 0};
     uint8_t memory[1024];
     switch (writer->task) {
-    case WRITER_LOOKS:
-        question.kind = WIRE_METADATA;
-        question.shard = 0;
-        question.as.metadata = (struct wire_metadata){.topics = &name, .topic_count = 1};
+    case WRITER_LOOKUP:
+        request.kind = WIRE_METADATA;
+        request.shard = 0;
+        request.as.metadata = (struct wire_metadata){.topics = &name, .topic_count = 1};
         break;
     case WRITER_BEGINS:
-        question.kind = WIRE_PRODUCER_ID;
-        question.shard = 0;
-        question.as.producer_id = (struct wire_producer_id){.producer = -1, .epoch = -1};
+        request.kind = WIRE_PRODUCER_ID;
+        request.shard = 0;
+        request.as.producer_id = (struct wire_producer_id){.producer = -1, .epoch = -1};
         break;
     case WRITER_WRITES:
-        question.kind = WIRE_PRODUCE;
-        question.payload = batch_make(storm, stream, (struct bytes_mut){memory, sizeof memory});
-        question.as.produce = (struct wire_produce){.log = stream->log,
-                                                    .acks = PLEASE_ALL,
-                                                    .timeout_ms = TIMEOUT_MS,
-                                                    .token = -1,
-                                                    .expected_end = -1};
+        request.kind = WIRE_PRODUCE;
+        request.payload = batch_make(fuzz, stream, (struct bytes_mut){memory, sizeof memory});
+        request.as.produce = (struct wire_produce){.log = stream->log,
+                                                   .acks = ACKS_ALL,
+                                                   .timeout_ms = TIMEOUT_MS,
+                                                   .token = -1,
+                                                   .expected_end = -1};
         break;
     case WRITER_READS:
-        question.kind = WIRE_FETCH;
-        question.as.fetch =
+        request.kind = WIRE_FETCH;
+        request.as.fetch =
             (struct wire_fetch){.log = stream->log,
                                 .bytes_max = 256,
                                 .level = (uint8_t)(LEVEL_LEADER + (writer->offset_least & 1))};
         break;
     case WRITER_MOVES:
-        question.kind = WIRE_LEADER_MOVE;
-        question.as.leader_move =
+        request.kind = WIRE_LEADER_MOVE;
+        request.as.leader_move =
             (struct wire_leader_move){.log = stream->log, .node = {writer->target + 1}};
         break;
     }
-    call_ask(storm, &writer->call, &question);
+    call_send(fuzz, &writer->call, &request);
 }
 
-void writers_step(struct storm *storm)
+void writers_step(struct fuzz *fuzz)
 {
-    for (uint32_t index = 0; index < storm->options->writers; index++) {
-        struct storm_writer *writer = &storm->writers[index];
-        uint64_t now_ns = town_now_ns(storm->town);
+    for (uint32_t index = 0; index < fuzz->options->writers; index++) {
+        struct fuzz_writer *writer = &fuzz->writers[index];
+        uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
         bool is_idle = !writer->call.is_open && writer->next_ns <= now_ns;
-        if (is_idle && !storm->is_calm) {
-            writer_begin(storm, writer);
+        if (is_idle && !fuzz->is_draining) {
+            writer_begin(fuzz, writer);
         }
-        if (writer->call.is_open && writer->call.again_ns <= now_ns) {
-            writer_ask(storm, writer);
+        if (writer->call.is_open && writer->call.retry_ns <= now_ns) {
+            writer_send(fuzz, writer);
         }
     }
 }
 
-bool writers_are_done(const struct storm *storm)
+bool writers_are_done(const struct fuzz *fuzz)
 {
-    for (uint32_t index = 0; index < storm->options->writers; index++) {
-        if (storm->writers[index].call.is_open) {
+    for (uint32_t index = 0; index < fuzz->options->writers; index++) {
+        if (fuzz->writers[index].call.is_open) {
             return false;
         }
     }
@@ -189,150 +190,149 @@ bool writers_are_done(const struct storm *storm)
 
 /* -- Responses -- */
 
-/* Start a stream to a random partition in @answer. Return false if it has none. */
-static bool stream_begin(struct storm *storm,
-                         struct storm_writer *writer,
-                         const struct wire_metadata_answer *answer)
+/* Start a stream to a random partition in @response. Return false if it has none. */
+static bool stream_begin(struct fuzz *fuzz,
+                         struct fuzz_writer *writer,
+                         const struct wire_metadata_response *response)
 {
-    bool is_there = answer->error == PYR_OK && answer->topic_count == 1 &&
-                    answer->topics[0].partition_count > 0;
+    bool is_there = response->error == PYR_OK && response->topic_count == 1 &&
+                    response->topics[0].partition_count > 0;
     if (!is_there) {
         return false;
     }
-    const struct wire_topic *topic = &answer->topics[0];
+    const struct wire_topic *topic = &response->topics[0];
     const struct wire_partition *partition =
-        &topic->partitions[prng_below(&storm->prng, topic->partition_count)];
-    struct storm_stream *stream = &storm->streams[storm->stream_count];
+        &topic->partitions[prng_below(&fuzz->prng, topic->partition_count)];
+    struct fuzz_stream *stream = &fuzz->streams[fuzz->stream_count];
     char name[NAME_BYTES + 12];
-    *stream = (struct storm_stream){.number = storm->stream_count,
-                                    .partition = (int32_t)partition->number,
-                                    .log = partition->log,
-                                    .leader = partition->leader};
+    *stream = (struct fuzz_stream){.number = fuzz->stream_count,
+                                   .partition = (int32_t)partition->number,
+                                   .log = partition->log,
+                                   .leader = partition->leader};
     memcpy(stream->name, writer->name, NAME_BYTES);
     (void)snprintf(name, sizeof name, "%s-%u", writer->name, partition->number);
-    stream->key = folder_shard_key(name);
-    storm->stream_count++;
+    stream->key = dir_shard_key(name);
+    fuzz->stream_count++;
     writer->stream = stream;
     return true;
 }
 
-/* Store the producer ID from @answer in @stream, and check that it is unique. */
-static void producer_take(struct storm *storm,
-                          struct storm_stream *stream,
-                          const struct wire_producer_id_answer *answer)
+/* Store the producer ID from @response in @stream, and check that it is unique. */
+static void on_producer_id(struct fuzz *fuzz,
+                           struct fuzz_stream *stream,
+                           const struct wire_producer_id_response *response)
 {
-    stream->producer = answer->producer;
-    stream->epoch = answer->epoch;
+    stream->producer = response->producer;
+    stream->epoch = response->epoch;
     for (uint32_t other = 0; other < stream->number; other++) {
-        if (storm->streams[other].producer == stream->producer) {
-            storm_violate(storm, "streams %u and %u got the same producer ID", other,
-                          stream->number);
+        if (fuzz->streams[other].producer == stream->producer) {
+            fuzz_violate(fuzz, "streams %u and %u got the same producer ID", other, stream->number);
         }
     }
 }
 
 /* Handle a produce response. Return false to retry. */
-static bool receipt_take(struct storm *storm,
-                         struct storm_stream *stream,
-                         const struct wire_produce_answer *answer)
+static bool on_produce_response(struct fuzz *fuzz,
+                                struct fuzz_stream *stream,
+                                const struct wire_produce_response *response)
 {
-    if (answer->error == PYR_ERR_NOT_FOUND || call_is_vague(answer->error)) {
-        stream->leader = answer->leader;
+    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(response->error)) {
+        stream->leader = response->leader;
         return false;
     }
-    if (answer->error == PYR_ERR_CONDITION && stream->is_exposed) {
+    if (response->error == PYR_ERR_CONDITION && stream->is_exposed) {
         stream->is_over = true;
-        storm_count(storm, STORM_COUNT_holes);
+        fuzz_count(fuzz, FUZZ_COUNT_holes);
         return true;
     }
-    if (answer->error != PYR_OK) {
-        storm_violate(storm, "stream %u to '%s-%d': records %u to %u were refused: %s, %.*s",
-                      stream->number, stream->name, stream->partition, stream->acknowledged,
-                      stream->sent, err_name(answer->error), (int)answer->message.count,
-                      (const char *)answer->message.data);
+    if (response->error != PYR_OK) {
+        fuzz_violate(fuzz, "stream %u to '%s-%d': records %u to %u were refused: %s, %.*s",
+                     stream->number, stream->name, stream->partition, stream->acknowledged,
+                     stream->sent, err_name(response->error), (int)response->message.count,
+                     (const char *)response->message.data);
         return true;
     }
     uint32_t count = stream->sent - stream->acknowledged;
-    bool is_ordered = answer->offset >= stream->offset_end &&
-                      answer->offset_end == answer->offset + (int64_t)count;
-    if (answer->offset >= 0 && !is_ordered) {
-        storm_violate(storm, "stream %u: record %u was acknowledged out of order", stream->number,
-                      stream->acknowledged);
+    bool is_ordered = response->offset >= stream->offset_end &&
+                      response->offset_end == response->offset + (int64_t)count;
+    if (response->offset >= 0 && !is_ordered) {
+        fuzz_violate(fuzz, "stream %u: record %u was acknowledged out of order", stream->number,
+                     stream->acknowledged);
     }
-    stream->offset_end = answer->offset >= 0 ? answer->offset_end : stream->offset_end;
-    stream->is_placed = answer->offset >= 0;
+    stream->offset_end = response->offset >= 0 ? response->offset_end : stream->offset_end;
+    stream->is_placed = response->offset >= 0;
     stream->acknowledged = stream->sent;
-    haste_receipt(storm, stream, answer);
-    storm_count(storm, STORM_COUNT_written);
+    relaxed_ack_receipt(fuzz, stream, response);
+    fuzz_count(fuzz, FUZZ_COUNT_written);
     return true;
 }
 
 /* Handle a fetch response. Return false to retry. */
-static bool reading_take(struct storm *storm,
-                         const struct storm_writer *writer,
-                         const struct wire_fetch_answer *answer)
+static bool on_fetch_response(struct fuzz *fuzz,
+                              const struct fuzz_writer *writer,
+                              const struct wire_fetch_response *response)
 {
-    if (answer->error == PYR_ERR_NOT_FOUND || call_is_vague(answer->error)) {
+    if (response->error == PYR_ERR_NOT_FOUND || call_is_retriable(response->error)) {
         return false;
     }
-    storm_count(storm, STORM_COUNT_read);
-    bool is_short = answer->offset_committed < writer->offset_least &&
-                    writer->exposed == storm->result->counts[STORM_COUNT_exposed];
-    if (answer->error != PYR_OK || is_short) {
-        storm_violate(storm, "a read of '%s-%d' ended at %lld (%s), but %lld was acknowledged",
-                      writer->stream->name, writer->stream->partition,
-                      (long long)answer->offset_committed, err_name(answer->error),
-                      (long long)writer->offset_least);
+    fuzz_count(fuzz, FUZZ_COUNT_read);
+    bool is_short = response->offset_committed < writer->offset_least &&
+                    writer->exposed == fuzz->result->counts[FUZZ_COUNT_exposed];
+    if (response->error != PYR_OK || is_short) {
+        fuzz_violate(fuzz, "a read of '%s-%d' ended at %lld (%s), but %lld was acknowledged",
+                     writer->stream->name, writer->stream->partition,
+                     (long long)response->offset_committed, err_name(response->error),
+                     (long long)writer->offset_least);
     }
     return true;
 }
 
 /* Handle the response for the current task of @writer. Return false to retry. */
-static bool task_take(struct storm *storm,
-                      struct storm_writer *writer,
-                      const struct wire_message *message)
+static bool on_task_response(struct fuzz *fuzz,
+                             struct fuzz_writer *writer,
+                             const struct wire_message *message)
 {
     switch (writer->task) {
-    case WRITER_LOOKS:
-        if (stream_begin(storm, writer, &message->as.metadata_answer)) {
+    case WRITER_LOOKUP:
+        if (stream_begin(fuzz, writer, &message->as.metadata_response)) {
             writer->call.is_open = false;
             writer->task = WRITER_BEGINS;
-            call_open(storm, &writer->call, PATIENCE_NS);
+            call_open(fuzz, &writer->call, ATTEMPT_TIMEOUT_NS);
             return false;
         }
         return true;
     case WRITER_BEGINS:
-        if (message->as.producer_id_answer.error != PYR_OK) {
+        if (message->as.producer_id_response.error != PYR_OK) {
             return false;
         }
-        producer_take(storm, writer->stream, &message->as.producer_id_answer);
+        on_producer_id(fuzz, writer->stream, &message->as.producer_id_response);
         return true;
     case WRITER_WRITES:
-        return receipt_take(storm, writer->stream, &message->as.produce_answer);
+        return on_produce_response(fuzz, writer->stream, &message->as.produce_response);
     case WRITER_READS:
-        return reading_take(storm, writer, &message->as.fetch_answer);
+        return on_fetch_response(fuzz, writer, &message->as.fetch_response);
     case WRITER_MOVES:
-        storm_count(storm, STORM_COUNT_leader_transfers);
+        fuzz_count(fuzz, FUZZ_COUNT_leader_transfers);
         return true;
     }
     return true;
 }
 
-void writer_take(struct storm *storm, uint32_t index, const struct wire_message *message)
+void writer_on_response(struct fuzz *fuzz, uint32_t index, const struct wire_message *message)
 {
-    struct storm_writer *writer = &storm->writers[index];
-    uint64_t now_ns = town_now_ns(storm->town);
-    if (!call_takes(&writer->call, message)) {
+    struct fuzz_writer *writer = &fuzz->writers[index];
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    if (!call_matches(&writer->call, message)) {
         return;
     }
-    if (task_take(storm, writer, message)) {
+    if (on_task_response(fuzz, writer, message)) {
         writer->call.is_open = false;
-        writer->next_ns = now_ns + prng_below(&storm->prng, storm->options->think_ns);
+        writer->next_ns = now_ns + prng_below(&fuzz->prng, fuzz->options->think_ns);
         return;
     }
     struct node_id leader = writer->stream ? writer->stream->leader : (struct node_id){0};
-    call_again(storm, &writer->call, leader);
-    if (now_ns - writer->call.since_ns > FRUITLESS_NS && writer->task != WRITER_BEGINS) {
+    call_retry(fuzz, &writer->call, leader);
+    if (now_ns - writer->call.since_ns > GIVE_UP_NS && writer->task != WRITER_BEGINS) {
         writer->call.is_open = false; /* Keep its batch in case the topic is restored. */
         writer->stream = NULL;
     }

@@ -12,59 +12,60 @@
 
 enum { TIMEOUT_MS = 2000, LEAVE_PERCENT = 15 };
 
-#define PATIENCE_NS (3 * NS_PER_S)
+#define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
 
-void mover_init(struct storm *storm)
+void mover_init(struct fuzz *fuzz)
 {
-    storm->mover.call.asker = ADMINS_MAX + WRITERS_MAX;
-    storm->mover.prng = prng_of(storm->options->seed, 5);
+    fuzz->mover.call.client = ADMINS_MAX + WRITERS_MAX;
+    fuzz->mover.prng = prng_of(fuzz->options->seed, 5);
 }
 
-void mover_step(struct storm *storm)
+void mover_step(struct fuzz *fuzz)
 {
-    struct storm_mover *mover = &storm->mover;
-    uint64_t now_ns = town_now_ns(storm->town);
-    struct wire_message question = {.kind = WIRE_METADATA};
-    if (storm->options->move_ns == 0) {
+    struct fuzz_mover *mover = &fuzz->mover;
+    uint64_t now_ns = cluster_sim_now_ns(fuzz->cluster);
+    struct wire_message request = {.kind = WIRE_METADATA};
+    if (fuzz->options->move_ns == 0) {
         return;
     }
-    if (!mover->call.is_open && !storm->is_calm && mover->next_ns <= now_ns) {
+    if (!mover->call.is_open && !fuzz->is_draining && mover->next_ns <= now_ns) {
         mover->has_found = false;
-        call_open(storm, &mover->call, PATIENCE_NS);
+        call_open(fuzz, &mover->call, ATTEMPT_TIMEOUT_NS);
     }
     if (mover->has_found && mover->leaving.value > 0) {
-        question = (struct wire_message){.kind = WIRE_NODE_LEAVE,
-                                         .as.node_leave = {.node = mover->leaving,
-                                                           .is_back = mover->is_back,
-                                                           .timeout_ms = TIMEOUT_MS}};
+        request = (struct wire_message){.kind = WIRE_NODE_LEAVE,
+                                        .as.node_leave = {.node = mover->leaving,
+                                                          .is_back = mover->is_back,
+                                                          .timeout_ms = TIMEOUT_MS}};
     } else if (mover->has_found) {
-        question = (struct wire_message){.kind = WIRE_PARTITION_MOVE,
-                                         .as.partition_move = {.log = mover->log,
-                                                               .moves = mover->moves,
-                                                               .nodes = mover->nodes,
-                                                               .node_count = mover->node_count,
-                                                               .timeout_ms = TIMEOUT_MS}};
+        request = (struct wire_message){.kind = WIRE_PARTITION_MOVE,
+                                        .as.partition_move = {.log = mover->log,
+                                                              .moves = mover->moves,
+                                                              .nodes = mover->nodes,
+                                                              .node_count = mover->node_count,
+                                                              .timeout_ms = TIMEOUT_MS}};
     }
-    call_ask(storm, &mover->call, &question);
+    call_send(fuzz, &mover->call, &request);
 }
 
-bool mover_is_done(const struct storm *storm)
+bool mover_is_done(const struct fuzz *fuzz)
 {
-    return !storm->mover.call.is_open;
+    return !fuzz->mover.call.is_open;
 }
 
-/* Choose a partition in @answer and its target replicas. Return false if there is none. */
-static bool move_draw(struct storm *storm, const struct wire_metadata_answer *answer)
+/* Choose a partition in @response and its target replicas. Return false if there is none. */
+static bool move_draw(struct fuzz *fuzz, const struct wire_metadata_response *response)
 {
-    struct storm_mover *mover = &storm->mover;
-    if (answer->error != PYR_OK || answer->topic_count == 0) {
+    struct fuzz_mover *mover = &fuzz->mover;
+    if (response->error != PYR_OK || response->topic_count == 0) {
         return false;
     }
-    const struct wire_topic *topic = &answer->topics[prng_below(&mover->prng, answer->topic_count)];
+    const struct wire_topic *topic =
+        &response->topics[prng_below(&mover->prng, response->topic_count)];
     const struct wire_partition *partition =
         &topic->partitions[prng_below(&mover->prng, topic->partition_count)];
-    int32_t nodes[TOWN_NODES_MAX];
-    for (int32_t node = 0; node < storm->options->nodes; node++) {
+    int32_t nodes[CLUSTER_SIM_NODES_MAX];
+    for (int32_t node = 0; node < fuzz->options->nodes; node++) {
         int32_t place = (int32_t)prng_below(&mover->prng, (uint64_t)node + 1);
         nodes[node] = nodes[place];
         nodes[place] = node + 1;
@@ -72,7 +73,7 @@ static bool move_draw(struct storm *storm, const struct wire_metadata_answer *an
     bool is_node = prng_below(&mover->prng, 100) < LEAVE_PERCENT;
     /* If disks can be lost, only node 1 is ever decommissioned. New topics then still get three
      * replicas; two would not survive a lost disk. */
-    int32_t leaving = storm->options->weights[STORM_FAULT_lost_disk] > 0 ? 1 : nodes[0];
+    int32_t leaving = fuzz->options->weights[FUZZ_FAULT_lost_disk] > 0 ? 1 : nodes[0];
     mover->leaving.value = is_node ? leaving : 0;
     mover->is_back = prng_below(&mover->prng, 2) == 0;
     mover->log = partition->log;
@@ -84,37 +85,37 @@ static bool move_draw(struct storm *storm, const struct wire_metadata_answer *an
     return true;
 }
 
-void mover_take(struct storm *storm, const struct wire_message *message)
+void mover_on_response(struct fuzz *fuzz, const struct wire_message *message)
 {
-    struct storm_mover *mover = &storm->mover;
+    struct fuzz_mover *mover = &fuzz->mover;
     bool is_over = mover->has_found;
-    if (!call_takes(&mover->call, message)) {
+    if (!call_matches(&mover->call, message)) {
         return;
     }
-    if (message->kind == WIRE_METADATA_ANSWER && !mover->has_found) {
-        mover->has_found = move_draw(storm, &message->as.metadata_answer);
+    if (message->kind == WIRE_METADATA_RESPONSE && !mover->has_found) {
+        mover->has_found = move_draw(fuzz, &message->as.metadata_response);
         is_over = !mover->has_found;
-        mover->call.again_ns = 0;
-        mover->call.node = message->as.metadata_answer.controller.value - 1;
-    } else if (message->kind != WIRE_METADATA_ANSWER) {
-        const struct wire_topic_answer *answer = &message->as.topic_answer;
-        if (answer->error == PYR_OK && mover->leaving.value > 0) {
-            storm_count(storm, STORM_COUNT_decommissions);
-            storm_tell(storm, "node %d is asked to %s", mover->leaving.value,
+        mover->call.retry_ns = 0;
+        mover->call.node = message->as.metadata_response.controller.value - 1;
+    } else if (message->kind != WIRE_METADATA_RESPONSE) {
+        const struct wire_topic_response *response = &message->as.topic_response;
+        if (response->error == PYR_OK && mover->leaving.value > 0) {
+            fuzz_count(fuzz, FUZZ_COUNT_decommissions);
+            fuzz_trace(fuzz, "node %d is asked to %s", mover->leaving.value,
                        mover->is_back ? "stay" : "leave");
-        } else if (answer->error == PYR_OK) {
-            storm_count(storm, STORM_COUNT_reassignments);
-            storm_tell(storm, "a partition is reassigned to nodes %d, %d, %d",
+        } else if (response->error == PYR_OK) {
+            fuzz_count(fuzz, FUZZ_COUNT_reassignments);
+            fuzz_trace(fuzz, "a partition is reassigned to nodes %d, %d, %d",
                        mover->nodes[0].node.value, mover->nodes[1].node.value,
                        mover->nodes[2].node.value);
-        } else if (answer->error == PYR_ERR_NOT_LEADER) {
-            call_again(storm, &mover->call, answer->controller);
+        } else if (response->error == PYR_ERR_NOT_LEADER) {
+            call_retry(fuzz, &mover->call, response->controller);
             return;
         }
     }
     if (is_over) {
         mover->call.is_open = false;
         mover->next_ns =
-            town_now_ns(storm->town) + prng_below(&mover->prng, storm->options->move_ns);
+            cluster_sim_now_ns(fuzz->cluster) + prng_below(&mover->prng, fuzz->options->move_ns);
     }
 }

@@ -207,11 +207,11 @@ static void crash_extend(struct crash *crash, struct sim_content **content, stru
 static struct node *crash_file(struct crash *crash, struct node *node)
 {
     if (!node->pending && !node->flights && node->durable == node->cached) {
-        node->users++;
+        node->refs++;
         return node;
     }
     struct node *left = sim_must(calloc(1, sizeof *left));
-    left->users = 1;
+    left->refs = 1;
     left->durable = content_ref(node->durable);
     crash_list(crash, &left->durable, node->pending);
     crash_extend(crash, &left->durable, node->flights);
@@ -236,7 +236,7 @@ static void crash_names(struct crash *crash, struct sim_disk *image, const struc
             lost[index] = sim_random_below(&crash->random, 2) == 0;
         }
         for (size_t before = 0; before < index && !lost[index]; before++) {
-            lost[index] = lost[before] && changes_meet(&disk->changes[before], change);
+            lost[index] = lost[before] && changes_conflict(&disk->changes[before], change);
         }
         if (!lost[index]) {
             change_apply(image, change);
@@ -252,9 +252,9 @@ static struct sim_disk *disk_shell(const struct sim_disk *disk)
     struct sim_disk *shell = sim_must(calloc(1, sizeof *shell));
     shell->blocks_max = disk->blocks_max;
     shell->node_count = disk->node_count;
-    shell->node_room = disk->node_count;
-    shell->nodes = sim_must(calloc(shell->node_room, sizeof(struct node *)));
-    shell->live = sim_must(calloc(shell->node_room, sizeof *shell->live));
+    shell->node_capacity = disk->node_count;
+    shell->nodes = sim_must(calloc(shell->node_capacity, sizeof(struct node *)));
+    shell->live = sim_must(calloc(shell->node_capacity, sizeof *shell->live));
     return shell;
 }
 
@@ -265,7 +265,7 @@ struct sim_disk *sim_disk_copy(const struct sim_disk *disk)
     for (size_t index = 0; index < disk->node_count; index++) {
         copy->nodes[index] = disk->nodes[index];
         if (copy->nodes[index]) {
-            copy->nodes[index]->users++;
+            copy->nodes[index]->refs++;
         }
         copy->live[index].links = disk->live[index].links;
     }
@@ -290,17 +290,17 @@ struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how,
 
     for (size_t index = 0; index < disk->node_count; index++) {
         struct node *node = disk->nodes[index];
-        if (node && !node->is_folder) {
+        if (node && !node->is_dir) {
             image->nodes[index] = crash_file(&crash, node);
         } else if (node) {
-            node->users++;
+            node->refs++;
             image->nodes[index] = node;
         }
     }
     crash_names(&crash, image, disk);
     for (size_t index = 0; index < image->node_count; index++) {
         struct node *node = image->nodes[index];
-        if (node && node->is_folder && node->names_cached != node->names_durable) {
+        if (node && node->is_dir && node->names_cached != node->names_durable) {
             node = node_own(image, (uint32_t)index);
             names_unref(node->names_cached);
             node->names_cached = names_ref(node->names_durable);
@@ -317,10 +317,11 @@ void record_event(struct sim_disk *disk, const char *format, ...)
     if (!disk->is_recording) {
         return;
     }
-    if (disk->snapshot_count == disk->snapshot_room) {
-        disk->snapshot_room = disk->snapshot_room == 0 ? SNAPSHOTS_FIRST : disk->snapshot_room * 2;
+    if (disk->snapshot_count == disk->snapshot_capacity) {
+        disk->snapshot_capacity =
+            disk->snapshot_capacity == 0 ? SNAPSHOTS_FIRST : disk->snapshot_capacity * 2;
         disk->snapshots =
-            sim_must(realloc(disk->snapshots, disk->snapshot_room * sizeof *disk->snapshots));
+            sim_must(realloc(disk->snapshots, disk->snapshot_capacity * sizeof *disk->snapshots));
     }
     size_t count = disk->snapshot_count;
     struct snapshot *snapshot = &disk->snapshots[count];
@@ -341,7 +342,7 @@ void record_free(struct sim_disk *disk)
     free(disk->snapshots);
     disk->snapshots = NULL;
     disk->snapshot_count = 0;
-    disk->snapshot_room = 0;
+    disk->snapshot_capacity = 0;
     disk->is_recording = false;
 }
 

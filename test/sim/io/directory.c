@@ -17,7 +17,7 @@ enum { NAME_BYTES_MAX = 255 };
 struct name_text *name_create(const char *text, size_t count)
 {
     struct name_text *name = sim_must(malloc(sizeof *name + count + 1));
-    name->users = 1;
+    name->refs = 1;
     memcpy(name->text, text, count);
     name->text[count] = 0;
     return name;
@@ -25,16 +25,16 @@ struct name_text *name_create(const char *text, size_t count)
 
 struct name_text *name_ref(struct name_text *name)
 {
-    name->users++;
+    name->refs++;
     return name;
 }
 
 void name_unref(struct name_text *name)
 {
     if (name) {
-        ASSERT(name->users > 0);
-        name->users--;
-        if (name->users == 0) {
+        ASSERT(name->refs > 0);
+        name->refs--;
+        if (name->refs == 0) {
             free(name);
         }
     }
@@ -42,15 +42,15 @@ void name_unref(struct name_text *name)
 
 struct names *names_ref(struct names *names)
 {
-    names->users++;
+    names->refs++;
     return names;
 }
 
 void names_unref(struct names *names)
 {
-    ASSERT(names->users > 0);
-    names->users--;
-    if (names->users > 0) {
+    ASSERT(names->refs > 0);
+    names->refs--;
+    if (names->refs > 0) {
         return;
     }
     for (size_t index = 0; index < names->count; index++) {
@@ -104,7 +104,7 @@ static void names_set_own(struct names **names,
     struct names *own = *names;
     size_t behind = own->count - place - is_there;
     bool stays = number != SIM_NO_FILE;
-    ASSERT(own->users == 1);
+    ASSERT(own->refs == 1);
 
     if (is_there) {
         name_unref(own->rows[place].name);
@@ -129,15 +129,15 @@ void names_set(struct names **names, struct name_text *name, uint32_t number)
     bool is_there =
         place < old->count && compare_name(old->rows[place].name, name->text, count) == 0;
 
-    if (old->users > 1) {
+    if (old->refs > 1) {
         struct names *own =
             sim_must(malloc(sizeof *own + (old->count + 1) * sizeof(struct name_row)));
-        *own = (struct names){.users = 1, .count = old->count};
+        *own = (struct names){.refs = 1, .count = old->count};
         for (size_t index = 0; index < old->count; index++) {
             own->rows[index] =
                 (struct name_row){name_ref(old->rows[index].name), old->rows[index].number};
         }
-        old->users--;
+        old->refs--;
         *names = own;
     }
     if (number != SIM_NO_FILE) {
@@ -151,10 +151,10 @@ void names_set(struct names **names, struct name_text *name, uint32_t number)
 /* Split @path into its directory's number and its last component, which is empty for "/". */
 static int resolve(const struct sim_disk *disk,
                    const char *path,
-                   uint32_t *ret_folder,
+                   uint32_t *ret_dir,
                    struct bytes *ret_name)
 {
-    uint32_t folder = 0;
+    uint32_t dir = 0;
     const char *at = path;
 
     for (;;) {
@@ -170,40 +170,40 @@ static int resolve(const struct sim_disk *disk,
             next++;
         }
         if (*next == 0) {
-            *ret_folder = folder;
+            *ret_dir = dir;
             *ret_name = (struct bytes){(const uint8_t *)at, count};
             return 0;
         }
-        uint32_t number = names_find(disk->nodes[folder]->names_cached, at, count);
+        uint32_t number = names_find(disk->nodes[dir]->names_cached, at, count);
         if (number == SIM_NO_FILE) {
             return ENOENT;
         }
-        if (!disk->nodes[number]->is_folder) {
+        if (!disk->nodes[number]->is_dir) {
             return ENOTDIR;
         }
-        folder = number;
+        dir = number;
         at = next;
     }
 }
 
-static uint32_t look_up(const struct sim_disk *disk, uint32_t folder, struct bytes name)
+static uint32_t look_up(const struct sim_disk *disk, uint32_t dir, struct bytes name)
 {
     if (name.count == 0) {
-        return folder;
+        return dir;
     }
-    return names_find(disk->nodes[folder]->names_cached, (const char *)name.data, name.count);
+    return names_find(disk->nodes[dir]->names_cached, (const char *)name.data, name.count);
 }
 
 int disk_find(const struct sim_disk *disk, const char *path, uint32_t *ret_number)
 {
-    uint32_t folder = 0;
+    uint32_t dir = 0;
     struct bytes name;
-    int error = resolve(disk, path, &folder, &name);
+    int error = resolve(disk, path, &dir, &name);
     if (error != 0) {
         return error;
     }
 
-    uint32_t number = look_up(disk, folder, name);
+    uint32_t number = look_up(disk, dir, name);
     if (number == SIM_NO_FILE) {
         return ENOENT;
     }
@@ -211,11 +211,11 @@ int disk_find(const struct sim_disk *disk, const char *path, uint32_t *ret_numbe
     return 0;
 }
 
-bool disk_is_folder(const struct sim_disk *disk, uint32_t number)
+bool disk_is_dir(const struct sim_disk *disk, uint32_t number)
 {
     ASSERT(disk->nodes[number]);
 
-    return disk->nodes[number]->is_folder;
+    return disk->nodes[number]->is_dir;
 }
 
 const char *disk_name(const struct sim_disk *disk,
@@ -223,7 +223,7 @@ const char *disk_name(const struct sim_disk *disk,
                       size_t index,
                       uint32_t *ret_number)
 {
-    ASSERT(disk_is_folder(disk, number));
+    ASSERT(disk_is_dir(disk, number));
     const struct names *names = disk->nodes[number]->names_cached;
 
     if (index >= names->count) {
@@ -243,15 +243,15 @@ void change_free(struct change *change)
 
 void change_apply(struct sim_disk *disk, const struct change *change)
 {
-    if (change->from && disk->nodes[change->from_folder]) {
-        struct node *folder = node_own(disk, change->from_folder);
+    if (change->from && disk->nodes[change->from_dir]) {
+        struct node *dir = node_own(disk, change->from_dir);
         const char *text = change->from->text;
-        if (names_find(folder->names_durable, text, strlen(text)) == change->number) {
-            names_set(&folder->names_durable, change->from, SIM_NO_FILE);
+        if (names_find(dir->names_durable, text, strlen(text)) == change->number) {
+            names_set(&dir->names_durable, change->from, SIM_NO_FILE);
         }
     }
-    if (change->to && disk->nodes[change->to_folder]) {
-        names_set(&node_own(disk, change->to_folder)->names_durable, change->to, change->number);
+    if (change->to && disk->nodes[change->to_dir]) {
+        names_set(&node_own(disk, change->to_dir)->names_durable, change->to, change->number);
     }
 }
 
@@ -259,17 +259,16 @@ void change_apply(struct sim_disk *disk, const struct change *change)
 static void change_add(struct sim_disk *disk, struct change change)
 {
     if (change.from) {
-        names_set(&node_own(disk, change.from_folder)->names_cached, change.from, SIM_NO_FILE);
+        names_set(&node_own(disk, change.from_dir)->names_cached, change.from, SIM_NO_FILE);
         disk->live[change.number].links--;
     }
     if (change.to) {
-        struct node *folder = node_own(disk, change.to_folder);
-        uint32_t before =
-            names_find(folder->names_cached, change.to->text, strlen(change.to->text));
+        struct node *dir = node_own(disk, change.to_dir);
+        uint32_t before = names_find(dir->names_cached, change.to->text, strlen(change.to->text));
         if (before != SIM_NO_FILE) {
             disk->live[before].links--;
         }
-        names_set(&folder->names_cached, change.to, change.number);
+        names_set(&dir->names_cached, change.to, change.number);
         disk->live[change.number].links++;
     }
     disk->changes =
@@ -284,61 +283,61 @@ static struct name_text *name_of(struct bytes name)
     return name_create((const char *)name.data, name.count);
 }
 
-int disk_make(struct sim_disk *disk, const char *path, bool is_folder, uint32_t *ret_number)
+int disk_make(struct sim_disk *disk, const char *path, bool is_dir, uint32_t *ret_number)
 {
-    uint32_t folder = 0;
+    uint32_t dir = 0;
     struct bytes name;
-    int error = resolve(disk, path, &folder, &name);
+    int error = resolve(disk, path, &dir, &name);
     if (error != 0) {
         return error;
     }
-    if (look_up(disk, folder, name) != SIM_NO_FILE) {
+    if (look_up(disk, dir, name) != SIM_NO_FILE) {
         return EEXIST;
     }
     if (disk_blocks_free(disk) == 0) {
         return ENOSPC;
     }
 
-    uint32_t number = node_add(disk, node_create(is_folder));
-    change_add(disk, (struct change){.number = number, .to_folder = folder, .to = name_of(name)});
+    uint32_t number = node_add(disk, node_create(is_dir));
+    change_add(disk, (struct change){.number = number, .to_dir = dir, .to = name_of(name)});
     *ret_number = number;
     return 0;
 }
 
 int disk_rename(struct sim_disk *disk, const char *from, const char *to)
 {
-    uint32_t from_folder = 0;
-    uint32_t to_folder = 0;
+    uint32_t from_dir = 0;
+    uint32_t to_dir = 0;
     struct bytes from_name;
     struct bytes to_name;
-    int error = resolve(disk, from, &from_folder, &from_name);
-    error = error != 0 ? error : resolve(disk, to, &to_folder, &to_name);
+    int error = resolve(disk, from, &from_dir, &from_name);
+    error = error != 0 ? error : resolve(disk, to, &to_dir, &to_name);
     if (error != 0) {
         return error;
     }
-    uint32_t number = look_up(disk, from_folder, from_name);
-    uint32_t before = look_up(disk, to_folder, to_name);
+    uint32_t number = look_up(disk, from_dir, from_name);
+    uint32_t before = look_up(disk, to_dir, to_name);
     if (number == SIM_NO_FILE) {
         return ENOENT;
     }
     if (number == before) {
         return 0;
     }
-    if (before != SIM_NO_FILE && disk_is_folder(disk, before)) {
-        if (!disk_is_folder(disk, number)) {
+    if (before != SIM_NO_FILE && disk_is_dir(disk, before)) {
+        if (!disk_is_dir(disk, number)) {
             return EISDIR;
         }
         if (disk->nodes[before]->names_cached->count > 0) {
             return ENOTEMPTY;
         }
     }
-    if (before != SIM_NO_FILE && !disk_is_folder(disk, before) && disk_is_folder(disk, number)) {
+    if (before != SIM_NO_FILE && !disk_is_dir(disk, before) && disk_is_dir(disk, number)) {
         return ENOTDIR;
     }
 
     change_add(disk, (struct change){.number = number,
-                                     .from_folder = from_folder,
-                                     .to_folder = to_folder,
+                                     .from_dir = from_dir,
+                                     .to_dir = to_dir,
                                      .from = name_of(from_name),
                                      .to = name_of(to_name)});
     return 0;
@@ -346,39 +345,38 @@ int disk_rename(struct sim_disk *disk, const char *from, const char *to)
 
 int disk_remove(struct sim_disk *disk, const char *path)
 {
-    uint32_t folder = 0;
+    uint32_t dir = 0;
     struct bytes name;
-    int error = resolve(disk, path, &folder, &name);
+    int error = resolve(disk, path, &dir, &name);
     if (error != 0) {
         return error;
     }
-    uint32_t number = look_up(disk, folder, name);
+    uint32_t number = look_up(disk, dir, name);
     if (number == SIM_NO_FILE) {
         return ENOENT;
     }
     if (name.count == 0) {
         return EBUSY;
     }
-    if (disk_is_folder(disk, number) && disk->nodes[number]->names_cached->count > 0) {
+    if (disk_is_dir(disk, number) && disk->nodes[number]->names_cached->count > 0) {
         return ENOTEMPTY;
     }
 
-    change_add(disk,
-               (struct change){.number = number, .from_folder = folder, .from = name_of(name)});
+    change_add(disk, (struct change){.number = number, .from_dir = dir, .from = name_of(name)});
     return 0;
 }
 
-bool changes_meet(const struct change *one, const struct change *two)
+bool changes_conflict(const struct change *one, const struct change *two)
 {
     const struct name_text *ones[2] = {one->from, one->to};
     const struct name_text *twos[2] = {two->from, two->to};
-    uint32_t one_folders[2] = {one->from_folder, one->to_folder};
-    uint32_t two_folders[2] = {two->from_folder, two->to_folder};
+    uint32_t one_dirs[2] = {one->from_dir, one->to_dir};
+    uint32_t two_dirs[2] = {two->from_dir, two->to_dir};
 
     for (size_t index = 0; index < 4; index++) {
         const struct name_text *left = ones[index / 2];
         const struct name_text *right = twos[index % 2];
-        if (left && right && one_folders[index / 2] == two_folders[index % 2] &&
+        if (left && right && one_dirs[index / 2] == two_dirs[index % 2] &&
             strcmp(left->text, right->text) == 0) {
             return true;
         }
@@ -400,9 +398,9 @@ static const char *name_of_number(const struct names *names, size_t number)
 /* Return whether any directory has a durable entry for file @number. */
 static bool has_durable_name(const struct sim_disk *disk, size_t number)
 {
-    for (size_t folder = 0; folder < disk->node_count; folder++) {
-        const struct node *node = disk->nodes[folder];
-        if (node && node->is_folder && name_of_number(node->names_durable, number)) {
+    for (size_t dir = 0; dir < disk->node_count; dir++) {
+        const struct node *node = disk->nodes[dir];
+        if (node && node->is_dir && name_of_number(node->names_durable, number)) {
             return true;
         }
     }
@@ -417,8 +415,8 @@ static void sweep(struct sim_disk *disk)
             !disk->nodes[number] || disk->live[number].links > 0 || disk->live[number].opens > 0;
         for (size_t index = 0; index < disk->change_count && !is_used; index++) {
             const struct change *change = &disk->changes[index];
-            is_used = change->number == number || (change->from && change->from_folder == number) ||
-                      (change->to && change->to_folder == number);
+            is_used = change->number == number || (change->from && change->from_dir == number) ||
+                      (change->to && change->to_dir == number);
         }
         if (!is_used && !has_durable_name(disk, number)) {
             node_unref(disk->nodes[number]);
@@ -427,14 +425,14 @@ static void sweep(struct sim_disk *disk)
     }
 }
 
-int disk_sync_folder(struct sim_disk *disk, const char *path)
+int disk_sync_dir(struct sim_disk *disk, const char *path)
 {
-    uint32_t folder = 0;
-    int error = disk_find(disk, path, &folder);
+    uint32_t dir = 0;
+    int error = disk_find(disk, path, &dir);
     if (error != 0) {
         return error;
     }
-    if (!disk_is_folder(disk, folder)) {
+    if (!disk_is_dir(disk, dir)) {
         return ENOTDIR;
     }
 
@@ -444,10 +442,10 @@ int disk_sync_folder(struct sim_disk *disk, const char *path)
     size_t oldest = disk->change_count; /* Oldest chosen change. */
     for (size_t index = disk->change_count; index-- > 0;) {
         const struct change *change = &disk->changes[index];
-        chosen[index] = (change->from && change->from_folder == folder) ||
-                        (change->to && change->to_folder == folder);
+        chosen[index] =
+            (change->from && change->from_dir == dir) || (change->to && change->to_dir == dir);
         for (size_t later = oldest; later < disk->change_count && !chosen[index]; later++) {
-            chosen[index] = chosen[later] && changes_meet(change, &disk->changes[later]);
+            chosen[index] = chosen[later] && changes_conflict(change, &disk->changes[later]);
         }
         oldest = chosen[index] ? index : oldest;
     }
@@ -475,7 +473,7 @@ void live_count(struct sim_disk *disk)
 {
     for (size_t index = 0; index < disk->node_count; index++) {
         const struct node *node = disk->nodes[index];
-        size_t count = node && node->is_folder ? node->names_cached->count : 0;
+        size_t count = node && node->is_dir ? node->names_cached->count : 0;
         for (size_t row = 0; row < count; row++) {
             disk->live[node->names_cached->rows[row].number].links++;
         }
@@ -490,8 +488,7 @@ size_t sim_disk_file_count(const struct sim_disk *disk)
     size_t count = 0;
 
     for (size_t index = 0; index < disk->node_count; index++) {
-        count +=
-            disk->nodes[index] && !disk->nodes[index]->is_folder && disk->live[index].links > 0;
+        count += disk->nodes[index] && !disk->nodes[index]->is_dir && disk->live[index].links > 0;
     }
     return count;
 }
@@ -502,20 +499,20 @@ static size_t path_before(const struct sim_disk *disk, uint32_t number, struct b
     size_t begin = path.count - 1;
     path.data[begin] = 0;
 
-    for (size_t folder = 0; folder < disk->node_count && number != 0; folder++) {
-        const struct node *node = disk->nodes[folder];
-        bool is_folder = node && node->is_folder;
-        const char *text = is_folder ? name_of_number(node->names_cached, number) : NULL;
+    for (size_t dir = 0; dir < disk->node_count && number != 0; dir++) {
+        const struct node *node = disk->nodes[dir];
+        bool is_dir = node && node->is_dir;
+        const char *text = is_dir ? name_of_number(node->names_cached, number) : NULL;
         if (!text) {
             continue;
         }
-        size_t letters = strlen(text);
-        ASSERT(begin > letters);
-        begin -= letters + 1;
+        size_t name_bytes = strlen(text);
+        ASSERT(begin > name_bytes);
+        begin -= name_bytes + 1;
         path.data[begin] = '/';
-        memcpy(path.data + begin + 1, text, letters);
-        number = (uint32_t)folder;
-        folder = SIZE_MAX; /* Restart the loop to find the parent's name. */
+        memcpy(path.data + begin + 1, text, name_bytes);
+        number = (uint32_t)dir;
+        dir = SIZE_MAX; /* Restart the loop to find the parent's name. */
     }
     return begin;
 }
@@ -524,7 +521,7 @@ int64_t sim_disk_file(const struct sim_disk *disk, size_t index, struct bytes_mu
 {
     for (size_t number = 0; number < disk->node_count; number++) {
         const struct node *node = disk->nodes[number];
-        if (!node || node->is_folder || disk->live[number].links == 0) {
+        if (!node || node->is_dir || disk->live[number].links == 0) {
             continue;
         }
         if (index-- == 0) {

@@ -24,9 +24,9 @@ void *sim_must(void *memory)
 
 void write_unref(struct sim_write *write)
 {
-    ASSERT(write->users > 0);
-    write->users--;
-    if (write->users > 0) {
+    ASSERT(write->refs > 0);
+    write->refs--;
+    if (write->refs > 0) {
         return;
     }
     for (size_t index = 0; index < write->block_count; index++) {
@@ -54,9 +54,9 @@ uint32_t write_mask(const struct sim_write *write, size_t block)
 void pending_unref(struct pending *pending)
 {
     while (pending) {
-        ASSERT(pending->users > 0);
-        pending->users--;
-        if (pending->users > 0) {
+        ASSERT(pending->refs > 0);
+        pending->refs--;
+        if (pending->refs > 0) {
             return;
         }
         struct pending *older = pending->older;
@@ -73,7 +73,7 @@ static void pending_push(struct pending **list, struct pending entry)
 {
     struct pending *pending = sim_must(malloc(sizeof *pending));
     *pending = entry;
-    pending->users = 1;
+    pending->refs = 1;
     pending->older = *list;
     pending->depth = *list ? (*list)->depth + 1 : 1;
     *list = pending;
@@ -127,7 +127,7 @@ static void pending_drop(struct pending **list, uint64_t number_last, const stru
             continue;
         }
         if (entry->write) {
-            entry->write->users++;
+            entry->write->refs++;
         }
         pending_push(&kept, *entry);
     }
@@ -138,14 +138,14 @@ static void pending_drop(struct pending **list, uint64_t number_last, const stru
 
 /* -- Nodes -- */
 
-struct node *node_create(bool is_folder)
+struct node *node_create(bool is_dir)
 {
     struct node *node = sim_must(calloc(1, sizeof *node));
-    node->users = 1;
-    node->is_folder = is_folder;
-    if (is_folder) {
+    node->refs = 1;
+    node->is_dir = is_dir;
+    if (is_dir) {
         node->names_durable = sim_must(calloc(1, sizeof(struct names)));
-        node->names_durable->users = 1;
+        node->names_durable->refs = 1;
         node->names_cached = names_ref(node->names_durable);
     } else {
         node->durable = content_create();
@@ -159,12 +159,12 @@ void node_unref(struct node *node)
     if (!node) {
         return;
     }
-    ASSERT(node->users > 0);
-    node->users--;
-    if (node->users > 0) {
+    ASSERT(node->refs > 0);
+    node->refs--;
+    if (node->refs > 0) {
         return;
     }
-    if (node->is_folder) {
+    if (node->is_dir) {
         names_unref(node->names_durable);
         names_unref(node->names_cached);
     } else {
@@ -179,10 +179,10 @@ void node_unref(struct node *node)
 void pending_ref_all(struct node *node)
 {
     if (node->pending) {
-        node->pending->users++;
+        node->pending->refs++;
     }
     if (node->flights) {
-        node->flights->users++;
+        node->flights->refs++;
     }
 }
 
@@ -191,14 +191,14 @@ struct node *node_own(struct sim_disk *disk, uint32_t number)
     ASSERT(number < disk->node_count);
     struct node *node = disk->nodes[number];
     ASSERT(node);
-    if (node->users == 1) {
+    if (node->refs == 1) {
         return node;
     }
 
     struct node *own = sim_must(malloc(sizeof *own));
     *own = *node;
-    own->users = 1;
-    if (own->is_folder) {
+    own->refs = 1;
+    if (own->is_dir) {
         (void)names_ref(own->names_durable);
         (void)names_ref(own->names_cached);
     } else {
@@ -206,17 +206,17 @@ struct node *node_own(struct sim_disk *disk, uint32_t number)
         (void)content_ref(own->cached);
         pending_ref_all(own);
     }
-    node->users--;
+    node->refs--;
     disk->nodes[number] = own;
     return own;
 }
 
 uint32_t node_add(struct sim_disk *disk, struct node *node)
 {
-    if (disk->node_count == disk->node_room) {
-        disk->node_room = disk->node_room == 0 ? NODES_FIRST : disk->node_room * 2;
-        disk->nodes = sim_must(realloc(disk->nodes, disk->node_room * sizeof(struct node *)));
-        disk->live = sim_must(realloc(disk->live, disk->node_room * sizeof *disk->live));
+    if (disk->node_count == disk->node_capacity) {
+        disk->node_capacity = disk->node_capacity == 0 ? NODES_FIRST : disk->node_capacity * 2;
+        disk->nodes = sim_must(realloc(disk->nodes, disk->node_capacity * sizeof(struct node *)));
+        disk->live = sim_must(realloc(disk->live, disk->node_capacity * sizeof *disk->live));
     }
     disk->nodes[disk->node_count] = node;
     disk->live[disk->node_count] = (struct live){0};
@@ -227,7 +227,7 @@ static struct node *file_node(const struct sim_disk *disk, uint32_t number)
 {
     ASSERT(number < disk->node_count);
     ASSERT(disk->nodes[number]);
-    ASSERT(!disk->nodes[number]->is_folder);
+    ASSERT(!disk->nodes[number]->is_dir);
 
     return disk->nodes[number];
 }
@@ -284,7 +284,7 @@ static uint64_t blocks_used(const struct sim_disk *disk)
     for (size_t index = 0; index < disk->node_count; index++) {
         const struct node *node = disk->nodes[index];
         bool is_alive = disk->live[index].links > 0 || disk->live[index].opens > 0;
-        if (node && !node->is_folder && is_alive) {
+        if (node && !node->is_dir && is_alive) {
             used += content_blocks_used(node->cached);
         }
     }
@@ -305,7 +305,7 @@ uint64_t disk_blocks_free(const struct sim_disk *disk)
     return used < disk->blocks_max ? disk->blocks_max - used : 0;
 }
 
-size_t disk_room(const struct sim_disk *disk, uint32_t number, int64_t position, size_t count)
+size_t disk_space(const struct sim_disk *disk, uint32_t number, int64_t position, size_t count)
 {
     if (disk->blocks_max == UINT64_MAX) {
         return count;
@@ -363,7 +363,7 @@ static struct sim_write *write_create(const struct sim_content *content,
     size_t block_count = (size_t)(end - first);
     struct sim_write *write =
         sim_must(malloc(sizeof *write + block_count * sizeof(struct sim_block *)));
-    *write = (struct sim_write){.users = 1,
+    *write = (struct sim_write){.refs = 1,
                                 .position = position,
                                 .count = count,
                                 .block_count = block_count};
@@ -396,7 +396,7 @@ struct sim_write *disk_write_begin(struct sim_disk *disk,
     struct node *node = node_own(disk, number);
     struct sim_write *write = write_create(node->cached, position, span.data, span.count);
     write->is_durable = is_durable;
-    write->users++; /* One reference for the list, one for the caller. */
+    write->refs++; /* One reference for the list, one for the caller. */
     node->pending_count++;
     pending_push(&node->flights, (struct pending){.number = node->pending_count, .write = write});
     record_event(disk, "begin write %u %lld+%zu%s", number, (long long)position, span.count,
@@ -422,13 +422,13 @@ static bool has_surroundings(const struct sim_write *write, const struct sim_con
 
 /* Return the first @count bytes of @write, rebased on the current @content. The surrounding bytes
  * may have changed since the write started. */
-static struct sim_write *write_settle(const struct sim_content *content,
+static struct sim_write *write_rebase(const struct sim_content *content,
                                       const struct sim_write *write,
                                       size_t count)
 {
     if (count == write->count && has_surroundings(write, content)) {
         struct sim_write *same = bytes_unconst(write);
-        same->users++;
+        same->refs++;
         return same;
     }
 
@@ -447,7 +447,7 @@ static struct sim_write *write_settle(const struct sim_content *content,
 }
 
 /* Store the whole blocks of the rebased @write in *@content. */
-static void write_show(struct sim_content **content, const struct sim_write *write)
+static void write_apply(struct sim_content **content, const struct sim_write *write)
 {
     uint64_t first = (uint64_t)write->position / BLOCK_BYTES;
 
@@ -460,7 +460,7 @@ static void write_show(struct sim_content **content, const struct sim_write *wri
  * pending. */
 static void write_land(struct node *node, const struct sim_write *write, size_t count)
 {
-    struct sim_write *settled = write_settle(node->cached, write, count);
+    struct sim_write *settled = write_rebase(node->cached, write, count);
     int64_t end = settled->position + (int64_t)count;
     bool extends = end > content_bytes(node->cached);
     bool at_once = settled->is_durable && !node->pending;
@@ -472,7 +472,7 @@ static void write_land(struct node *node, const struct sim_write *write, size_t 
     if (extends) {
         content_set_bytes(&node->cached, end);
     }
-    write_show(&node->cached, settled);
+    write_apply(&node->cached, settled);
     if (at_once && extends) {
         content_set_bytes(&node->durable, end);
     }
@@ -501,7 +501,7 @@ void disk_write_end(struct sim_disk *disk, uint32_t number, struct sim_write *wr
     write_unref(write);
 }
 
-bool disk_write_holds(const struct sim_write *write, const uint8_t *data)
+bool disk_write_is_unchanged(const struct sim_write *write, const uint8_t *data)
 {
     size_t done = 0;
 
@@ -609,7 +609,7 @@ bool sim_disk_poke(struct sim_disk *disk, const char *path, int64_t position, st
 {
     uint32_t number = 0;
 
-    if (disk_find(disk, path, &number) != 0 || disk_is_folder(disk, number)) {
+    if (disk_find(disk, path, &number) != 0 || disk_is_dir(disk, number)) {
         return false;
     }
     struct node *node = node_own(disk, number);
@@ -630,7 +630,7 @@ bool sim_disk_flip(struct sim_disk *disk, const char *path, int64_t position, ui
     uint8_t byte = 0;
     ASSERT(bit < 8);
 
-    if (disk_find(disk, path, &number) != 0 || disk_is_folder(disk, number) ||
+    if (disk_find(disk, path, &number) != 0 || disk_is_dir(disk, number) ||
         disk_read(disk, number, position, (struct bytes_mut){&byte, 1}) == 0) {
         return false;
     }
@@ -638,11 +638,11 @@ bool sim_disk_flip(struct sim_disk *disk, const char *path, int64_t position, ui
     return sim_disk_poke(disk, path, position, (struct bytes){&byte, 1});
 }
 
-bool sim_disk_cut(struct sim_disk *disk, const char *path, int64_t bytes)
+bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes)
 {
     uint32_t number = 0;
 
-    if (disk_find(disk, path, &number) != 0 || disk_is_folder(disk, number)) {
+    if (disk_find(disk, path, &number) != 0 || disk_is_dir(disk, number)) {
         return false;
     }
     struct node *node = node_own(disk, number);
@@ -655,7 +655,7 @@ bool sim_disk_is_dirty(const struct sim_disk *disk, const char *path)
 {
     uint32_t number = 0;
 
-    if (disk_find(disk, path, &number) != 0 || disk_is_folder(disk, number)) {
+    if (disk_find(disk, path, &number) != 0 || disk_is_dir(disk, number)) {
         return false;
     }
     const struct node *node = file_node(disk, number);

@@ -14,7 +14,7 @@
  *
  * Directories also have a durable and a cached version, with pending creates, removes and renames
  * between them. A crash keeps any subset of these that preserves the order for each name; a rename
- * is atomic. io_sync() on a new file does not make its name durable; only io_sync_folder() does.
+ * is atomic. io_sync() on a new file does not make its name durable; only io_sync_dir() does.
  *
  * A disk outlives the simulated environment (io.h) that uses it. To simulate a restart, create a
  * new environment on a crash image. Copies of a disk share unchanged data (file_content.h).
@@ -75,7 +75,7 @@ int64_t sim_disk_file(const struct sim_disk *disk, size_t index, struct bytes_mu
 bool sim_disk_flip(struct sim_disk *disk, const char *path, int64_t position, uint32_t bit);
 
 /** Truncate @path to @bytes, durably and silently. Return false if there is no such file. */
-bool sim_disk_cut(struct sim_disk *disk, const char *path, int64_t bytes);
+bool sim_disk_truncate(struct sim_disk *disk, const char *path, int64_t bytes);
 
 /** Write @span at @position of @path, durably and silently. Return false if there is no such
  * file. */
@@ -116,11 +116,11 @@ const char *sim_record_text(const struct sim_disk *disk, size_t index);
 #define SIM_NO_FILE UINT32_MAX
 
 int disk_find(const struct sim_disk *disk, const char *path, uint32_t *ret_number);
-int disk_make(struct sim_disk *disk, const char *path, bool is_folder, uint32_t *ret_number);
+int disk_make(struct sim_disk *disk, const char *path, bool is_dir, uint32_t *ret_number);
 int disk_rename(struct sim_disk *disk, const char *from, const char *to);
 int disk_remove(struct sim_disk *disk, const char *path);
-int disk_sync_folder(struct sim_disk *disk, const char *path);
-bool disk_is_folder(const struct sim_disk *disk, uint32_t number);
+int disk_sync_dir(struct sim_disk *disk, const char *path);
+bool disk_is_dir(const struct sim_disk *disk, uint32_t number);
 int64_t disk_bytes(const struct sim_disk *disk, uint32_t number);
 
 /** Return the name of entry @index in directory @number, or NULL, and store its file number. */
@@ -149,7 +149,7 @@ size_t disk_read_direct(const struct sim_disk *disk,
                         struct bytes_mut span);
 
 /** Return how many of @count bytes at @position fit on the disk. */
-size_t disk_room(const struct sim_disk *disk, uint32_t number, int64_t position, size_t count);
+size_t disk_space(const struct sim_disk *disk, uint32_t number, int64_t position, size_t count);
 uint64_t disk_blocks_free(const struct sim_disk *disk);
 
 /** Start a write. The caller must pass the result to disk_write_end(). */
@@ -163,7 +163,7 @@ struct sim_write *disk_write_begin(struct sim_disk *disk,
 void disk_write_end(struct sim_disk *disk, uint32_t number, struct sim_write *write, size_t count);
 
 /** Return whether the buffer @data is unchanged since @write started. */
-bool disk_write_holds(const struct sim_write *write, const uint8_t *data);
+bool disk_write_is_unchanged(const struct sim_write *write, const uint8_t *data);
 
 /** Return a marker for the writes to file @number that a sync starting now covers. */
 uint64_t disk_sync_begin(const struct sim_disk *disk, uint32_t number);

@@ -13,7 +13,7 @@
 
 /* A write, stored as the new contents of the blocks that it touches. Shared. */
 struct sim_write {
-    uint32_t users;
+    uint32_t refs;
     bool is_durable;
     int64_t position;
     size_t count;
@@ -23,7 +23,7 @@ struct sim_write {
 
 /* One unflushed change to a file, in a list from newest to oldest. Shared. */
 struct pending {
-    uint32_t users;
+    uint32_t refs;
     bool is_certain;         /* A durable write, which survives any crash. */
     size_t depth;            /* Entries from here to the oldest, this one included. */
     uint64_t number;         /* Sequence number within the file. */
@@ -34,7 +34,7 @@ struct pending {
 
 /* A file name. Shared. */
 struct name_text {
-    uint32_t users;
+    uint32_t refs;
     char text[];
 };
 
@@ -45,15 +45,15 @@ struct name_row {
 
 /* The sorted entries of one directory. Shared. */
 struct names {
-    uint32_t users;
+    uint32_t refs;
     size_t count;
     struct name_row rows[];
 };
 
 /* A file or directory (an inode). Shared. */
 struct node {
-    uint32_t users;
-    bool is_folder;
+    uint32_t refs;
+    bool is_dir;
     /* An injected fault made durable and cached differ beyond the pending changes. */
     bool has_lost;
 
@@ -72,8 +72,8 @@ struct node {
 /* One unflushed directory change. `from` is empty for a create, and `to` for a remove. */
 struct change {
     uint32_t number;
-    uint32_t from_folder;
-    uint32_t to_folder;
+    uint32_t from_dir;
+    uint32_t to_dir;
     struct name_text *from;
     struct name_text *to;
 };
@@ -92,7 +92,7 @@ struct snapshot {
 
 struct sim_disk {
     size_t node_count;
-    size_t node_room;
+    size_t node_capacity;
     struct node **nodes; /* By number; NULL for deleted files. The root is 0. */
     struct live *live;   /* By number. */
     size_t change_count;
@@ -101,14 +101,14 @@ struct sim_disk {
 
     bool is_recording;
     size_t snapshot_count;
-    size_t snapshot_room;
+    size_t snapshot_capacity;
     struct snapshot *snapshots;
 };
 
 /* Return @memory, or abort if it is NULL. */
 void *sim_must(void *memory);
 
-struct node *node_create(bool is_folder);
+struct node *node_create(bool is_dir);
 void node_unref(struct node *node);
 /* Return node @number for modification, copying it first if it is shared. */
 struct node *node_own(struct sim_disk *disk, uint32_t number);
@@ -139,7 +139,7 @@ void pending_apply(struct sim_content **content, const struct pending *entry);
 void change_apply(struct sim_disk *disk, const struct change *change);
 void change_free(struct change *change);
 /* Return whether two changes affect the same name. */
-bool changes_meet(const struct change *one, const struct change *two);
+bool changes_conflict(const struct change *one, const struct change *two);
 /* Recompute every node's link count from the cached names. */
 void live_count(struct sim_disk *disk);
 

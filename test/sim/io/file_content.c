@@ -8,12 +8,12 @@
 #define CHUNK_BYTES ((int64_t)CHUNK_BLOCKS * BLOCK_BYTES)
 
 struct sim_chunk {
-    uint32_t users;
+    uint32_t refs;
     struct sim_block *blocks[CHUNK_BLOCKS];
 };
 
 struct sim_content {
-    uint32_t users;
+    uint32_t refs;
     int64_t bytes;
     uint64_t blocks_used;
     size_t chunk_count;
@@ -21,7 +21,7 @@ struct sim_content {
 };
 
 /* Shared by all reserved blocks. It is never reference-counted, modified or freed. */
-static const struct sim_block zero_block = {.users = 1};
+static const struct sim_block zero_block = {.refs = 1};
 
 static void *must(void *memory)
 {
@@ -41,7 +41,7 @@ static struct sim_block *zeros(void)
 struct sim_block *block_create(const uint8_t *data)
 {
     struct sim_block *block = must(malloc(sizeof *block));
-    block->users = 1;
+    block->refs = 1;
     if (data) {
         memcpy(block->data, data, BLOCK_BYTES);
     } else {
@@ -53,7 +53,7 @@ struct sim_block *block_create(const uint8_t *data)
 struct sim_block *block_ref(struct sim_block *block)
 {
     if (block != &zero_block) {
-        block->users++;
+        block->refs++;
     }
     return block;
 }
@@ -63,9 +63,9 @@ void block_unref(struct sim_block *block)
     if (!block || block == &zero_block) {
         return;
     }
-    ASSERT(block->users > 0);
-    block->users--;
-    if (block->users == 0) {
+    ASSERT(block->refs > 0);
+    block->refs--;
+    if (block->refs == 0) {
         free(block);
     }
 }
@@ -77,9 +77,9 @@ static void chunk_unref(struct sim_chunk *chunk)
     if (!chunk) {
         return;
     }
-    ASSERT(chunk->users > 0);
-    chunk->users--;
-    if (chunk->users > 0) {
+    ASSERT(chunk->refs > 0);
+    chunk->refs--;
+    if (chunk->refs > 0) {
         return;
     }
     for (size_t index = 0; index < CHUNK_BLOCKS; index++) {
@@ -92,11 +92,11 @@ static void chunk_unref(struct sim_chunk *chunk)
 static struct sim_chunk *chunk_own(struct sim_chunk **place)
 {
     struct sim_chunk *chunk = *place;
-    if (chunk && chunk->users == 1) {
+    if (chunk && chunk->refs == 1) {
         return chunk;
     }
     struct sim_chunk *own = must(calloc(1, sizeof *own));
-    own->users = 1;
+    own->refs = 1;
     for (size_t index = 0; chunk && index < CHUNK_BLOCKS; index++) {
         own->blocks[index] = chunk->blocks[index] ? block_ref(chunk->blocks[index]) : NULL;
     }
@@ -110,22 +110,22 @@ static struct sim_chunk *chunk_own(struct sim_chunk **place)
 struct sim_content *content_create(void)
 {
     struct sim_content *content = must(calloc(1, sizeof *content));
-    content->users = 1;
+    content->refs = 1;
     return content;
 }
 
 struct sim_content *content_ref(struct sim_content *content)
 {
-    ASSERT(content->users > 0);
-    content->users++;
+    ASSERT(content->refs > 0);
+    content->refs++;
     return content;
 }
 
 void content_unref(struct sim_content *content)
 {
-    ASSERT(content->users > 0);
-    content->users--;
-    if (content->users > 0) {
+    ASSERT(content->refs > 0);
+    content->refs--;
+    if (content->refs > 0) {
         return;
     }
     for (size_t index = 0; index < content->chunk_count; index++) {
@@ -140,13 +140,13 @@ static struct sim_content *content_copy(const struct sim_content *content, size_
 {
     struct sim_content *own = must(malloc(sizeof *own));
     *own = *content;
-    own->users = 1;
+    own->refs = 1;
     own->chunks = must(calloc(chunk_count + 1, sizeof(struct sim_chunk *)));
 
     for (size_t index = 0; index < content->chunk_count; index++) {
         own->chunks[index] = content->chunks[index];
         if (own->chunks[index]) {
-            own->chunks[index]->users++;
+            own->chunks[index]->refs++;
         }
     }
     return own;
@@ -159,9 +159,9 @@ static struct sim_content *content_own(struct sim_content **place, int64_t bytes
     size_t chunk_count = (size_t)((bytes + CHUNK_BYTES - 1) / CHUNK_BYTES);
     chunk_count = chunk_count > content->chunk_count ? chunk_count : content->chunk_count;
 
-    if (content->users > 1) {
+    if (content->refs > 1) {
         *place = content_copy(content, chunk_count);
-        content->users--;
+        content->refs--;
     } else if (chunk_count > content->chunk_count) {
         content->chunks = must(realloc(content->chunks, chunk_count * sizeof(struct sim_chunk *)));
         memset(content->chunks + content->chunk_count, 0,
@@ -206,8 +206,8 @@ static void block_set(struct sim_content *content, uint64_t index, struct sim_bl
 static struct sim_block *block_own(struct sim_content *content, uint64_t index)
 {
     struct sim_block *block = content_block(content, index);
-    bool is_own = block && block != &zero_block && block->users == 1 &&
-                  content->chunks[index / CHUNK_BLOCKS]->users == 1;
+    bool is_own = block && block != &zero_block && block->refs == 1 &&
+                  content->chunks[index / CHUNK_BLOCKS]->refs == 1;
     if (!is_own) {
         block = block_create(block ? block->data : NULL);
         block_set(content, index, block);

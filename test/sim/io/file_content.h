@@ -30,7 +30,7 @@ enum {
 };
 
 struct sim_block {
-    uint32_t users;
+    uint32_t refs;
     uint8_t data[BLOCK_BYTES];
 };
 

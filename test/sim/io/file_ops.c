@@ -44,7 +44,7 @@ static int open_number(struct sim *sim, const char *path, uint32_t flags, uint32
     if (error != 0) {
         return error;
     }
-    if (disk_is_folder(sim->disk, number)) {
+    if (disk_is_dir(sim->disk, number)) {
         return EISDIR;
     }
     *ret_number = number;
@@ -148,7 +148,7 @@ int sim_transfer_check(struct sim *sim,
     }
     *ret_count = span.count;
     if (is_write && span.count > 0) {
-        *ret_count = disk_room(sim->disk, file->number, position, span.count);
+        *ret_count = disk_space(sim->disk, file->number, position, span.count);
         return *ret_count == 0 ? ENOSPC : 0;
     }
     return 0;
@@ -250,9 +250,9 @@ int sim_file_read_at(struct io *io,
     struct sim *sim = sim_of(io);
     struct sim_file *file = sim_file_of(base);
     struct outcome outcome = sim_decide(sim, SIM_READ, file->path, position, span.count);
-    size_t room = 0;
+    size_t space = 0;
     struct bytes target = {.data = span.data, .count = span.count};
-    int error = sim_transfer_check(sim, file, false, target, position, &room);
+    int error = sim_transfer_check(sim, file, false, target, position, &space);
     sim->now_ns += outcome.delay_ns;
     if (error != 0) {
         return error;
@@ -274,11 +274,11 @@ int sim_file_read_at(struct io *io,
 }
 
 /* Treats every second block of a file as being in the page cache. */
-int sim_file_read_resident(struct io *io,
-                           struct io_file *base,
-                           struct bytes_mut span,
-                           int64_t position,
-                           size_t *ret_count)
+int sim_file_read_hosted(struct io *io,
+                         struct io_file *base,
+                         struct bytes_mut span,
+                         int64_t position,
+                         size_t *ret_count)
 {
     bool is_there = (position / BLOCK_BYTES) % 2 == 0;
     return is_there ? sim_file_read_at(io, base, span, position, ret_count) : EAGAIN;
@@ -294,8 +294,8 @@ int sim_file_write_at(struct io *io,
     struct sim *sim = sim_of(io);
     struct sim_file *file = sim_file_of(base);
     struct outcome outcome = sim_decide(sim, SIM_WRITE, file->path, position, span.count);
-    size_t room = 0;
-    int error = sim_transfer_check(sim, file, true, span, position, &room);
+    size_t space = 0;
+    int error = sim_transfer_check(sim, file, true, span, position, &space);
     sim->now_ns += outcome.delay_ns;
     if (error != 0 || span.count == 0) {
         *ret_count = error == 0 ? 0 : *ret_count;
@@ -303,7 +303,7 @@ int sim_file_write_at(struct io *io,
     }
 
     struct sim_write *write = disk_write_begin(sim->disk, file->number, position, span, is_durable);
-    return sim_write_finish(sim, file->number, write, room, &outcome, ret_count);
+    return sim_write_finish(sim, file->number, write, space, &outcome, ret_count);
 }
 
 int sim_file_sync(struct io *io, struct io_file *base)
@@ -342,7 +342,7 @@ int sim_file_allocate(struct io *io, struct io_file *base, int64_t bytes)
         return error;
     }
 
-    if (disk_room(sim->disk, file->number, 0, (size_t)bytes) < (size_t)bytes) {
+    if (disk_space(sim->disk, file->number, 0, (size_t)bytes) < (size_t)bytes) {
         return ENOSPC;
     }
     disk_reserve(sim->disk, file->number, bytes);
@@ -406,7 +406,7 @@ void sim_file_unmap(struct io *io, const uint8_t *data, size_t count)
     free(mapping);
 }
 
-bool sim_file_map_is_resident(struct io *io, struct bytes span)
+bool sim_file_map_is_hosted(struct io *io, struct bytes span)
 {
     (void)span;
 
@@ -429,37 +429,37 @@ int sim_file_remove(struct io *io, const char *path)
     return error != 0 ? error : disk_remove(sim_of(io)->disk, path);
 }
 
-int sim_file_make_folder(struct io *io, const char *path)
+int sim_file_make_dir(struct io *io, const char *path)
 {
     uint32_t number = 0;
-    int error = decide_path(sim_of(io), SIM_MAKE_FOLDER, path);
+    int error = decide_path(sim_of(io), SIM_MAKE_DIR, path);
 
     return error != 0 ? error : disk_make(sim_of(io)->disk, path, true, &number);
 }
 
-int sim_file_sync_folder(struct io *io, const char *path)
+int sim_file_sync_dir(struct io *io, const char *path)
 {
-    int error = decide_path(sim_of(io), SIM_SYNC_FOLDER, path);
+    int error = decide_path(sim_of(io), SIM_SYNC_DIR, path);
 
-    return error != 0 ? error : disk_sync_folder(sim_of(io)->disk, path);
+    return error != 0 ? error : disk_sync_dir(sim_of(io)->disk, path);
 }
 
 int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
     struct sim *sim = sim_of(io);
-    uint32_t folder = 0;
+    uint32_t dir = 0;
     uint32_t number = 0;
     int error = decide_path(sim, SIM_LIST, path);
-    error = error != 0 ? error : disk_find(sim->disk, path, &folder);
+    error = error != 0 ? error : disk_find(sim->disk, path, &dir);
     if (error != 0) {
         return error;
     }
-    if (!disk_is_folder(sim->disk, folder)) {
+    if (!disk_is_dir(sim->disk, dir)) {
         return ENOTDIR;
     }
 
     size_t count = 0;
-    while (disk_name(sim->disk, folder, count, &number)) {
+    while (disk_name(sim->disk, dir, count, &number)) {
         count++;
     }
     struct io_entries entries = {.count = count};
@@ -470,10 +470,10 @@ int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entrie
         }
     }
     for (size_t index = 0; index < count; index++) {
-        const char *name = disk_name(sim->disk, folder, index, &number);
+        const char *name = disk_name(sim->disk, dir, index, &number);
         struct io_entry *row = &entries.rows[index];
         (void)snprintf(row->name, sizeof row->name, "%s", name);
-        row->kind = disk_is_folder(sim->disk, number) ? IO_KIND_FOLDER : IO_KIND_FILE;
+        row->kind = disk_is_dir(sim->disk, number) ? IO_KIND_DIR : IO_KIND_FILE;
     }
     *ret_entries = entries;
     return 0;
@@ -489,11 +489,11 @@ int sim_file_stat(struct io *io, const char *path, struct io_stat *ret_stat)
         return error;
     }
 
-    bool is_folder = disk_is_folder(sim->disk, number);
+    bool is_dir = disk_is_dir(sim->disk, number);
     uint32_t block_bytes = sim->options.block_bytes;
-    *ret_stat = (struct io_stat){.kind = is_folder ? IO_KIND_FOLDER : IO_KIND_FILE,
-                                 .bytes = is_folder ? 0 : disk_bytes(sim->disk, number),
-                                 .mode = is_folder ? 0700 : 0600,
+    *ret_stat = (struct io_stat){.kind = is_dir ? IO_KIND_DIR : IO_KIND_FILE,
+                                 .bytes = is_dir ? 0 : disk_bytes(sim->disk, number),
+                                 .mode = is_dir ? 0700 : 0600,
                                  .block_bytes = block_bytes != 0 ? block_bytes : BLOCK_BYTES,
                                  .is_own = true};
     return 0;

@@ -58,7 +58,7 @@ uint64_t sim_next_ns(struct sim *sim, struct io_loop *loop)
 {
     ASSERT(loop->io == &sim->base);
 
-    if (loop_has_news(loop)) {
+    if (loop_has_events(loop)) {
         return 0;
     }
     uint64_t event_ns = sim->event_count > 0 ? sim->events[0].time_ns : IO_TIME_NEVER;
@@ -96,7 +96,7 @@ void sim_set_stale(struct sim *sim, const char *name)
 
 /* -- Trace and counts -- */
 
-void sim_note(struct sim *sim, uint64_t value)
+void sim_trace_mix(struct sim *sim, uint64_t value)
 {
     /* FNV-1a over words is enough to distinguish runs. */
     sim->trace = (sim->trace ^ value) * UINT64_C(0x100000001b3);
@@ -210,11 +210,11 @@ struct outcome sim_decide(struct sim *sim,
         outcome.delay_ns = HANG_NS;
     }
     sim->fault_count += outcome.is_fault;
-    sim_note(sim, (uint64_t)kind);
-    sim_note(sim, (uint64_t)position);
-    sim_note(sim, count);
-    sim_note(sim, outcome.is_fault ? (uint64_t)outcome.effect + 1 : 0);
-    sim_note(sim, sim->now_ns);
+    sim_trace_mix(sim, (uint64_t)kind);
+    sim_trace_mix(sim, (uint64_t)position);
+    sim_trace_mix(sim, count);
+    sim_trace_mix(sim, outcome.is_fault ? (uint64_t)outcome.effect + 1 : 0);
+    sim_trace_mix(sim, sim->now_ns);
     return outcome;
 }
 
@@ -253,12 +253,12 @@ void sim_destroy(struct sim *sim)
 static const struct io_ops sim_ops = {
     .destroy = sim_io_destroy,
     .now_mono_ns = sim_now_mono_ns,
-    .slept_ns = sim_slept_ns,
+    .suspended_ns = sim_slept_ns,
     .now_wall_ms = sim_now_wall_ms,
     .open = sim_file_open,
     .close = sim_file_close,
     .read_at = sim_file_read_at,
-    .read_resident = sim_file_read_resident,
+    .read_hosted = sim_file_read_hosted,
     .write_at = sim_file_write_at,
     .sync = sim_file_sync,
     .write_back = sim_file_write_back,
@@ -267,11 +267,11 @@ static const struct io_ops sim_ops = {
     .bytes = sim_file_bytes,
     .map = sim_file_map,
     .unmap = sim_file_unmap,
-    .map_is_resident = sim_file_map_is_resident,
+    .map_is_hosted = sim_file_map_is_hosted,
     .rename = sim_file_rename,
     .remove = sim_file_remove,
-    .make_folder = sim_file_make_folder,
-    .sync_folder = sim_file_sync_folder,
+    .create_dir = sim_file_make_dir,
+    .sync_dir = sim_file_sync_dir,
     .list = sim_file_list,
     .stat = sim_file_stat,
     .space = sim_file_space,

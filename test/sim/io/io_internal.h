@@ -59,7 +59,7 @@ struct sim {
     struct sim_random fault_random;
 
     size_t event_count; /* A binary heap. */
-    size_t event_room;
+    size_t event_capacity;
     struct event *events;
     uint64_t event_order;
 
@@ -99,7 +99,7 @@ struct outcome sim_decide(struct sim *sim,
                           size_t count);
 
 /** Mix @value into the trace hash. */
-void sim_note(struct sim *sim, uint64_t value);
+void sim_trace_mix(struct sim *sim, uint64_t value);
 
 /** Return how much of @count bytes a short transfer moves. */
 size_t sim_short_count(struct sim *sim, size_t count);
@@ -131,11 +131,11 @@ int sim_file_read_at(struct io *io,
                      struct bytes_mut span,
                      int64_t position,
                      size_t *ret_count);
-int sim_file_read_resident(struct io *io,
-                           struct io_file *base,
-                           struct bytes_mut span,
-                           int64_t position,
-                           size_t *ret_count);
+int sim_file_read_hosted(struct io *io,
+                         struct io_file *base,
+                         struct bytes_mut span,
+                         int64_t position,
+                         size_t *ret_count);
 int sim_file_write_at(struct io *io,
                       struct io_file *base,
                       struct bytes span,
@@ -149,11 +149,11 @@ int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes);
 int sim_file_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
 int sim_file_map(struct io *io, struct io_file *base, size_t count, const uint8_t **ret_data);
 void sim_file_unmap(struct io *io, const uint8_t *data, size_t count);
-bool sim_file_map_is_resident(struct io *io, struct bytes span);
+bool sim_file_map_is_hosted(struct io *io, struct bytes span);
 int sim_file_rename(struct io *io, const char *from, const char *to);
 int sim_file_remove(struct io *io, const char *path);
-int sim_file_make_folder(struct io *io, const char *path);
-int sim_file_sync_folder(struct io *io, const char *path);
+int sim_file_make_dir(struct io *io, const char *path);
+int sim_file_sync_dir(struct io *io, const char *path);
 int sim_file_list(struct io *io, const char *path, struct io_entries *ret_entries);
 int sim_file_stat(struct io *io, const char *path, struct io_stat *ret_stat);
 int sim_file_space(struct io *io, const char *path, uint64_t *ret_bytes);

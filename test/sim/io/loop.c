@@ -26,9 +26,9 @@ static bool is_before(const struct event *left, const struct event *right)
 
 static void events_push(struct sim *sim, struct event event)
 {
-    if (sim->event_count == sim->event_room) {
-        sim->event_room = sim->event_room == 0 ? EVENTS_FIRST : sim->event_room * 2;
-        sim->events = sim_must(realloc(sim->events, sim->event_room * sizeof *sim->events));
+    if (sim->event_count == sim->event_capacity) {
+        sim->event_capacity = sim->event_capacity == 0 ? EVENTS_FIRST : sim->event_capacity * 2;
+        sim->events = sim_must(realloc(sim->events, sim->event_capacity * sizeof *sim->events));
     }
     event.order = sim->event_order++;
     size_t place = sim->event_count++;
@@ -94,13 +94,13 @@ static void start_op(struct sim_loop *loop, struct io_op *op)
         return;
     }
     struct bytes span = {.data = op->data, .count = op->count};
-    size_t room = 0;
-    int error = sim_transfer_check(sim, file, op->kind == IO_OP_WRITE, span, op->position, &room);
+    size_t space = 0;
+    int error = sim_transfer_check(sim, file, op->kind == IO_OP_WRITE, span, op->position, &space);
     if (error != 0) {
         event.outcome = (struct outcome){.is_fault = true, .effect = SIM_FAIL, .error = error};
     } else if (op->kind == IO_OP_WRITE) {
         event.write = disk_write_begin(sim->disk, file->number, op->position, span, op->is_durable);
-        event.count = room;
+        event.count = space;
     }
     events_push(sim, event);
 }
@@ -130,7 +130,7 @@ void sim_job_start(struct io_loop *loop, struct io_job *job)
 {
     struct sim *sim = sim_of(loop->io);
 
-    sim_note(sim, sim->now_ns);
+    sim_trace_mix(sim, sim->now_ns);
     events_push(sim, (struct event){.time_ns = draw_time_ns(sim, 0), .loop = loop, .job = job});
 }
 
@@ -164,7 +164,7 @@ static int finish_write(struct sim *sim, const struct event *event, size_t *ret_
         return event->outcome.error;
     }
     /* Fails if the buffer was modified in flight. */
-    ASSERT(disk_write_holds(event->write, op->data));
+    ASSERT(disk_write_is_unchanged(event->write, op->data));
     return sim_write_finish(sim, file->number, event->write, event->count, &event->outcome,
                             ret_count);
 }
@@ -177,7 +177,7 @@ static int finish_sync(struct sim *sim, const struct event *event)
     return is_lost ? event->outcome.error : 0;
 }
 
-static void happen(struct sim *sim)
+static void run_next_event(struct sim *sim)
 {
     struct event event = events_pop(sim);
     sim->now_ns = event.time_ns > sim->now_ns ? event.time_ns : sim->now_ns;
@@ -201,7 +201,7 @@ static void happen(struct sim *sim)
         error = finish_sync(sim, &event);
         break;
     }
-    sim_note(sim, (uint64_t)error);
+    sim_trace_mix(sim, (uint64_t)error);
     loop_op_completed(event.loop, event.op, error, error == 0 ? count : 0);
     loop->ops_in_flight--;
     if (loop->waiting_first) {
@@ -218,7 +218,7 @@ void sim_reap(struct io_loop *loop)
     struct sim *sim = sim_of(loop->io);
 
     while (sim->event_count > 0 && sim->events[0].time_ns <= sim->now_ns) {
-        happen(sim);
+        run_next_event(sim);
     }
 }
 
@@ -227,14 +227,14 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns)
     struct sim *sim = sim_of(loop->io);
     uint64_t until_ns = loop_sleep_deadline_ns(loop, deadline_ns);
 
-    while (!loop_has_news(loop) && !atomic_load(&loop->is_woken)) {
+    while (!loop_has_events(loop) && !atomic_load(&loop->is_woken)) {
         bool has_event = sim->event_count > 0 && sim->events[0].time_ns <= until_ns;
         if (!has_event) {
             ASSERT(until_ns != IO_TIME_NEVER); /* Nothing can end this wait: a deadlock. */
             sim->now_ns = until_ns > sim->now_ns ? until_ns : sim->now_ns;
             return;
         }
-        happen(sim);
+        run_next_event(sim);
     }
 }
 

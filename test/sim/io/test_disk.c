@@ -33,7 +33,7 @@ static struct fixture fixture_create(void)
     static uint8_t data[2 * BLOCK_BYTES];
     memset(data, 'o', sizeof data);
     CHECK_INT(io_open(fixture.io, "/a", RW, &fixture.file), 0);
-    CHECK_INT(io_sync_folder(fixture.io, "/"), 0);
+    CHECK_INT(io_sync_dir(fixture.io, "/"), 0);
     CHECK_INT(io_write_whole(fixture.io, fixture.file, (struct bytes){data, sizeof data}, 0, true),
               0);
     CHECK(!sim_disk_is_dirty(fixture.disk, "/a"));
@@ -47,17 +47,17 @@ static void fixture_destroy(struct fixture *fixture)
     sim_disk_destroy(fixture->disk);
 }
 
-static void fill(struct fixture *fixture, char letter, int64_t position, size_t count, bool durable)
+static void fill(struct fixture *fixture, char byte, int64_t position, size_t count, bool durable)
 {
     static uint8_t data[2 * BLOCK_BYTES];
-    memset(data, letter, count);
+    memset(data, byte, count);
     CHECK_INT(
         io_write_whole(fixture->io, fixture->file, (struct bytes){data, count}, position, durable),
         0);
 }
 
 /* Read all of @path on @disk. Return its length, or -1 if it does not exist. */
-static int64_t slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t room)
+static int64_t slurp(struct sim_disk *disk, const char *path, uint8_t *data, size_t space)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});
     struct io_file *file = NULL;
@@ -66,17 +66,17 @@ static int64_t slurp(struct sim_disk *disk, const char *path, uint8_t *data, siz
         sim_destroy(sim);
         return -1;
     }
-    CHECK_INT(io_read_whole(sim_io(sim), file, (struct bytes_mut){data, room}, 0, &count), 0);
+    CHECK_INT(io_read_whole(sim_io(sim), file, (struct bytes_mut){data, space}, 0, &count), 0);
     io_close(sim_io(sim), file);
     sim_destroy(sim);
     return (int64_t)count;
 }
 
-static size_t letters(const uint8_t *data, size_t count, uint8_t letter)
+static size_t count_bytes_equal(const uint8_t *data, size_t count, uint8_t byte)
 {
     size_t found = 0;
     for (size_t index = 0; index < count; index++) {
-        found += data[index] == letter;
+        found += data[index] == byte;
     }
     return found;
 }
@@ -94,8 +94,8 @@ TEST(sim_crash, never_loses_a_durable_write)
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_RANDOM, seed);
         CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-        CHECK_INT(letters(data, BLOCK_BYTES, 'd'), BLOCK_BYTES);
-        CHECK_INT(letters(data + BLOCK_BYTES, SECTOR_BYTES, 'e'), SECTOR_BYTES);
+        CHECK_INT(count_bytes_equal(data, BLOCK_BYTES, 'd'), BLOCK_BYTES);
+        CHECK_INT(count_bytes_equal(data + BLOCK_BYTES, SECTOR_BYTES, 'e'), SECTOR_BYTES);
         sim_disk_destroy(image);
     }
     fixture_destroy(&fixture);
@@ -114,12 +114,12 @@ TEST(sim_crash, tears_an_unflushed_write_at_sectors_and_sometimes_leaves_garbage
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_RANDOM, seed);
         CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-        CHECK_INT(letters(data + BLOCK_BYTES, BLOCK_BYTES, 'o'), BLOCK_BYTES);
+        CHECK_INT(count_bytes_equal(data + BLOCK_BYTES, BLOCK_BYTES, 'o'), BLOCK_BYTES);
         size_t new = 0;
         size_t old = 0;
         for (size_t at = 0; at < BLOCK_BYTES; at += SECTOR_BYTES) {
-            new += letters(data + at, SECTOR_BYTES, 'n') == SECTOR_BYTES;
-            old += letters(data + at, SECTOR_BYTES, 'o') == SECTOR_BYTES;
+            new += count_bytes_equal(data + at, SECTOR_BYTES, 'n') == SECTOR_BYTES;
+            old += count_bytes_equal(data + at, SECTOR_BYTES, 'o') == SECTOR_BYTES;
         }
         whole += new == 8;
         none += old == 8;
@@ -143,8 +143,9 @@ TEST(sim_crash, keeps_what_a_sync_covered)
     struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
 
     CHECK_INT(slurp(image, "/a", data, sizeof data), 3 * BLOCK_BYTES);
-    CHECK_INT(letters(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
-    CHECK_INT(letters(data + BLOCK_BYTES, (size_t)2 * BLOCK_BYTES, 's'), (size_t)2 * BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data + BLOCK_BYTES, (size_t)2 * BLOCK_BYTES, 's'),
+              (size_t)2 * BLOCK_BYTES);
     sim_disk_destroy(image);
     fixture_destroy(&fixture);
 }
@@ -166,7 +167,7 @@ TEST(sim_fault, failed_sync_loses_data_and_the_next_one_lies)
     CHECK_INT(data[0], 'n');
     struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_ALL, 1);
     CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-    CHECK_INT(letters(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
     sim_disk_destroy(image);
     fixture_destroy(&fixture);
 }
@@ -187,9 +188,9 @@ TEST(sim_crash, may_lose_an_unsynced_length)
         CHECK(bytes == (int64_t)2 * BLOCK_BYTES || bytes == (int64_t)3 * BLOCK_BYTES);
         was_short = was_short || bytes == (int64_t)2 * BLOCK_BYTES;
         was_long = was_long || bytes == (int64_t)3 * BLOCK_BYTES;
-        had_zeros =
-            had_zeros || (bytes == (int64_t)3 * BLOCK_BYTES &&
-                          letters(data + (size_t)2 * BLOCK_BYTES, BLOCK_BYTES, 0) == BLOCK_BYTES);
+        had_zeros = had_zeros || (bytes == (int64_t)3 * BLOCK_BYTES &&
+                                  count_bytes_equal(data + (size_t)2 * BLOCK_BYTES, BLOCK_BYTES,
+                                                    0) == BLOCK_BYTES);
         sim_disk_destroy(image);
     }
 
@@ -208,8 +209,8 @@ TEST(sim_crash, keeps_the_length_of_a_durable_write)
     struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
 
     CHECK_INT(slurp(image, "/a", data, sizeof data), 3 * BLOCK_BYTES + 10);
-    CHECK_INT(letters(data + (size_t)3 * BLOCK_BYTES, 10, 'd'), 10);
-    CHECK_INT(letters(data + (size_t)2 * BLOCK_BYTES, BLOCK_BYTES, 0), BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data + (size_t)3 * BLOCK_BYTES, 10, 'd'), 10);
+    CHECK_INT(count_bytes_equal(data + (size_t)2 * BLOCK_BYTES, BLOCK_BYTES, 0), BLOCK_BYTES);
     sim_disk_destroy(image);
     fixture_destroy(&fixture);
 }
@@ -217,7 +218,7 @@ TEST(sim_crash, keeps_the_length_of_a_durable_write)
 /* -- Crashes: directory entries -- */
 
 /* Syncing the file alone does not make its name durable. */
-TEST(sim_crash, may_lose_a_new_name_until_its_folder_is_synced)
+TEST(sim_crash, may_lose_a_new_name_until_its_directory_is_synced)
 {
     struct fixture fixture = fixture_create();
     struct io_file *file = NULL;
@@ -229,7 +230,7 @@ TEST(sim_crash, may_lose_a_new_name_until_its_folder_is_synced)
 
     struct sim_disk *before = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
     struct sim_disk *lucky = sim_disk_crash(fixture.disk, SIM_CRASH_ALL, 1);
-    CHECK_INT(io_sync_folder(fixture.io, "/"), 0);
+    CHECK_INT(io_sync_dir(fixture.io, "/"), 0);
     struct sim_disk *after = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
 
     CHECK_INT(slurp(before, "/b", data, 10), -1);
@@ -248,7 +249,7 @@ TEST(sim_crash, loses_names_and_data_independently)
     static uint8_t data[BLOCK_BYTES];
     CHECK_INT(io_open(fixture.io, "/b", RW, &file), 0);
     CHECK_INT(io_sync(fixture.io, file), 0);
-    CHECK_INT(io_sync_folder(fixture.io, "/"), 0);
+    CHECK_INT(io_sync_dir(fixture.io, "/"), 0);
     CHECK_INT(io_write_whole(fixture.io, file, bytes_of_text("b"), 0, false), 0);
     CHECK_INT(io_rename(fixture.io, "/b", "/c"), 0);
 
@@ -305,7 +306,7 @@ TEST(sim_crash, may_bring_back_a_removed_file)
     CHECK_INT(io_remove(fixture.io, "/a"), 0);
 
     struct sim_disk *before = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
-    CHECK_INT(io_sync_folder(fixture.io, "/"), 0);
+    CHECK_INT(io_sync_dir(fixture.io, "/"), 0);
     struct sim_disk *after = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
 
     CHECK_INT(slurp(before, "/a", data, sizeof data), 2 * BLOCK_BYTES);
@@ -346,7 +347,7 @@ TEST(sim_crash, tears_a_durable_write_in_flight)
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_SECTORS, seed);
         CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-        size_t found = letters(data, BLOCK_BYTES, 'n');
+        size_t found = count_bytes_equal(data, BLOCK_BYTES, 'n');
         CHECK_INT(found % SECTOR_BYTES, 0);
         torn += found > 0 && found < BLOCK_BYTES;
         sim_disk_destroy(image);
@@ -362,12 +363,12 @@ TEST(sim_crash, tears_a_durable_write_in_flight)
     struct sim_disk *image = sim_record_image(fixture.disk, 2, SIM_CRASH_NONE, 1, &mark);
     CHECK_INT(mark, 1);
     CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-    CHECK_INT(letters(data, BLOCK_BYTES, 'n'), BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data, BLOCK_BYTES, 'n'), BLOCK_BYTES);
     sim_disk_destroy(image);
     image = sim_record_image(fixture.disk, 0, SIM_CRASH_ALL, 1, &mark);
     CHECK_INT(mark, 0);
     CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-    CHECK_INT(letters(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
+    CHECK_INT(count_bytes_equal(data, BLOCK_BYTES, 'o'), BLOCK_BYTES);
     sim_disk_destroy(image);
     io_loop_destroy(loop);
     fixture_destroy(&fixture);
@@ -468,7 +469,7 @@ TEST(sim_fault, short_writes_are_resumed_to_the_last_byte)
 
     struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_NONE, 1);
     CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-    CHECK_INT(letters(data, sizeof data, 'n'), sizeof data);
+    CHECK_INT(count_bytes_equal(data, sizeof data, 'n'), sizeof data);
     sim_disk_destroy(image);
     fixture_destroy(&fixture);
 }
@@ -507,8 +508,8 @@ TEST(sim_fault, silent_write_faults_report_success)
 
         struct sim_disk *image = sim_disk_crash(fixture.disk, SIM_CRASH_ALL, 1);
         CHECK_INT(slurp(image, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-        size_t here = letters(data, BLOCK_BYTES, 'n');
-        size_t there = letters(data + BLOCK_BYTES, BLOCK_BYTES, 'n');
+        size_t here = count_bytes_equal(data, BLOCK_BYTES, 'n');
+        size_t there = count_bytes_equal(data + BLOCK_BYTES, BLOCK_BYTES, 'n');
         CHECK_INT(here, effects[index] == SIM_FLIP ? BLOCK_BYTES - 1 : 0);
         CHECK_INT(there, effects[index] == SIM_MISDIRECTED ? BLOCK_BYTES : 0);
         sim_disk_destroy(image);
@@ -549,7 +550,7 @@ TEST(sim_disk, can_be_rolled_back_to_a_copy)
     fill(&fixture, 'n', 0, BLOCK_BYTES, true);
 
     CHECK_INT(slurp(earlier, "/a", data, sizeof data), 2 * BLOCK_BYTES);
-    CHECK_INT(letters(data, sizeof data, 'o'), sizeof data);
+    CHECK_INT(count_bytes_equal(data, sizeof data, 'o'), sizeof data);
     sim_disk_destroy(earlier);
     fixture_destroy(&fixture);
 }
@@ -560,8 +561,8 @@ TEST(sim_disk, lists_its_files_and_can_be_damaged)
     uint8_t path[64];
     static uint8_t data[2 * BLOCK_BYTES];
     struct io_file *file = NULL;
-    CHECK_INT(io_make_folder(fixture.io, "/f"), 0);
-    CHECK_INT(io_make_folder(fixture.io, "/f/g"), 0);
+    CHECK_INT(io_create_dir(fixture.io, "/f"), 0);
+    CHECK_INT(io_create_dir(fixture.io, "/f/g"), 0);
     CHECK_INT(io_open(fixture.io, "/f/g/h", RW, &file), 0);
     io_close(fixture.io, file);
 
@@ -572,7 +573,7 @@ TEST(sim_disk, lists_its_files_and_can_be_damaged)
     CHECK_TEXT((char *)path, "/f/g/h");
     CHECK(sim_disk_flip(fixture.disk, "/a", 5, 0));
     CHECK(!sim_disk_flip(fixture.disk, "/a", (int64_t)2 * BLOCK_BYTES, 0));
-    CHECK(sim_disk_cut(fixture.disk, "/a", 6));
+    CHECK(sim_disk_truncate(fixture.disk, "/a", 6));
 
     CHECK_INT(slurp(fixture.disk, "/a", data, sizeof data), 6);
     CHECK_BYTES(data, "ooooon", 6);

@@ -38,9 +38,9 @@ static bool image_has(struct world *world,
     image->disk = sim_disk_crash(node->disk, SIM_CRASH_NONE, 0);
     sim_disk_set_space(image->disk, UINT64_MAX);
     image->sim = sim_create(
-        &(struct sim_options){.disk = image->disk, .seed = prng_next(&world->judge_prng)});
+        &(struct sim_options){.disk = image->disk, .seed = prng_next(&world->checker_prng)});
     struct world_replica *replica = &image->replicas[log];
-    replica->place = (struct cache_place){0};
+    replica->place = (struct cache_cursor){0};
     replica->node = node->number;
     replica->log = log;
     if (world_disk_open(world->options, image, &error)) {
@@ -53,7 +53,7 @@ static bool image_has(struct world *world,
         world_violate(world, "node %d: cannot open a crash image: %s", node->number + 1,
                       error.message);
     }
-    world_disk_leave(image);
+    world_disk_close(image);
     sim_disk_destroy(image->disk);
     return search.is_found;
 }
@@ -64,7 +64,7 @@ void image_check(struct world *world, uint32_t log, const struct world_batch *ba
         return; /* A rolled-back disk is expected to lack data. */
     }
     /* Only its lost disks are used. */
-    struct world_holders holders = judge_holders(world, log, batch->epoch, batch->offset_end);
+    struct world_holders holders = checker_holders(world, log, batch->epoch, batch->offset_end);
     holders.nodes = 0;
     world_count(world, WORLD_COUNT_crash_images);
     for (int32_t number = 0; number < world->options->nodes; number++) {

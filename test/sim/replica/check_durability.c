@@ -25,12 +25,13 @@ static int32_t epoch_in(const struct epoch_row *rows, uint32_t count, int64_t of
 }
 
 /* Return the smaller of @end and the offset to which @effects truncate the log. */
-static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int64_t end)
+static int64_t truncated_end(const struct replica_effect *effects, uint32_t count, int64_t end)
 {
     for (uint32_t index = 0; index < count; index++) {
-        bool is_cut = effects[index].kind == REPLICA_EFFECT_TRUNCATE && effects[index].offset < end;
+        bool is_cut =
+            effects[index].kind == CONSENSUS_EFFECT_TRUNCATE && effects[index].offset < end;
         end = is_cut ? effects[index].offset : end;
-        end = effects[index].kind == REPLICA_EFFECT_RESTART ? 0 : end;
+        end = effects[index].kind == CONSENSUS_EFFECT_RESET_LOG ? 0 : end;
     }
     return end;
 }
@@ -39,9 +40,9 @@ static int64_t cut_end(const struct replica_effect *effects, uint32_t count, int
  * The table may already reflect a truncation that is still pending. */
 static int64_t durable_end_of(const struct world_replica *replica)
 {
-    const struct member *member = replica->member;
-    return cut_end(&member->rest[member->rest_first], member->rest_count,
-                   partition_durable_end(replica->partition));
+    const struct replica *driver = replica->replica;
+    return truncated_end(&driver->deferred[driver->deferred_first], driver->deferred_count,
+                         partition_durable_end(replica->partition));
 }
 
 /* Return the epoch table of the running @replica. A failed replica may not have applied its last
@@ -50,26 +51,26 @@ static struct epoch_table epochs_of(const struct world_replica *replica,
                                     struct epoch_row **ret_rows)
 {
     *ret_rows = NULL;
-    if (member_health(replica->member, NULL) == PYR_OK) {
-        return member_replica(replica->member)->epochs;
+    if (replica_health(replica->replica, NULL) == PYR_OK) {
+        return replica_consensus(replica->replica)->epochs;
     }
-    struct epoch_table epochs = {.count_max = member_epochs_count(replica->partition)};
+    struct epoch_table epochs = {.count_max = replica_epochs_count(replica->partition)};
     epochs.rows = *ret_rows = calloc(epochs.count_max, sizeof *epochs.rows);
     ASSERT(epochs.rows);
-    member_epochs_fill(replica->partition, &epochs);
+    replica_epochs_fill(replica->partition, &epochs);
     return epochs;
 }
 
-static bool has_kept(const struct world_kept *kept, int32_t epoch, int64_t offset_end)
+static bool has_kept(const struct world_durable_state *kept, int32_t epoch, int64_t offset_end)
 {
     return kept->durable_end >= offset_end &&
            epoch_in(kept->rows, kept->row_count, offset_end - 1) == epoch;
 }
 
-struct world_holders judge_holders(struct world *world,
-                                   uint32_t index,
-                                   int32_t epoch,
-                                   int64_t offset_end)
+struct world_holders checker_holders(struct world *world,
+                                     uint32_t index,
+                                     int32_t epoch,
+                                     int64_t offset_end)
 {
     struct world_holders holders = {0};
     for (int32_t number = 0; number < world->options->nodes; number++) {
@@ -100,10 +101,10 @@ struct world_holders judge_holders(struct world *world,
 
 /* Return whether the log of @core has everything committed in lower epochs. Higher epochs are
  * excluded: a delayed vote can elect a candidate long after they have committed. */
-static bool has_committed(const struct world_log *log, const struct replica *core)
+static bool has_committed(const struct world_log *log, const struct consensus *core)
 {
     size_t place = log->committed_count;
-    while (place > 0 && log->committed[place - 1].committed_epoch > core->promise) {
+    while (place > 0 && log->committed[place - 1].committed_epoch > core->promised_epoch) {
         place--;
     }
     if (place > 0 && core->epochs.offset_end < log->committed[place - 1].offset_end) {
@@ -121,28 +122,30 @@ static bool has_committed(const struct world_log *log, const struct replica *cor
     return true;
 }
 
-static void opening_note(struct world *world, struct world_replica *replica, int32_t epoch)
+static void record_epoch_start(struct world *world, struct world_replica *replica, int32_t epoch)
 {
     struct world_log *log = &world->logs[replica->log];
     const struct world_node *node = &world->nodes[replica->node];
-    for (size_t index = 0; index < log->opening_count; index++) {
-        if (log->openings[index].epoch == epoch) {
+    for (size_t index = 0; index < log->epoch_start_count; index++) {
+        if (log->epoch_starts[index].epoch == epoch) {
             world_violate(world, "log %u: node %d and node %d both started epoch %d", replica->log,
-                          replica->node + 1, log->openings[index].node + 1, epoch);
+                          replica->node + 1, log->epoch_starts[index].node + 1, epoch);
         }
     }
-    if (node->machine != node->number || world->phase == PHASE_RUIN) {
+    if (node->machine != node->number || world->phase == PHASE_QUORUM_LOSS) {
         world_violate(world, "node %d log %u: leads %s", replica->node + 1, replica->log,
-                      world->phase == PHASE_RUIN ? "although too few disks remain for an election"
-                                                 : "with its disk in another node's machine");
+                      world->phase == PHASE_QUORUM_LOSS
+                          ? "although too few disks remain for an election"
+                          : "with its disk in another node's machine");
     }
-    if (log->opening_count == log->opening_room) {
-        log->opening_room *= 2;
-        log->openings = realloc(log->openings, log->opening_room * sizeof *log->openings);
-        ASSERT(log->openings);
+    if (log->epoch_start_count == log->epoch_start_capacity) {
+        log->epoch_start_capacity *= 2;
+        log->epoch_starts =
+            realloc(log->epoch_starts, log->epoch_start_capacity * sizeof *log->epoch_starts);
+        ASSERT(log->epoch_starts);
     }
-    log->openings[log->opening_count++] =
-        (struct world_opening){epoch, replica->node, node->incarnation};
+    log->epoch_starts[log->epoch_start_count++] =
+        (struct world_epoch_start){epoch, replica->node, node->incarnation};
     world_count(world, WORLD_COUNT_epoch_starts);
     if (log->leader_last != replica->node) {
         world_count(world, WORLD_COUNT_leader_changes);
@@ -150,21 +153,21 @@ static void opening_note(struct world *world, struct world_replica *replica, int
     log->leader_last = replica->node;
 }
 
-static void rivals_check(struct world *world, const struct world_replica *replica)
+static void check_other_leaders(struct world *world, const struct world_replica *replica)
 {
     for (int32_t number = 0; number < world->options->nodes; number++) {
         struct world_node *node = &world->nodes[number];
         if (number == replica->node || node->state != NODE_UP) {
             continue;
         }
-        struct member *member = node->replicas[replica->log].member;
-        const struct replica *core = member_replica(member);
-        if (core->role != REPLICA_LEADER) {
+        struct replica *driver = node->replicas[replica->log].replica;
+        const struct consensus *core = replica_consensus(driver);
+        if (core->role != CONSENSUS_LEADER) {
             continue;
         }
         world_count(world, WORLD_COUNT_concurrent_leaders);
         node_clock_set(world, node);
-        if (core->promise < replica->promise && member_lease_holds(member)) {
+        if (core->promised_epoch < replica->promise && replica_lease_holds(driver)) {
             world_violate(world,
                           "log %u: node %d started an epoch while node %d still held a lease",
                           replica->log, replica->node + 1, number + 1);
@@ -172,29 +175,30 @@ static void rivals_check(struct world *world, const struct world_replica *replic
     }
 }
 
-void judge_role(struct world *world, struct world_replica *replica)
+void checker_on_role(struct world *world, struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
-    if (core->role == REPLICA_STOPPED && world->nodes[replica->node].is_rolled_back) {
+    const struct consensus *core = replica_consensus(replica->replica);
+    if (core->role == CONSENSUS_STOPPED && world->nodes[replica->node].is_rolled_back) {
         replica->role = core->role;
         return;
     }
-    if (core->role == REPLICA_STOPPED) {
+    if (core->role == CONSENSUS_STOPPED) {
         world_violate(world, "node %d log %u: was asked to truncate committed records",
                       replica->node + 1, replica->log);
         return;
     }
-    bool leads_anew = core->role == REPLICA_LEADER &&
-                      (replica->role != REPLICA_LEADER || replica->promise != core->promise);
-    if (core->promise > replica->promise) {
+    bool is_new_leader =
+        core->role == CONSENSUS_LEADER &&
+        (replica->role != CONSENSUS_LEADER || replica->promise != core->promised_epoch);
+    if (core->promised_epoch > replica->promise) {
         world_count(world, WORLD_COUNT_promises);
     }
     replica->role = core->role;
-    replica->promise = core->promise;
-    if (leads_anew) {
-        opening_note(world, replica, core->promise);
-        rivals_check(world, replica);
-        haste_opening(world, replica);
+    replica->promise = core->promised_epoch;
+    if (is_new_leader) {
+        record_epoch_start(world, replica, core->promised_epoch);
+        check_other_leaders(world, replica);
+        relaxed_ack_on_epoch_start(world, replica);
         if (!has_committed(&world->logs[replica->log], core)) {
             world_violate(world, "node %d log %u: became leader without all committed records",
                           replica->node + 1, replica->log);
@@ -204,25 +208,26 @@ void judge_role(struct world *world, struct world_replica *replica)
 
 /* -- Promised epochs -- */
 
-void judge_send(struct world *world,
-                struct world_replica *replica,
-                const struct world_letter *letter)
+void checker_on_send(struct world *world,
+                     struct world_replica *replica,
+                     const struct world_msg *msg)
 {
-    if (letter->kind == LETTER_CONFIRM) {
-        replica->promise_told =
-            letter->epoch > replica->promise_told ? letter->epoch : replica->promise_told;
+    if (msg->kind == MSG_CONFIRM) {
+        replica->promise_sent =
+            msg->epoch > replica->promise_sent ? msg->epoch : replica->promise_sent;
         return;
     }
-    const struct replica_message *message = &letter->inner.message;
-    bool is_granted = message->kind == REPLICA_VOTE_ANSWER && message->as.ballot.is_granted;
-    bool is_alike = message->kind == REPLICA_APPEND_ANSWER &&
-                    message->as.answer.outcome == REPLICA_OUTCOME_ALIKE;
-    bool is_own = message->kind == REPLICA_VOTE || message->kind == REPLICA_APPEND;
-    int32_t told = is_granted || is_alike || is_own ? message->epoch : message->promise;
-    told = message->promise > told ? message->promise : told;
-    replica->promise_told = told > replica->promise_told ? told : replica->promise_told;
+    const struct consensus_message *message = &msg->inner.message;
+    bool is_granted =
+        message->kind == CONSENSUS_VOTE_RESPONSE && message->as.vote_response.is_granted;
+    bool is_alike = message->kind == CONSENSUS_APPEND_RESPONSE &&
+                    message->as.response.outcome == CONSENSUS_OUTCOME_MATCHED;
+    bool is_own = message->kind == CONSENSUS_VOTE || message->kind == CONSENSUS_APPEND;
+    int32_t sent = is_granted || is_alike || is_own ? message->epoch : message->promised_epoch;
+    sent = message->promised_epoch > sent ? message->promised_epoch : sent;
+    replica->promise_sent = sent > replica->promise_sent ? sent : replica->promise_sent;
     struct bytes rest =
-        replica_message_has_fold(message) ? (struct bytes){0} : letter->inner.batches;
+        consensus_message_has_snapshot(message) ? (struct bytes){0} : msg->inner.batches;
     while (rest.count > 0) {
         struct batch_header header;
         if (batch_header_read(rest, &header, NULL) != PYR_OK) {
@@ -230,49 +235,50 @@ void judge_send(struct world *world,
                           replica->log);
             return;
         }
-        judge_written(world, replica->log, &header);
+        checker_on_write(world, replica->log, &header);
         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
     }
 }
 
 /* Reset the checker's view of @replica after a start. */
-static void start_note(struct world *world, struct world_replica *replica)
+static void record_start(struct world *world, struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
+    const struct consensus *core = replica_consensus(replica->replica);
     replica->role = core->role;
-    replica->promise = core->promise;
+    replica->promise = core->promised_epoch;
     replica->position = epochs_position(&core->epochs);
     replica->committed = replica->partition->offset_committed;
     replica->start = replica->partition->offset_start;
     replica->restarts = 0;
-    replica->told = 0;
+    replica->config_repairs = 0;
     replica->proposal_first = 0;
     replica->proposal_count = 0;
     replica->config_end = core->config_end;
-    haste_start(world, replica);
-    judge_walk(world, replica, true);
+    relaxed_ack_start(world, replica);
+    checker_scan_log(world, replica, true);
 }
 
-void judge_start(struct world *world, struct world_replica *replica)
+void checker_on_start(struct world *world, struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
+    const struct consensus *core = replica_consensus(replica->replica);
     const struct epoch_table *epochs = &core->epochs;
-    const struct world_kept *kept = &replica->kept;
-    replica->started = (struct quorum_position){core->promise, epochs->offset_end};
+    const struct world_durable_state *kept = &replica->kept;
+    replica->started = (struct quorum_position){core->promised_epoch, epochs->offset_end};
     int64_t heard_end = replica->heard_before.end;
     int32_t batch = heard_end > 0 ? epochs_before(epochs, heard_end) : EPOCH_NONE;
     int32_t before = epoch_in(kept->rows, kept->row_count, heard_end - 1);
     replica->has_other = batch != EPOCH_NONE && before != EPOCH_NONE && batch != before;
-    replica->hearer = replica->heard_most.by;
-    int32_t hearer = replica_find(core, &world->nodes[replica->hearer].self);
-    replica->asks_hearer = hearer != QUORUM_NO_MEMBER && hearer < core->set.member_count;
+    replica->witness = replica->heard_most.by;
+    int32_t hearer = consensus_find(core, &world->nodes[replica->witness].self);
+    replica->asks_witness = hearer != QUORUM_NO_MEMBER && hearer < core->set.member_count;
     if (world->nodes[replica->node].is_rolled_back) {
-        start_note(world, replica);
+        record_start(world, replica);
         return;
     }
-    if (core->promise < replica->promise_told || core->promise < kept->promise_durable) {
+    if (core->promised_epoch < replica->promise_sent ||
+        core->promised_epoch < kept->promise_durable) {
         world_violate(world, "node %d log %u: restarted with promised epoch %d, but had sent %d",
-                      replica->node + 1, replica->log, core->promise, replica->promise_told);
+                      replica->node + 1, replica->log, core->promised_epoch, replica->promise_sent);
     }
     int32_t epoch = epoch_in(kept->rows, kept->row_count, kept->durable_end - 1);
     bool is_there = epochs->offset_end >= kept->durable_end &&
@@ -281,25 +287,27 @@ void judge_start(struct world *world, struct world_replica *replica)
      * replica knows about it. */
     bool is_known =
         world->nodes[replica->node].was_damaged &&
-        quorum_position_compare(core->had, (struct quorum_position){epoch, kept->durable_end}) >= 0;
+        quorum_position_compare(core->previous_log_end,
+                                (struct quorum_position){epoch, kept->durable_end}) >= 0;
     if (kept->durable_end > 0 && !is_there && !is_known) {
         world_violate(world,
                       "node %d log %u: restarted with log end %" PRId64 ", %" PRId64 " was durable",
                       replica->node + 1, replica->log, epochs->offset_end, kept->durable_end);
     }
-    start_note(world, replica);
+    record_start(world, replica);
 }
 
-void judge_crash(struct world_replica *replica)
+void checker_on_crash(struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
-    bool takes_part = !core->is_asking && member_health(replica->member, NULL) == PYR_OK;
+    const struct consensus *core = replica_consensus(replica->replica);
+    bool takes_part =
+        !core->is_checking_rollback && replica_health(replica->replica, NULL) == PYR_OK;
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
         return; /* Keep the state from before the rollback. */
     }
     struct epoch_row *rows;
     const struct epoch_table epochs = epochs_of(replica, &rows);
-    struct world_kept *kept = &replica->kept;
+    struct world_durable_state *kept = &replica->kept;
     kept->row_count = epochs.count < EPOCH_ROWS_MAX ? epochs.count : EPOCH_ROWS_MAX;
     memcpy(kept->rows, epochs.rows + (epochs.count - kept->row_count),
            kept->row_count * sizeof kept->rows[0]);
@@ -310,10 +318,10 @@ void judge_crash(struct world_replica *replica)
 
 /* -- Leases -- */
 
-void judge_lease_read(struct world *world, struct world_replica *replica)
+void checker_lease_read(struct world *world, struct world_replica *replica)
 {
     const struct world_log *log = &world->logs[replica->log];
-    if (!member_lease_holds(replica->member)) {
+    if (!replica_lease_holds(replica->replica)) {
         return;
     }
     world_count(world, WORLD_COUNT_lease_reads);

@@ -60,7 +60,7 @@ struct change {
 struct history {
     struct change *changes;
     size_t count;
-    size_t room;
+    size_t capacity;
     struct newest newest[WORLD_KEYS_MAX];
 };
 
@@ -71,7 +71,7 @@ struct replica_table {
     struct sim *sim; /* NULL: not checked since the node started. */
 
     struct kv_table *table; /* NULL: not built yet. */
-    struct kv_seat *seat;
+    struct kv_reader_slot *seat;
     int64_t offset_first; /* First offset that the table covers. */
     int64_t offset_end;   /* End of the applied records. */
     int64_t offset_whole; /* A loaded table is consistent once offset_end reaches this. */
@@ -81,8 +81,8 @@ struct replica_table {
     size_t change_next; /* First change not yet applied to `newest`. */
     struct newest newest[WORLD_KEYS_MAX];
 
-    struct kv_saver saver;
-    struct kv_seat *saver_seat; /* NULL: no snapshot in progress. */
+    struct kv_snapshot_writer saver;
+    struct kv_reader_slot *saver_seat; /* NULL: no snapshot in progress. */
 };
 
 struct world_tables {
@@ -95,28 +95,28 @@ struct world_tables {
 
 static void history_add(struct history *history, const struct change *change)
 {
-    if (history->count == history->room) {
-        history->room = history->room > 0 ? history->room * 2 : CHANGES_FIRST;
-        history->changes = realloc(history->changes, history->room * sizeof *history->changes);
+    if (history->count == history->capacity) {
+        history->capacity = history->capacity > 0 ? history->capacity * 2 : CHANGES_FIRST;
+        history->changes = realloc(history->changes, history->capacity * sizeof *history->changes);
         ASSERT(history->changes);
     }
     history->newest[change->key] = change->newest;
     history->changes[history->count++] = *change;
 }
 
-void tables_note(struct world *world,
-                 uint32_t index,
-                 const struct batch_header *header,
-                 struct bytes batch)
+void tables_apply(struct world *world,
+                  uint32_t index,
+                  const struct batch_header *header,
+                  struct bytes batch)
 {
     if (!world->tables || batch_is_control(header)) {
         return;
     }
     struct history *history = &world->tables->histories[index];
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, header, batch_records(batch, header));
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, header, batch_records(batch, header));
+    while (record_iter_next(&walk, &view)) {
         struct change change = {.key = view.key.data[0]};
         struct newest *newest = &change.newest;
         uint64_t number = (uint64_t)view.timestamp;
@@ -137,7 +137,9 @@ void tables_note(struct world *world,
 /* -- Comparing -- */
 
 /* Return whether @entry, which may be NULL, matches the model for @key. */
-static bool is_alike(const struct replica_table *table, uint32_t key, const struct kv_entry *entry)
+static bool matches_model(const struct replica_table *table,
+                          uint32_t key,
+                          const struct kv_entry *entry)
 {
     const struct newest *newest = &table->newest[key];
     if (!entry) {
@@ -153,7 +155,7 @@ static void key_compare(struct world *world, struct replica_table *table, uint32
     uint8_t data = (uint8_t)key;
     const struct kv_entry *entry =
         kv_table_get(table->table, table->seat, (struct bytes){&data, 1});
-    if (!is_alike(table, key, entry)) {
+    if (!matches_model(table, key, entry)) {
         const struct newest *newest = &table->newest[key];
         bool has_version = entry && kv_entry_version(entry) == newest->offset;
         world_violate(world,
@@ -173,11 +175,11 @@ static void order_compare(struct world *world, struct replica_table *table, bool
     struct kv_cursor cursor;
     const struct kv_entry *entry =
         is_back ? kv_table_last(keys, table->seat, &cursor)
-                : kv_table_seek(keys, table->seat, (struct bytes){0}, KV_SIDE_AT_OR_AFTER, &cursor);
+                : kv_table_seek(keys, table->seat, (struct bytes){0}, KV_SEEK_AT_OR_AFTER, &cursor);
     for (uint32_t count = 0; count < world->options->keys; count++) {
         uint32_t key = is_back ? world->options->keys - 1 - count : count;
         bool is_next = entry && kv_entry_key(entry).data[0] == key;
-        if (!is_alike(table, key, is_next ? entry : NULL)) {
+        if (!matches_model(table, key, is_next ? entry : NULL)) {
             world_violate(world, "node %d log %u: a scan of its table at %" PRId64 " misses key %u",
                           table->replica->node + 1, table->replica->log, table->offset_end, key);
             return;
@@ -219,16 +221,16 @@ static void changes_compare(struct world *world, struct replica_table *table)
     }
 }
 
-struct feeding {
+struct apply_ctx {
     struct world *world;
     struct replica_table *table;
 };
 
-static bool feed(void *ctx, const struct batch_header *header, struct bytes batch)
+static bool apply_batch(void *ctx, const struct batch_header *header, struct bytes batch)
 {
-    struct feeding *feeding = ctx;
-    struct world *world = feeding->world;
-    struct replica_table *table = feeding->table;
+    struct apply_ctx *apply_ctx = ctx;
+    struct world *world = apply_ctx->world;
+    struct replica_table *table = apply_ctx->table;
     struct pyr_error error = {0};
     enum pyr_err err = kv_table_replay(table->table, batch, &table->offset_end, &error);
     if (err != PYR_OK || table->offset_end != batch_offset_end(header)) {
@@ -245,8 +247,8 @@ static bool feed(void *ctx, const struct batch_header *header, struct bytes batc
 
 static void save_end(struct replica_table *table)
 {
-    kv_saver_close(&table->saver);
-    kv_table_leave(table->table, table->saver_seat);
+    kv_snapshot_writer_close(&table->saver);
+    kv_table_remove_reader(table->table, table->saver_seat);
     table->saver_seat = NULL;
 }
 
@@ -256,18 +258,19 @@ static void save_step(struct world *world, struct replica_table *table)
     enum pyr_err err = PYR_OK;
     bool is_over = false;
     if (!table->saver_seat) {
-        table->saver_seat = kv_table_join(table->table);
-        err = kv_saver_open(&table->saver, table->table, table->saver_seat, TABLE_PATH, &error);
+        table->saver_seat = kv_table_add_reader(table->table);
+        err = kv_snapshot_writer_open(&table->saver, table->table, table->saver_seat, TABLE_PATH,
+                                      &error);
         table->saver.block.count = BLOCK_SMALL;
     } else {
-        err = kv_saver_step(&table->saver, &is_over, &error);
+        err = kv_snapshot_writer_step(&table->saver, &is_over, &error);
     }
     if (err == PYR_OK && is_over) {
-        const struct kv_saved_place place = {.log = table->replica->partition->id,
-                                             .offset_start = table->offset_first,
-                                             .offset = table->saver.offset,
-                                             .offset_end = table->offset_end};
-        err = kv_saver_end(&table->saver, &place, &error);
+        const struct kv_snapshot_position place = {.log = table->replica->partition->id,
+                                                   .offset_start = table->offset_first,
+                                                   .offset = table->saver.offset,
+                                                   .offset_end = table->offset_end};
+        err = kv_snapshot_writer_finish(&table->saver, &place, &error);
         save_end(table);
     }
     if (err != PYR_OK) {
@@ -289,7 +292,7 @@ static void table_drop(struct replica_table *table)
 }
 
 /* Simulate a node restart: only the table's snapshot file survives. */
-static void table_fall(struct world *world, struct replica_table *table)
+static void table_crash(struct world *world, struct replica_table *table)
 {
     uint64_t seed = prng_next(&world->tables->prng);
     struct sim_disk *image =
@@ -312,7 +315,7 @@ static void table_create(struct world *world, struct replica_table *table, uint6
                                              .is_ordered = table->replica->node % 2 == 0};
     enum pyr_err err = kv_table_create(&options, &table->table, NULL);
     ASSERT(err == PYR_OK);
-    table->seat = kv_table_join(table->table);
+    table->seat = kv_table_add_reader(table->table);
     table->offset_first = table->offset_end = table->replica->partition->offset_start;
     table->offset_whole = 0;
     table->change_next = 0;
@@ -321,10 +324,12 @@ static void table_create(struct world *world, struct replica_table *table, uint6
 }
 
 /* Load the table from @loader, unless the snapshot is outside the log's committed range. */
-static void table_load(struct world *world, struct replica_table *table, struct kv_loader *loader)
+static void table_load(struct world *world,
+                       struct replica_table *table,
+                       struct kv_snapshot_reader *loader)
 {
     const struct partition *partition = table->replica->partition;
-    const struct kv_saved_place *place = &loader->head.place;
+    const struct kv_snapshot_position *place = &loader->header.position;
     struct pyr_error error = {0};
     if (place->offset < partition->offset_start) {
         table_create(world, table, prng_next(&world->tables->prng));
@@ -334,8 +339,8 @@ static void table_load(struct world *world, struct replica_table *table, struct 
         table->wanted_end = place->offset_end;
         return;
     }
-    table_create(world, table, loader->head.seed);
-    if (kv_loader_fill(loader, table->table, &error) != PYR_OK) {
+    table_create(world, table, loader->header.seed);
+    if (kv_snapshot_reader_load(loader, table->table, &error) != PYR_OK) {
         world_violate(world, "node %d log %u: cannot load the table snapshot: %s",
                       table->replica->node + 1, table->replica->log, error.message);
     }
@@ -347,20 +352,20 @@ static void table_load(struct world *world, struct replica_table *table, struct 
 
 static void table_make(struct world *world, struct replica_table *table)
 {
-    struct kv_loader loader;
+    struct kv_snapshot_reader loader;
     if (table->wanted_end > table->replica->partition->offset_committed) {
         return;
     }
     if (table->is_saved &&
-        kv_loader_open(&loader, sim_io(table->sim), TABLE_PATH, NULL) == PYR_OK) {
+        kv_snapshot_reader_open(&loader, sim_io(table->sim), TABLE_PATH, NULL) == PYR_OK) {
         table_load(world, table, &loader);
-        kv_loader_close(&loader);
+        kv_snapshot_reader_close(&loader);
         return;
     }
     table_create(world, table, prng_next(&world->tables->prng));
 }
 
-void tables_look(struct world *world, struct world_replica *replica)
+void tables_check(struct world *world, struct world_replica *replica)
 {
     const struct world_node *node = &world->nodes[replica->node];
     /* Other checks detect corruption. */
@@ -371,7 +376,7 @@ void tables_look(struct world *world, struct world_replica *replica)
     const struct partition *partition = replica->partition;
     table->replica = replica;
     if (table->incarnation != node->incarnation) {
-        table_fall(world, table);
+        table_crash(world, table);
     }
     if (table->table && table->offset_end < partition->offset_start) {
         table_drop(table);
@@ -384,8 +389,9 @@ void tables_look(struct world *world, struct world_replica *replica)
     if (!table->table || table->offset_end >= partition->offset_committed) {
         return;
     }
-    struct feeding feeding = {world, table};
-    (void)read_walk(world, replica, table->offset_end, partition->offset_committed, feed, &feeding);
+    struct apply_ctx apply_ctx = {world, table};
+    (void)read_walk(world, replica, table->offset_end, partition->offset_committed, apply_batch,
+                    &apply_ctx);
     struct prng *prng = &world->tables->prng;
     if (!world->is_over && (is_new || prng_below(prng, WHOLE_ONE_IN) == 0)) {
         table_compare(world, table);

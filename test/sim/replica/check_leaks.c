@@ -14,20 +14,20 @@
 /* Allocation limits. An idle node has 21 to 23 of its own; the other figures are exact. */
 enum { PIECES_NODE = 32, PIECES_LOG = 15, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
 
-/* Return a description of the unfinished work of @member, or NULL. */
-static const char *member_missing(const struct member *member)
+/* Return a description of the unfinished work of @replica, or NULL. */
+static const char *member_missing(const struct replica *replica)
 {
-    const struct fold *fold = &member->fold;
-    if (member_waits(member) || member->held) {
+    const struct partition_state *state = &replica->state;
+    if (replica_has_deferred(replica) || replica->deferred_data) {
         return "effects waiting for space";
     }
-    if (member->reads > 0 || member->feeds_busy > 0) {
+    if (replica->reads > 0 || replica->streams_busy > 0) {
         return "batches in flight to a follower";
     }
-    if (member->asking || member->has_reserved) {
+    if (replica->quorum_reads || replica->has_reserved) {
         return "a waiting request or reservation";
     }
-    if (!fold->is_known || fold->producers.undo_count > 0 || fold->conditions.undo_count > 0) {
+    if (!state->is_known || state->producers.undo_count > 0 || state->conditions.undo_count > 0) {
         return "state that is unknown or uncommitted";
     }
     return NULL;
@@ -50,13 +50,13 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
 static bool is_working(const struct shard *shard)
 {
     bool is_busy = shard->checkpoint_state != SHARD_CHECKPOINT_IDLE;
-    for (uint32_t work = 0; work < SHARD_WORKS_MAX; work++) {
+    for (uint32_t work = 0; work < SHARD_JOBS_MAX; work++) {
         is_busy |= shard->works[work].state != WORK_STATE_FREE;
     }
     return is_busy;
 }
 
-const char *rest_missing(const struct world *world, const struct world_node *node)
+const char *find_unreleased(const struct world *world, const struct world_node *node)
 {
     const struct shard *shard = node->shard;
     struct wal_usage usage;
@@ -66,7 +66,7 @@ const char *rest_missing(const struct world *world, const struct world_node *nod
     wal_usage(shard->wal, &usage);
     const char *missing = NULL;
     for (uint32_t log = 0; log < world->options->logs && !missing; log++) {
-        missing = member_missing(node->replicas[log].member);
+        missing = member_missing(node->replicas[log].replica);
     }
     if (missing) {
         return missing;

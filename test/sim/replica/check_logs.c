@@ -23,7 +23,7 @@
 #include "record/batch.h"
 #include "sim/replica/check_kv.h"
 
-enum { BATCHES_FIRST = 4096, OPENINGS_FIRST = 64 };
+enum { BATCHES_FIRST = 4096, EPOCH_STARTS_FIRST = 64 };
 
 /* -- Batches -- */
 
@@ -41,9 +41,9 @@ static bool is_same(const struct world_batch *left, const struct world_batch *ri
            left->epoch == right->epoch && left->crc == right->crc;
 }
 
-static void *grown(void *memory, size_t room, size_t bytes)
+static void *grown(void *memory, size_t capacity, size_t bytes)
 {
-    void *more = realloc(memory, room * bytes);
+    void *more = realloc(memory, capacity * bytes);
     ASSERT(more);
     return more;
 }
@@ -58,10 +58,10 @@ static void *zeroed(size_t count, size_t bytes)
 static size_t written_slot(const struct world_log *log, const struct world_batch *batch)
 {
     uint64_t key = ((uint64_t)batch->epoch << 32 ^ (uint64_t)batch->offset);
-    size_t slot = (size_t)(key * UINT64_C(0x9e3779b97f4a7c15) >> 20) & (log->written_room - 1);
+    size_t slot = (size_t)(key * UINT64_C(0x9e3779b97f4a7c15) >> 20) & (log->written_capacity - 1);
     while (log->written[slot].offset_end > 0 && (log->written[slot].epoch != batch->epoch ||
                                                  log->written[slot].offset != batch->offset)) {
-        slot = (slot + 1) & (log->written_room - 1);
+        slot = (slot + 1) & (log->written_capacity - 1);
     }
     return slot;
 }
@@ -69,10 +69,10 @@ static size_t written_slot(const struct world_log *log, const struct world_batch
 static void written_grow(struct world_log *log)
 {
     struct world_batch *before = log->written;
-    size_t room = log->written_room;
-    log->written_room = room * 2;
-    log->written = zeroed(log->written_room, sizeof *log->written);
-    for (size_t slot = 0; slot < room; slot++) {
+    size_t capacity = log->written_capacity;
+    log->written_capacity = capacity * 2;
+    log->written = zeroed(log->written_capacity, sizeof *log->written);
+    for (size_t slot = 0; slot < capacity; slot++) {
         if (before[slot].offset_end > 0) {
             log->written[written_slot(log, &before[slot])] = before[slot];
         }
@@ -80,7 +80,7 @@ static void written_grow(struct world_log *log)
     free(before);
 }
 
-void judge_written(struct world *world, uint32_t index, const struct batch_header *header)
+void checker_on_write(struct world *world, uint32_t index, const struct batch_header *header)
 {
     struct world_log *log = &world->logs[index];
     struct world_batch batch = batch_of(header);
@@ -94,7 +94,7 @@ void judge_written(struct world *world, uint32_t index, const struct batch_heade
     }
     *known = batch;
     log->written_count++;
-    if (log->written_count * 2 > log->written_room) {
+    if (log->written_count * 2 > log->written_capacity) {
         written_grow(log);
     }
 }
@@ -103,14 +103,14 @@ void judge_written(struct world *world, uint32_t index, const struct batch_heade
 
 static void history_add(struct world_log *log, const struct world_batch *batch)
 {
-    if (log->committed_count == log->committed_room) {
-        log->committed_room *= 2;
-        log->committed = grown(log->committed, log->committed_room, sizeof *log->committed);
-        log->ends = grown(log->ends, log->committed_room, sizeof *log->ends);
+    if (log->committed_count == log->committed_capacity) {
+        log->committed_capacity *= 2;
+        log->committed = grown(log->committed, log->committed_capacity, sizeof *log->committed);
+        log->ends = grown(log->ends, log->committed_capacity, sizeof *log->ends);
     }
-    while ((size_t)batch->offset_end > log->places_room) {
-        log->places_room *= 2;
-        log->places = grown(log->places, log->places_room, sizeof *log->places);
+    while ((size_t)batch->offset_end > log->places_capacity) {
+        log->places_capacity *= 2;
+        log->places = grown(log->places, log->places_capacity, sizeof *log->places);
     }
     for (int64_t offset = batch->offset; offset < batch->offset_end; offset++) {
         log->places[offset] = (uint32_t)log->committed_count;
@@ -133,45 +133,45 @@ static const struct world_batch *history_at(const struct world_log *log, int64_t
 }
 
 /* The state of a scan of one replica. */
-struct judging {
+struct scan {
     struct world *world;
     struct world_replica *replica;
     int64_t offset_next;
-    bool is_committed; /* Add committed batches to the history. */
-    bool is_verified;  /* Verify checksums. */
-    struct fold *fold; /* If not NULL, rebuild the state here. */
+    bool is_committed;             /* Add committed batches to the history. */
+    bool is_verified;              /* Verify checksums. */
+    struct partition_state *state; /* If not NULL, rebuild the state here. */
 };
 
 static bool visit(void *ctx, const struct batch_header *header, struct bytes data)
 {
-    struct judging *judging = ctx;
-    struct world *world = judging->world;
-    struct world_replica *replica = judging->replica;
+    struct scan *scan = ctx;
+    struct world *world = scan->world;
+    struct world_replica *replica = scan->replica;
     struct world_log *log = &world->logs[replica->log];
     struct world_batch batch = batch_of(header);
     struct pyr_error error = {0};
     const struct world_batch *known = history_find(log, batch.offset);
     if (!known || !is_same(known, &batch)) { /* Batches in the history are already recorded. */
-        judge_written(world, replica->log, header);
+        checker_on_write(world, replica->log, header);
     }
-    if (batch.offset != judging->offset_next) {
+    if (batch.offset != scan->offset_next) {
         world_violate(world,
                       "node %d log %u: found a batch at %" PRId64 " where %" PRId64 " was expected",
-                      replica->node + 1, replica->log, batch.offset, judging->offset_next);
+                      replica->node + 1, replica->log, batch.offset, scan->offset_next);
         return false;
     }
     /* Segment reads have already verified the checksum. */
     int64_t cached_first = cache_first(&replica->partition->cached);
     bool is_cached = cached_first >= 0 && batch.offset >= cached_first;
-    if (judging->is_verified && is_cached && batch_verify(data, header, &error) != PYR_OK) {
+    if (scan->is_verified && is_cached && batch_verify(data, header, &error) != PYR_OK) {
         world_violate(world, "node %d log %u: %s", replica->node + 1, replica->log, error.message);
         return false;
     }
-    judging->offset_next = batch.offset_end;
-    if (judging->fold) {
-        fold_append(judging->fold, data, header);
+    scan->offset_next = batch.offset_end;
+    if (scan->state) {
+        partition_state_append(scan->state, data, header);
     }
-    if (batch.offset >= replica->partition->offset_committed || !judging->is_committed) {
+    if (batch.offset >= replica->partition->offset_committed || !scan->is_committed) {
         return true;
     }
     if (known && !is_same(known, &batch)) {
@@ -183,11 +183,11 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
         return false;
     }
     if (!known) {
-        batch.committed_epoch = member_replica(replica->member)->promise;
+        batch.committed_epoch = replica_consensus(replica->replica)->promised_epoch;
         history_add(log, &batch);
-        members_note(world, replica->log, header, data);
-        fold_note(world, replica->log, header, data);
-        tables_note(world, replica->log, header, data);
+        members_on_commit(world, replica->log, header, data);
+        state_model_apply(world, replica->log, header, data);
+        tables_apply(world, replica->log, header, data);
     }
     return true;
 }
@@ -195,26 +195,26 @@ static bool visit(void *ctx, const struct batch_header *header, struct bytes dat
 /* -- Committed batches -- */
 
 /* Add the newly committed batches of @replica to the history, or compare them with it. */
-static void look_committed(struct world *world, struct world_replica *replica)
+static void check_committed(struct world *world, struct world_replica *replica)
 {
     struct world_log *log = &world->logs[replica->log];
     int64_t end = replica->partition->offset_committed;
-    struct judging judging = {.world = world,
-                              .replica = replica,
-                              .offset_next = replica->committed,
-                              .is_committed = true};
-    bool is_good = read_walk(world, replica, replica->committed, end, visit, &judging);
-    if (is_good && judging.offset_next != end) {
+    struct scan scan = {.world = world,
+                        .replica = replica,
+                        .offset_next = replica->committed,
+                        .is_committed = true};
+    bool is_good = read_walk(world, replica, replica->committed, end, visit, &scan);
+    if (is_good && scan.offset_next != end) {
         world_violate(world, "node %d log %u: committed to %" PRId64 ", batches end at %" PRId64,
-                      replica->node + 1, replica->log, end, judging.offset_next);
+                      replica->node + 1, replica->log, end, scan.offset_next);
     }
     replica->committed = end;
-    const struct replica *core = member_replica(replica->member);
-    if (!is_good || core->role != REPLICA_LEADER) {
+    const struct consensus *core = replica_consensus(replica->replica);
+    if (!is_good || core->role != CONSENSUS_LEADER) {
         return;
     }
     int32_t epoch = history_at(log, end - 1)->epoch;
-    struct world_holders holders = judge_holders(world, replica->log, epoch, end);
+    struct world_holders holders = checker_holders(world, replica->log, epoch, end);
     if (members_missing(world, replica->log, end, &holders) > 0) {
         world_violate(world, "node %d log %u: committed to %" PRId64 " on fewer than W replicas",
                       replica->node + 1, replica->log, end);
@@ -223,49 +223,49 @@ static void look_committed(struct world *world, struct world_replica *replica)
 
 /* The log start offset may advance only as far as a committed batch allows. A replica that was
  * reset counts as committed up to its new start. */
-static void look_start(struct world *world, struct world_replica *replica)
+static void check_log_start(struct world *world, struct world_replica *replica)
 {
     const struct world_log *log = &world->logs[replica->log];
     int64_t start = replica->partition->offset_start;
-    uint64_t restarts = member_counts(replica->member)->restarts;
+    uint64_t restarts = replica_counts(replica->replica)->resets;
     world->result->counts[WORLD_COUNT_log_starts] += start > replica->start;
     world->result->counts[WORLD_COUNT_log_resets] += restarts - replica->restarts;
     if (restarts > replica->restarts) {
         HISTORY(world, replica->node, replica->log, "resets its log to %" PRId64, start);
     }
-    uint64_t told = member_counts(replica->member)->blind_told;
-    world->result->counts[WORLD_COUNT_configs_repaired] += told - replica->told;
-    replica->told = told;
+    uint64_t repairs = replica_counts(replica->replica)->configs_recovered;
+    world->result->counts[WORLD_COUNT_configs_repaired] += repairs - replica->config_repairs;
+    replica->config_repairs = repairs;
     replica->restarts = restarts;
     replica->start = start;
-    if (start > log->fold.start) {
+    if (start > log->state.start) {
         world_violate(world,
                       "node %d log %u: log start offset is %" PRId64
                       ", but the committed start is %" PRId64,
-                      replica->node + 1, replica->log, start, log->fold.start);
+                      replica->node + 1, replica->log, start, log->state.start);
     }
 }
 
 /* -- The check after each step -- */
 
 /* A replica may fail only because of a disk fault. */
-static void look_health(struct world *world, const struct world_replica *replica)
+static void check_health(struct world *world, const struct world_replica *replica)
 {
     struct pyr_error error;
     if (!world->is_over && !world->nodes[replica->node].is_rolled_back &&
-        member_health(replica->member, &error) != PYR_OK &&
+        replica_health(replica->replica, &error) != PYR_OK &&
         shard_health(replica->partition->shard, &error) == PYR_OK) {
-        (void)member_health(replica->member, &error);
+        (void)replica_health(replica->replica, &error);
         world_violate(world, "node %d log %u: %s", replica->node + 1, replica->log, error.message);
     }
 }
 
 /* The log's clock must equal its newest clock record, even after a truncation. */
-static void look_clock(struct world *world, const struct world_replica *replica)
+static void check_clock(struct world *world, const struct world_replica *replica)
 {
-    const struct fold *fold = member_fold(replica->member);
-    int64_t stamp_ms = fold->producers.clock.stamp_ms;
-    if (fold->is_known && replica->partition->clock_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
+    const struct partition_state *state = replica_partition_state(replica->replica);
+    int64_t stamp_ms = state->producers.clock.stamp_ms;
+    if (state->is_known && replica->partition->clock_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
         world_violate(world,
                       "node %d log %u: the log clock is %" PRId64
                       ", but its newest clock record is %" PRId64,
@@ -273,15 +273,16 @@ static void look_clock(struct world *world, const struct world_replica *replica)
     }
 }
 
-void judge_look(struct world *world, struct world_replica *replica)
+void checker_check_replica(struct world *world, struct world_replica *replica)
 {
     static const char *const roles[] = {"follows", "campaigns", "leads", "stops"};
-    const struct replica *core = member_replica(replica->member);
+    const struct consensus *core = replica_consensus(replica->replica);
     struct quorum_position position = epochs_position(&core->epochs);
-    bool was_cut = position.end < replica->position.end ||
-                   epochs_before(&core->epochs, replica->position.end) != replica->position.epoch;
+    bool was_truncated =
+        position.end < replica->position.end ||
+        epochs_before(&core->epochs, replica->position.end) != replica->position.epoch;
     replica->position = position;
-    if (was_cut) {
+    if (was_truncated) {
         world_count(world, WORLD_COUNT_truncations);
         HISTORY(world, replica->node, replica->log, "truncates");
     }
@@ -291,30 +292,30 @@ void judge_look(struct world *world, struct world_replica *replica)
                 core->set.half_count > 1 ? "a joint configuration" : "members",
                 core->set.member_count, core->set.halves[core->set.half_count - 1].write_quorum);
     }
-    if (core->role != replica->role || core->promise != replica->promise) {
+    if (core->role != replica->role || core->promised_epoch != replica->promise) {
         HISTORY(world, replica->node, replica->log, "%s", roles[core->role]);
-        judge_role(world, replica);
+        checker_on_role(world, replica);
     }
     if (replica->committed < replica->partition->offset_start &&
-        member_counts(replica->member)->restarts > replica->restarts) {
+        replica_counts(replica->replica)->resets > replica->restarts) {
         replica->committed = replica->partition->offset_start;
     }
     if (replica->partition->offset_committed > replica->committed && !world->is_over) {
-        look_committed(world, replica);
+        check_committed(world, replica);
     }
-    look_start(world, replica);
+    check_log_start(world, replica);
     if (world->options->sync_ns > 0) {
-        haste_judge(world, replica);
+        relaxed_ack_check(world, replica);
     }
     if (replica->proposal_count > 0) {
-        clients_look(world, replica);
+        clients_poll(world, replica);
     }
-    look_health(world, replica);
-    look_clock(world, replica);
-    tables_look(world, replica);
+    check_health(world, replica);
+    check_clock(world, replica);
+    tables_check(world, replica);
     uint32_t walks = world->options->log_scans;
-    if (walks > 0 && prng_below(&world->judge_prng, MILLION) < walks && !world->is_over) {
-        judge_walk(world, replica, false);
+    if (walks > 0 && prng_below(&world->checker_prng, MILLION) < walks && !world->is_over) {
+        checker_scan_log(world, replica, false);
     }
 }
 
@@ -322,33 +323,33 @@ void judge_look(struct world *world, struct world_replica *replica)
 
 /* Check the outcome of @proposal against its condition and the log state before @place, where the
  * batch or its refusal record is. */
-static void judge_condition(struct world *world,
+static void check_condition(struct world *world,
                             uint32_t index,
                             const struct world_proposal *proposal,
                             const struct world_batch *place)
 {
     const struct world_log *log = &world->logs[index];
-    const struct member_request *request = &proposal->offer.send.request;
+    const struct replica_request *request = &proposal->offer.send.request;
     const struct world_ends *ends = &log->ends[place - log->committed];
     bool is_fresh = request->token == CONDITION_NONE || request->token >= ends->token;
     bool is_expected =
         request->expected_end == CONDITION_NONE ||
-        (request->expected_end >= ends->users_end && request->expected_end <= place->offset);
-    bool is_refused = proposal->answer.verdict == MEMBER_REFUSED;
-    if (proposal->offer.is_judged && is_refused == (is_fresh && is_expected)) {
+        (request->expected_end >= ends->last_data_offset && request->expected_end <= place->offset);
+    bool is_refused = proposal->response.result == REPLICA_REFUSED;
+    if (proposal->offer.is_validated && is_refused == (is_fresh && is_expected)) {
         world_violate(world,
                       "log %u: offset %" PRId64 ", token %" PRId64 ", expected end %" PRId64
                       ": was %s, but the token was %" PRId64 " and the data ended at %" PRId64,
                       index, place->offset, request->token, request->expected_end,
-                      is_refused ? "refused" : "appended", ends->token, ends->users_end);
+                      is_refused ? "refused" : "appended", ends->token, ends->last_data_offset);
     }
 }
 
 /* Check that the token of log @index is at least the one that @proposal requested. */
-static void judge_token(struct world *world, uint32_t index, const struct world_proposal *proposal)
+static void check_token(struct world *world, uint32_t index, const struct world_proposal *proposal)
 {
-    int64_t token = world->logs[index].fold.ends.token;
-    bool is_higher = proposal->answer.verdict == MEMBER_REFUSED;
+    int64_t token = world->logs[index].state.ends.token;
+    bool is_higher = proposal->response.result == REPLICA_REFUSED;
     if (token < proposal->offer.send.request.token + is_higher) {
         world_violate(world, "log %u: token %" PRId64 " was acknowledged, but the log has %" PRId64,
                       index, proposal->offer.send.request.token, token);
@@ -356,7 +357,7 @@ static void judge_token(struct world *world, uint32_t index, const struct world_
 }
 
 /* Record the first acknowledgement of @known. */
-static void acknowledged_note(struct world *world, uint32_t index, struct world_batch *known)
+static void record_ack(struct world *world, uint32_t index, struct world_batch *known)
 {
     struct world_log *log = &world->logs[index];
     known->is_acknowledged = true;
@@ -366,21 +367,21 @@ static void acknowledged_note(struct world *world, uint32_t index, struct world_
         known->offset_end > log->acknowledged_end ? known->offset_end : log->acknowledged_end;
     world_count(world, WORLD_COUNT_acknowledged);
     world_mix(world, (uint64_t)known->offset_end);
-    bool is_looked_for = prng_below(&world->judge_prng, THOUSAND) < world->options->crash_images;
-    if (is_looked_for && known->offset >= log->fold.start) {
+    bool is_looked_for = prng_below(&world->checker_prng, THOUSAND) < world->options->crash_images;
+    if (is_looked_for && known->offset >= log->state.start) {
         image_check(world, index, known);
     }
 }
 
-void judge_acknowledge(struct world *world,
-                       struct world_replica *replica,
-                       const struct world_proposal *proposal)
+void checker_on_ack(struct world *world,
+                    struct world_replica *replica,
+                    const struct world_proposal *proposal)
 {
     struct world_log *log = &world->logs[replica->log];
-    const struct member_proposal *place = &proposal->answer.proposal;
-    bool is_refused = proposal->answer.verdict == MEMBER_REFUSED;
+    const struct replica_proposal *place = &proposal->response.proposal;
+    bool is_refused = proposal->response.result == REPLICA_REFUSED;
     if (proposal->offer.send.records == 0) {
-        judge_token(world, replica->log, proposal);
+        check_token(world, replica->log, proposal);
         return;
     }
     if (is_refused && place->offset < 0) {
@@ -388,7 +389,7 @@ void judge_acknowledge(struct world *world,
     }
     struct world_batch *known = history_find(log, place->offset);
     /* Its epoch and replicas may be gone too. */
-    bool is_gone = place->offset_end <= log->fold.start;
+    bool is_gone = place->offset_end <= log->state.start;
     bool is_there = known && known->offset == place->offset &&
                     known->offset_end == place->offset_end &&
                     (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
@@ -401,7 +402,7 @@ void judge_acknowledge(struct world *world,
         return;
     }
     struct world_holders holders =
-        judge_holders(world, replica->log, place->epoch, place->offset_end);
+        checker_holders(world, replica->log, place->epoch, place->offset_end);
     int32_t missing = members_missing(world, replica->log, place->offset_end, &holders);
     if (missing > 0 && !is_gone) {
         world_violate(
@@ -409,13 +410,13 @@ void judge_acknowledge(struct world *world,
             replica->node + 1, replica->log, place->offset, missing);
         return;
     }
-    judge_condition(world, replica->log, proposal, known);
+    check_condition(world, replica->log, proposal, known);
     if (!known->is_acknowledged && !is_refused) {
-        acknowledged_note(world, replica->log, known);
+        record_ack(world, replica->log, known);
     }
 }
 
-void judge_read(struct world *world, struct world_replica *replica)
+void checker_read(struct world *world, struct world_replica *replica)
 {
     struct world_log *log = &world->logs[replica->log];
     int64_t end = replica->partition->offset_committed;
@@ -423,87 +424,87 @@ void judge_read(struct world *world, struct world_replica *replica)
         return;
     }
     int64_t start = replica->partition->offset_start;
-    int64_t offset = start + (int64_t)prng_below(&world->judge_prng, (uint64_t)(end - start));
+    int64_t offset = start + (int64_t)prng_below(&world->checker_prng, (uint64_t)(end - start));
     const struct world_batch *first = history_at(log, offset);
     if (first->offset < start) {
         return; /* Its first records are gone. */
     }
-    int64_t range = 1 + (int64_t)prng_below(&world->judge_prng, 32);
+    int64_t range = 1 + (int64_t)prng_below(&world->checker_prng, 32);
     const struct world_batch *last =
         history_at(log, first->offset + range < end ? first->offset + range : end - 1);
-    struct judging judging = {.world = world,
-                              .replica = replica,
-                              .offset_next = first->offset,
-                              .is_committed = true,
-                              .is_verified = true};
+    struct scan scan = {.world = world,
+                        .replica = replica,
+                        .offset_next = first->offset,
+                        .is_committed = true,
+                        .is_verified = true};
     int64_t read_end = last->offset_end < end ? last->offset_end : end;
     world_count(world, WORLD_COUNT_reads);
-    bool is_good = read_walk(world, replica, first->offset, read_end, visit, &judging);
-    if (is_good && judging.offset_next != read_end) {
-        world_violate(
-            world, "node %d log %u: a read from %" PRId64 " ends at %" PRId64 ", not %" PRId64,
-            replica->node + 1, replica->log, first->offset, judging.offset_next, read_end);
+    bool is_good = read_walk(world, replica, first->offset, read_end, visit, &scan);
+    if (is_good && scan.offset_next != read_end) {
+        world_violate(world,
+                      "node %d log %u: a read from %" PRId64 " ends at %" PRId64 ", not %" PRId64,
+                      replica->node + 1, replica->log, first->offset, scan.offset_next, read_end);
     }
 }
 
-void judge_walk(struct world *world, struct world_replica *replica, bool is_final)
+void checker_scan_log(struct world *world, struct world_replica *replica, bool is_final)
 {
     struct partition *partition = replica->partition;
-    const struct fold *known = member_fold(replica->member);
-    struct fold fold;
+    const struct partition_state *known = replica_partition_state(replica->replica);
+    struct partition_state state;
     int64_t start = partition->offset_start;
     const struct world_batch *first = history_find(&world->logs[replica->log], start);
-    struct judging judging = {.world = world,
-                              .replica = replica,
-                              .offset_next = first ? first->offset : start,
-                              .is_committed = true,
-                              .is_verified = is_final,
-                              .fold = start == 0 ? &fold : NULL}; /* Needs the log from offset 0. */
+    struct scan scan = {.world = world,
+                        .replica = replica,
+                        .offset_next = first ? first->offset : start,
+                        .is_committed = true,
+                        .is_verified = is_final,
+                        .state = start == 0 ? &state : NULL}; /* Needs the log from offset 0. */
     world_count(world, WORLD_COUNT_log_scans);
-    fold_init(&fold, sim_io(world->nodes[replica->node].sim));
-    fold_begin(&fold, partition->offset_start, partition->offset_committed);
+    partition_state_init(&state, sim_io(world->nodes[replica->node].sim));
+    partition_state_start(&state, partition->offset_start, partition->offset_committed);
     bool is_good =
-        read_walk(world, replica, partition->offset_start, partition->offset_end, visit, &judging);
-    if (is_good && judging.fold && judging.offset_next == partition->offset_end &&
-        known->is_known && !fold_equal(known, &fold)) {
+        read_walk(world, replica, partition->offset_start, partition->offset_end, visit, &scan);
+    if (is_good && scan.state && scan.offset_next == partition->offset_end && known->is_known &&
+        !partition_state_equal(known, &state)) {
         world_violate(world, "node %d log %u: producer state differs from a replay of the log",
                       replica->node + 1, replica->log);
     }
-    fold_forget(&fold);
-    if (is_good && judging.offset_next < partition->offset_committed) {
+    partition_state_clear(&state);
+    if (is_good && scan.offset_next < partition->offset_committed) {
         world_violate(
             world,
             "node %d log %u: its batches end at %" PRId64 ", below its high watermark %" PRId64,
-            replica->node + 1, replica->log, judging.offset_next, partition->offset_committed);
+            replica->node + 1, replica->log, scan.offset_next, partition->offset_committed);
     }
 }
 
 /* -- Setup and teardown -- */
 
-void judge_init(struct world *world)
+void checker_init(struct world *world)
 {
     for (uint32_t index = 0; index < world->options->logs; index++) {
         struct world_log *log = &world->logs[index];
-        log->committed_room = BATCHES_FIRST / 2;
-        log->committed = zeroed(log->committed_room, sizeof *log->committed);
-        log->ends = zeroed(log->committed_room, sizeof *log->ends);
-        log->places_room = BATCHES_FIRST;
-        log->places = zeroed(log->places_room, sizeof *log->places);
-        log->written_room = BATCHES_FIRST;
-        log->written = zeroed(log->written_room, sizeof *log->written);
-        log->opening_room = OPENINGS_FIRST;
-        log->openings = zeroed(log->opening_room, sizeof *log->openings);
-        log->leader_last = NOBODY;
+        log->committed_capacity = BATCHES_FIRST / 2;
+        log->committed = zeroed(log->committed_capacity, sizeof *log->committed);
+        log->ends = zeroed(log->committed_capacity, sizeof *log->ends);
+        log->places_capacity = BATCHES_FIRST;
+        log->places = zeroed(log->places_capacity, sizeof *log->places);
+        log->written_capacity = BATCHES_FIRST;
+        log->written = zeroed(log->written_capacity, sizeof *log->written);
+        log->epoch_start_capacity = EPOCH_STARTS_FIRST;
+        log->epoch_starts = zeroed(log->epoch_start_capacity, sizeof *log->epoch_starts);
+        log->leader_last = NO_NODE;
     }
 }
 
-void judge_deinit(struct world *world)
+void checker_deinit(struct world *world)
 {
     for (uint32_t index = 0; index < world->options->logs; index++) {
         free(world->logs[index].committed);
         free(world->logs[index].ends);
         free(world->logs[index].places);
         free(world->logs[index].written);
-        free(world->logs[index].openings);
+        free(world->logs[index].epoch_starts);
     }
 }

@@ -15,29 +15,29 @@
 #include "record/iterator.h"
 #include "sim/replica/internal.h"
 
-void fold_start(struct world *world, struct world_log *log)
+void state_model_init(struct world *world, struct world_log *log)
 {
     (void)world;
-    log->fold.ends.token = CONDITION_NONE;
-    for (uint32_t who = 0; who < WORLD_PRODUCERS_MAX; who++) {
-        log->fold.producers[who].epoch = -1;
+    log->state.ends.token = CONDITION_NONE;
+    for (uint32_t producer_index = 0; producer_index < WORLD_PRODUCERS_MAX; producer_index++) {
+        log->state.producers[producer_index].epoch = -1;
     }
 }
 
 /* Apply @entry, which is @batch or its refusal record, to the model. */
-static void producer_note(struct world *world,
-                          uint32_t index,
-                          const struct producer_batch *batch,
-                          struct world_entry entry)
+static void apply_producer(struct world *world,
+                           uint32_t index,
+                           const struct producer_batch *batch,
+                           struct world_entry entry)
 {
     if (batch->id < 0 || batch->id >= WORLD_PRODUCERS_MAX) {
         world_violate(world, "log %u: a batch from producer %" PRId64 ", which does not exist",
                       index, batch->id);
         return;
     }
-    struct world_known *known = &world->logs[index].fold.producers[batch->id];
-    bool is_anew = batch->epoch > known->epoch && batch->epoch > 0;
-    int32_t expected = is_anew ? 0 : known->sequence_next;
+    struct world_producer_state *known = &world->logs[index].state.producers[batch->id];
+    bool is_again = batch->epoch > known->epoch && batch->epoch > 0;
+    int32_t expected = is_again ? 0 : known->sequence_next;
     if (batch->epoch < known->epoch || entry.sequence != expected) {
         world_violate(world,
                       "log %u: offset %" PRId64 " is from producer %" PRId64
@@ -46,16 +46,16 @@ static void producer_note(struct world *world,
                       expected);
         return;
     }
-    known->count = is_anew ? 0 : known->count;
+    known->count = is_again ? 0 : known->count;
     known->epoch = batch->epoch;
     known->sequence_next =
         (int32_t)(((uint32_t)entry.sequence + (uint32_t)entry.records) & (uint32_t)INT32_MAX);
     known->entries[known->count++ % PRODUCER_BATCHES_REMEMBERED] = entry;
 }
 
-static void clock_note(struct world *world, uint32_t index, int64_t clock_ms)
+static void apply_clock(struct world *world, uint32_t index, int64_t clock_ms)
 {
-    int64_t *before_ms = &world->logs[index].fold.clock_ms;
+    int64_t *before_ms = &world->logs[index].state.clock_ms;
     /* The first clock record comes from a wall clock. After that, the clock takes small steps or
      * follows the monotonic clock, which may run fast. */
     int64_t most_ms = *before_ms + CLOCK_STEP_MS_MAX + 2 * (int64_t)(world->now_ns / NS_PER_MS);
@@ -68,19 +68,19 @@ static void clock_note(struct world *world, uint32_t index, int64_t clock_ms)
 
 /* CMP-2: a record may appear again only when compaction re-appends it, and then it must still be
  * the newest for its key. */
-static void keys_note(struct world *world,
-                      uint32_t index,
-                      const struct batch_header *header,
-                      struct bytes batch)
+static void apply_keys(struct world *world,
+                       uint32_t index,
+                       const struct batch_header *header,
+                       struct bytes batch)
 {
-    struct world_fold *fold = &world->logs[index].fold;
-    struct walk walk;
+    struct world_state *state = &world->logs[index].state;
+    struct record_iter walk;
     struct record_view view;
-    walk_init(&walk, header, batch_records(batch, header));
-    while (walk_next(&walk, &view)) {
-        struct world_newest *newest = &fold->newest[view.key.data[0]];
+    record_iter_init(&walk, header, batch_records(batch, header));
+    while (record_iter_next(&walk, &view)) {
+        struct world_newest *newest = &state->newest[view.key.data[0]];
         uint64_t number = (uint64_t)view.timestamp;
-        uint8_t *seen = &fold->seen[number / 8 % WORLD_SEEN_BYTES];
+        uint8_t *seen = &state->seen[number / 8 % WORLD_SEEN_BYTES];
         uint8_t bit = (uint8_t)(1U << number % 8);
         if ((*seen & bit) != 0 && newest->number != number) {
             world_violate(world,
@@ -94,15 +94,15 @@ static void keys_note(struct world *world,
 }
 
 /* CMP-3: the start offset of a compacted log must not pass a live record. */
-static void keys_start(struct world *world, uint32_t index, int64_t start)
+static void check_compaction_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
-    const struct world_fold *fold = &world->logs[index].fold;
+    const struct world_state *state = &world->logs[index].state;
     if (options->retention_bytes > 0 || options->deletes > 0 || options->retention_ns > 0) {
         return;
     }
     for (uint32_t key = 0; key <= options->keys; key++) {
-        const struct world_newest *newest = &fold->newest[key];
+        const struct world_newest *newest = &state->newest[key];
         if (newest->offset > 0 && newest->offset < start && !newest->is_deletion) {
             world_violate(world,
                           "log %u: the start offset moves to %" PRId64
@@ -113,8 +113,8 @@ static void keys_start(struct world *world, uint32_t index, int64_t start)
 }
 
 /* With only time-based retention, no record may be deleted early. Ages use the log's clock, and a
- * record may be up to CLOCK_STAMP_MS newer than the preceding clock record. */
-static void expiry_start(struct world *world, uint32_t index, int64_t start)
+ * record may be up to CLOCK_RECORD_INTERVAL_MS newer than the preceding clock record. */
+static void check_retention_start(struct world *world, uint32_t index, int64_t start)
 {
     const struct world_options *options = world->options;
     struct world_log *log = &world->logs[index];
@@ -123,8 +123,8 @@ static void expiry_start(struct world *world, uint32_t index, int64_t start)
         return;
     }
     const struct world_ends *before = &log->ends[log->places[start]];
-    int64_t age_ms = log->fold.clock_ms - before->users_ms - CLOCK_STAMP_MS;
-    if (before->users_end <= log->fold.start) {
+    int64_t age_ms = log->state.clock_ms - before->last_data_ms - CLOCK_RECORD_INTERVAL_MS;
+    if (before->last_data_offset <= log->state.start) {
         return; /* Only clock records are deleted. */
     }
     world_count(world, WORLD_COUNT_expiries);
@@ -132,17 +132,17 @@ static void expiry_start(struct world *world, uint32_t index, int64_t start)
         world_violate(world,
                       "log %u: retention deleted offset %" PRId64 ", which may be only %" PRId64
                       " ms old",
-                      index, before->users_end - 1, age_ms);
+                      index, before->last_data_offset - 1, age_ms);
     }
 }
 
-void fold_note(struct world *world,
-               uint32_t index,
-               const struct batch_header *header,
-               struct bytes batch)
+void state_model_apply(struct world *world,
+                       uint32_t index,
+                       const struct batch_header *header,
+                       struct bytes batch)
 {
     struct world_log *log = &world->logs[index];
-    struct world_ends *ends = &log->fold.ends;
+    struct world_ends *ends = &log->state.ends;
     struct world_entry entry = {.offset = header->base_offset,
                                 .offset_end = batch_offset_end(header),
                                 .sequence = header->base_sequence,
@@ -150,15 +150,15 @@ void fold_note(struct world *world,
     struct control control;
     log->ends[log->committed_count - 1] = *ends;
     if (!batch_is_control(header)) {
-        ends->users_end = entry.offset_end;
-        ends->users_ms = log->fold.clock_ms;
+        ends->last_data_offset = entry.offset_end;
+        ends->last_data_ms = log->state.clock_ms;
         if (world->options->keys > 0) {
-            keys_note(world, index, header, batch);
+            apply_keys(world, index, header, batch);
         }
         if (header->producer_id != BATCH_PRODUCER_NONE) {
             const struct producer_batch said = {.id = header->producer_id,
                                                 .epoch = header->producer_epoch};
-            producer_note(world, index, &said, entry);
+            apply_producer(world, index, &said, entry);
         }
         return;
     }
@@ -166,29 +166,29 @@ void fold_note(struct world *world,
         return;
     }
     if (control.type == CONTROL_CLOCK) {
-        clock_note(world, index, control.as.clock_ms);
+        apply_clock(world, index, control.as.clock_ms);
     } else if (control.type == CONTROL_TOKEN) {
         ends->token = control.as.token > ends->token ? control.as.token : ends->token;
     } else if (control.type == CONTROL_START) {
         int64_t start = control.as.start;
         if (start <= header->base_offset) {
-            expiry_start(world, index, start);
+            check_retention_start(world, index, start);
         }
         if (start > entry.offset) {
             world_violate(world,
                           "log %u: at %" PRId64 " a record sets the start offset to %" PRId64,
                           index, entry.offset, start);
         }
-        keys_start(world, index, start);
-        log->fold.start = start > log->fold.start ? start : log->fold.start;
-    } else if (control.type == CONTROL_REFUSAL) {
-        const struct control_refusal *refusal = &control.as.refusal;
+        check_compaction_start(world, index, start);
+        log->state.start = start > log->state.start ? start : log->state.start;
+    } else if (control.type == CONTROL_REJECTION) {
+        const struct control_rejection *refusal = &control.as.rejection;
         const struct producer_batch said = {.id = refusal->producer_id,
                                             .epoch = refusal->producer_epoch};
         entry.sequence = refusal->sequence_first;
         entry.records = refusal->sequence_count;
         entry.refusal = (uint8_t)refusal->reason;
-        producer_note(world, index, &said, entry);
+        apply_producer(world, index, &said, entry);
     }
 }
 
@@ -201,13 +201,13 @@ static bool is_entry(const struct producer_entry *entry, const struct world_entr
            entry->refusal == plain->refusal;
 }
 
-static bool is_row(const struct producer_row *row, const struct world_known *known)
+static bool is_row(const struct producer_row *row, const struct world_producer_state *known)
 {
     uint32_t count =
         known->count < PRODUCER_BATCHES_REMEMBERED ? known->count : PRODUCER_BATCHES_REMEMBERED;
     bool is_alike = row->epoch == known->epoch && row->count == count;
     for (uint32_t back = 1; is_alike && back <= count; back++) {
-        uint32_t place = row->place + PRODUCER_BATCHES_REMEMBERED - back;
+        uint32_t place = row->next_slot + PRODUCER_BATCHES_REMEMBERED - back;
         is_alike = is_entry(&row->entries[place % PRODUCER_BATCHES_REMEMBERED],
                             &known->entries[(known->count - back) % PRODUCER_BATCHES_REMEMBERED]);
     }
@@ -215,7 +215,7 @@ static bool is_row(const struct producer_row *row, const struct world_known *kno
 }
 
 /* Return the number of producer rows, or -1 if one differs from the model. */
-static int32_t rows_alike(const struct producers *producers, const struct world_fold *fold)
+static int32_t rows_alike(const struct producers *producers, const struct world_state *state)
 {
     int32_t alike = 0;
     for (int32_t index = 0; index < producers->row_count; index++) {
@@ -223,7 +223,7 @@ static int32_t rows_alike(const struct producers *producers, const struct world_
         if (row->id == PRODUCER_NO_ID) {
             continue;
         }
-        if (row->id >= WORLD_PRODUCERS_MAX || !is_row(row, &fold->producers[row->id])) {
+        if (row->id >= WORLD_PRODUCERS_MAX || !is_row(row, &state->producers[row->id])) {
             return -1;
         }
         alike++;
@@ -231,22 +231,22 @@ static int32_t rows_alike(const struct producers *producers, const struct world_
     return alike;
 }
 
-void fold_compare(struct world *world, struct world_replica *replica)
+void state_model_compare(struct world *world, struct world_replica *replica)
 {
     const struct world_log *log = &world->logs[replica->log];
-    const struct fold *fold = member_fold(replica->member);
-    const struct conditions *conditions = &fold->conditions;
+    const struct partition_state *state = replica_partition_state(replica->replica);
+    const struct conditions *conditions = &state->conditions;
     int32_t count = 0;
-    for (uint32_t who = 0; who < WORLD_PRODUCERS_MAX; who++) {
-        count += log->fold.producers[who].epoch >= 0;
+    for (uint32_t producer_index = 0; producer_index < WORLD_PRODUCERS_MAX; producer_index++) {
+        count += log->state.producers[producer_index].epoch >= 0;
     }
-    bool is_alike = fold->is_known && conditions->offset_end == log->committed_end &&
-                    conditions->users_end == log->fold.ends.users_end &&
-                    conditions->token == log->fold.ends.token &&
-                    conditions->start == log->fold.start &&
-                    fold->producers.clock.stamp_ms == log->fold.clock_ms &&
-                    replica->partition->clock_ms == log->fold.clock_ms &&
-                    rows_alike(&fold->producers, &log->fold) == count;
+    bool is_alike = state->is_known && conditions->offset_end == log->committed_end &&
+                    conditions->last_data_offset == log->state.ends.last_data_offset &&
+                    conditions->token == log->state.ends.token &&
+                    conditions->start == log->state.start &&
+                    state->producers.clock.stamp_ms == log->state.clock_ms &&
+                    replica->partition->clock_ms == log->state.clock_ms &&
+                    rows_alike(&state->producers, &log->state) == count;
     if (!is_alike) {
         world_violate(
             world,

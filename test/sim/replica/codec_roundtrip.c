@@ -13,7 +13,7 @@
 #include "node/peer/codec.h"
 #include "sim/replica/internal.h"
 
-enum { ROOM_FIRST = 1024, HEAD_BYTES_MAX = 256 };
+enum { CAPACITY_FIRST = 1024, HEAD_BYTES_MAX = 256 };
 
 /* Return whether old nodes support everything in @options. Drawn options always do; if user
  * overrides do not, all nodes are new. */
@@ -36,7 +36,7 @@ static bool node_is_old(const struct world *world, int32_t node)
     return is_old && suits_old_nodes(world->options);
 }
 
-static bool involves_old_node(const struct world *world, const struct world_letter *sent)
+static bool involves_old_node(const struct world *world, const struct world_msg *sent)
 {
     return node_is_old(world, sent->from) || node_is_old(world, sent->to);
 }
@@ -45,26 +45,26 @@ static bool involves_old_node(const struct world *world, const struct world_lett
 static void clear_optional_fields(struct wire_message *message)
 {
     if (message->kind == WIRE_PREVOTE || message->kind == WIRE_VOTE) {
-        message->as.candidacy.handed_over = 0;
-    } else if (message->kind == WIRE_PREVOTE_ANSWER || message->kind == WIRE_VOTE_ANSWER) {
-        message->as.ballot.is_removed = false;
+        message->as.vote_request.transfer_epoch = 0;
+    } else if (message->kind == WIRE_PREVOTE_RESPONSE || message->kind == WIRE_VOTE_RESPONSE) {
+        message->as.vote_response.is_removed = false;
     } else if (message->kind == WIRE_APPEND) {
         message->as.append.durable = 0;
-    } else if (message->kind == WIRE_APPEND_ANSWER) {
-        message->as.append_answer.held = 0;
-    } else if (message->kind == WIRE_TAIL || message->kind == WIRE_TAIL_ANSWER) {
-        message->as.tail.seen = message->as.tail.reach = (struct wire_position){0};
-        message->as.tail.seen_batch = 0;
+    } else if (message->kind == WIRE_APPEND_RESPONSE) {
+        message->as.append_response.held = 0;
+    } else if (message->kind == WIRE_GET_LOG_END || message->kind == WIRE_GET_LOG_END_RESPONSE) {
+        message->as.log_end.seen = message->as.log_end.reach = (struct wire_position){0};
+        message->as.log_end.seen_batch = 0;
     }
 }
 
 /* Encode @message into the buffer of @copy, growing it if needed, and return the frame. */
-static struct bytes frame_put(const struct wire_message *message, struct world_letter *copy)
+static struct bytes frame_put(const struct wire_message *message, struct world_msg *copy)
 {
     size_t needed = HEAD_BYTES_MAX + message->payload.count;
-    if (copy->room < needed) {
-        copy->room = needed < ROOM_FIRST ? ROOM_FIRST : needed;
-        copy->data = realloc(copy->data, copy->room);
+    if (copy->capacity < needed) {
+        copy->capacity = needed < CAPACITY_FIRST ? CAPACITY_FIRST : needed;
+        copy->data = realloc(copy->data, copy->capacity);
         ASSERT(copy->data);
     }
     size_t bytes = 0;
@@ -77,59 +77,57 @@ static struct bytes frame_put(const struct wire_message *message, struct world_l
     return (struct bytes){copy->data, bytes + message->payload.count};
 }
 
-/* Convert the heartbeat @letter to a wire message. It lists one log, so the epoch serves as the
+/* Convert the heartbeat @msg to a wire message. It lists one log, so the epoch serves as the
  * list version. */
-static struct wire_message beat_of(const struct world_letter *letter, struct wire_led *led)
+static struct wire_message heartbeat_of(const struct world_msg *msg, struct wire_leadership *led)
 {
-    if (letter->kind == LETTER_CONFIRM) {
-        return (struct wire_message){.kind = WIRE_BEAT_ANSWER,
-                                     .as.beat_answer = {.list_version = (uint64_t)letter->epoch,
-                                                        .sent_ns = letter->sent_ns}};
+    if (msg->kind == MSG_CONFIRM) {
+        return (struct wire_message){.kind = WIRE_HEARTBEAT_RESPONSE,
+                                     .as.heartbeat_response = {.list_version = (uint64_t)msg->epoch,
+                                                               .sent_ns = msg->sent_ns}};
     }
-    *led = (struct wire_led){.epoch = letter->epoch, .committed = letter->committed};
+    *led = (struct wire_leadership){.epoch = msg->epoch, .committed = msg->committed};
     return (struct wire_message){
-        .kind = WIRE_BEAT,
-        .as.beat = {.sent_ns = letter->sent_ns, .leds = led, .led_count = 1}};
+        .kind = WIRE_HEARTBEAT,
+        .as.heartbeat = {.sent_ns = msg->sent_ns, .leds = led, .led_count = 1}};
 }
 
-bool network_can_say(const struct world *world, const struct world_letter *letter)
+bool network_is_supported(const struct world *world, const struct world_msg *msg)
 {
-    int kind =
-        letter->kind == LETTER_MESSAGE ? (int)letter->inner.message.kind : REPLICA_MESSAGE_NONE;
-    bool is_new = kind == REPLICA_HEAD || kind == REPLICA_MEND || kind == REPLICA_MEND_ANSWER;
-    return !is_new || !involves_old_node(world, letter);
+    int kind = msg->kind == MSG_MESSAGE ? (int)msg->inner.message.kind : CONSENSUS_MESSAGE_NONE;
+    bool is_new = kind == CONSENSUS_INSTALL_SNAPSHOT || kind == CONSENSUS_REPAIR ||
+                  kind == CONSENSUS_REPAIR_RESPONSE;
+    return !is_new || !involves_old_node(world, msg);
 }
 
-void network_write(struct world *world,
-                   const struct world_letter *letter,
-                   struct world_letter *copy)
+void network_roundtrip(struct world *world, const struct world_msg *msg, struct world_msg *copy)
 {
-    struct wire_led led;
+    struct wire_leadership led;
     struct wire_message message = {0};
-    if (letter->kind == LETTER_MESSAGE) {
-        letter_to_wire(&letter->inner, &message);
+    if (msg->kind == MSG_MESSAGE) {
+        peer_msg_to_wire(&msg->inner, &message);
     } else {
-        message = beat_of(letter, &led);
+        message = heartbeat_of(msg, &led);
     }
     message.version = WIRE_VERSION;
-    if (involves_old_node(world, letter)) {
+    if (involves_old_node(world, msg)) {
         clear_optional_fields(&message);
     }
 
-    uint64_t rows[sizeof(struct wire_led) / sizeof(uint64_t)];
-    struct wire_room room = {(uint8_t *)rows, sizeof rows, 0};
-    struct wire_message heard;
-    enum pyr_err err = wire_decode(frame_put(&message, copy), &room, &heard, NULL);
+    uint64_t rows[sizeof(struct wire_leadership) / sizeof(uint64_t)];
+    struct wire_arena space = {(uint8_t *)rows, sizeof rows, 0};
+    struct wire_message decoded;
+    enum pyr_err err = wire_decode(frame_put(&message, copy), &space, &decoded, NULL);
     ASSERT(err == PYR_OK);
-    if (letter->kind == LETTER_MESSAGE) {
-        bool is_letter = letter_from_wire(&heard, &copy->inner);
-        ASSERT(is_letter);
-    } else if (letter->kind == LETTER_CONFIRM) {
-        copy->epoch = (int32_t)heard.as.beat_answer.list_version;
-        copy->sent_ns = heard.as.beat_answer.sent_ns;
+    if (msg->kind == MSG_MESSAGE) {
+        bool is_msg = peer_msg_from_wire(&decoded, &copy->inner);
+        ASSERT(is_msg);
+    } else if (msg->kind == MSG_CONFIRM) {
+        copy->epoch = (int32_t)decoded.as.heartbeat_response.list_version;
+        copy->sent_ns = decoded.as.heartbeat_response.sent_ns;
     } else {
-        copy->epoch = heard.as.beat.leds[0].epoch;
-        copy->committed = heard.as.beat.leds[0].committed;
-        copy->sent_ns = heard.as.beat.sent_ns;
+        copy->epoch = decoded.as.heartbeat.leds[0].epoch;
+        copy->committed = decoded.as.heartbeat.leds[0].committed;
+        copy->sent_ns = decoded.as.heartbeat.sent_ns;
     }
 }

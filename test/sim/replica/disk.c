@@ -14,7 +14,7 @@ enum { LOOP_OPS = 64, TURNS_MAX = 100000, DIRECT_BATCH = 600, FIRST_TURNS = 100 
 #define HOUR_NS        (3600 * NS_PER_S)
 #define DISK_SEED      UINT64_C(0x70797261)
 
-static void turn(struct world_node *node)
+static void tick(struct world_node *node)
 {
     shard_kick(node->shard);
     io_loop_wait(node->loop, sim_now_ns(node->sim) + NS_PER_MS);
@@ -43,7 +43,7 @@ static enum pyr_err open_logs(const struct world_options *options,
         struct partition **place = &node->replicas[log].partition;
         err = shard_partition_open(node->shard, name, &log_options, place, reterr);
         while (err == PYR_ERR_BUSY) {
-            turn(node);
+            tick(node);
             err = shard_partition_open(node->shard, name, &log_options, place, reterr);
         }
     }
@@ -67,12 +67,12 @@ bool world_disk_open(const struct world_options *options,
         (void)err_set_errno(reterr, error, "create loop");
         return false;
     }
-    const struct folder_options folder_options = {.path = WORLD_FOLDER, .shards = 1};
-    if (folder_open(node->loop, &folder_options, &node->folder, reterr) != PYR_OK) {
+    const struct dir_options dir_options = {.path = WORLD_DIR, .shards = 1};
+    if (dir_open(node->loop, &dir_options, &node->dir, reterr) != PYR_OK) {
         return false;
     }
     const struct shard_options shard_options = {
-        .folder = &node->folder,
+        .dir = &node->dir,
         .cache_bytes_max = cache_bytes(options, node),
         .buffer_time_ns = options->buffer_time_ns,
         .wal_file_bytes = WAL_FILE_BYTES,
@@ -83,11 +83,11 @@ bool world_disk_open(const struct world_options *options,
     };
     node->report = (struct shard_report){0};
     return shard_open(node->loop, &shard_options, &node->shard, &node->report, reterr) == PYR_OK &&
-           folder_set_ready(&node->folder, reterr) == PYR_OK &&
+           dir_set_ready(&node->dir, reterr) == PYR_OK &&
            open_logs(options, node, reterr) == PYR_OK;
 }
 
-void world_disk_leave(struct world_node *node)
+void world_disk_close(struct world_node *node)
 {
     const struct pyr_error crash = {.code = PYR_ERR_IO, .message = "crash"};
     if (node->shard) {
@@ -95,28 +95,28 @@ void world_disk_leave(struct world_node *node)
     }
     for (uint32_t log = 0; log < WORLD_LOGS_MAX; log++) {
         struct world_replica *replica = &node->replicas[log];
-        if (replica->member) {
-            member_stop(replica->member);
+        if (replica->replica) {
+            replica_stop(replica->replica);
         }
-        for (uint32_t turns = 0; replica->member && !member_is_quiet(replica->member); turns++) {
+        for (uint32_t turns = 0; replica->replica && !replica_is_idle(replica->replica); turns++) {
             ASSERT(turns < TURNS_MAX);
-            turn(node);
-            member_step(replica->member);
+            tick(node);
+            replica_step(replica->replica);
         }
-        if (replica->member) {
-            member_close(replica->member);
+        if (replica->replica) {
+            replica_close(replica->replica);
         }
-        replica->member = NULL;
+        replica->replica = NULL;
         replica->partition = NULL;
     }
     shard_close(node->shard);
-    if (node->folder.lock) {
-        folder_close(&node->folder);
+    if (node->dir.lock) {
+        dir_close(&node->dir);
     }
     io_loop_destroy(node->loop);
     sim_destroy(node->sim);
     node->shard = NULL;
-    node->folder = (struct folder){0};
+    node->dir = (struct dir){0};
     node->loop = NULL;
     node->sim = NULL;
 }
@@ -134,10 +134,10 @@ struct sim_disk *world_disk_create(const struct world_options *options)
     }
     ASSERT(is_open);
     for (int turns = 0; turns < FIRST_TURNS; turns++) {
-        turn(node);
+        tick(node);
     }
     struct sim_disk *image = sim_disk_crash(node->disk, SIM_CRASH_NONE, 0);
-    world_disk_leave(node);
+    world_disk_close(node);
     sim_disk_destroy(node->disk);
     free(node);
     return image;

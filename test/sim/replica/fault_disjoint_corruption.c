@@ -24,7 +24,7 @@
 enum { DRAWS_MAX = 8 };
 
 /* The corruption of one log. */
-struct helix {
+struct corruption {
     struct world_range common; /* The range that all voters have in synced segments. */
     struct world_range *taken; /* Corrupted range per node. */
     int32_t count;
@@ -45,35 +45,36 @@ static struct world_range common_of(const struct world *world, uint32_t index)
     return common;
 }
 
-static bool is_free(const struct helix *helix, struct world_range range)
+static bool is_free(const struct corruption *corruption, struct world_range range)
 {
-    bool is_free = range.first >= helix->common.first && range.end <= helix->common.end;
+    bool is_free = range.first >= corruption->common.first && range.end <= corruption->common.end;
     for (int32_t index = 0; index < WORLD_NODES_MAX; index++) {
-        is_free &= range.end <= helix->taken[index].first || range.first >= helix->taken[index].end;
+        is_free &= range.end <= corruption->taken[index].first ||
+                   range.first >= corruption->taken[index].end;
     }
     return is_free;
 }
 
 /* Flip a bit in the repair range around @offset on @replica, if the limits allow it. */
-static bool stretch_damage(struct world *world,
-                           struct world_replica *replica,
-                           struct helix *helix,
-                           int64_t offset)
+static bool corrupt_range(struct world *world,
+                          struct world_replica *replica,
+                          struct corruption *corruption,
+                          int64_t offset)
 {
     struct partition *partition = replica->partition;
     struct segment_view view;
-    struct segment_mend place;
-    if (segment_log_view_kept(partition->segments, offset, &view, NULL) != PYR_OK) {
+    struct segment_repair place;
+    if (segment_log_view_retained(partition->segments, offset, &view, NULL) != PYR_OK) {
         return false;
     }
     char path[PATH_BYTES_MAX];
-    int64_t base = view.shape.identity.offset_base;
+    int64_t base = view.info.identity.offset_base;
     bool is_last = base == segment_log_synced(partition->segments).segment;
-    bool is_found = segment_mend_find(&view, offset, is_last, &place, NULL) == PYR_OK &&
-                    segment_path(path, view.folder, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+    bool is_found = segment_repair_find(&view, offset, is_last, &place, NULL) == PYR_OK &&
+                    segment_path(path, view.dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
     segment_log_view_release(partition->segments, &view);
     if (!is_found ||
-        !is_free(helix, (struct world_range){place.before.offset, place.behind.offset})) {
+        !is_free(corruption, (struct world_range){place.before.offset, place.after.offset})) {
         return false;
     }
     struct world_node *node = &world->nodes[replica->node];
@@ -82,52 +83,54 @@ static bool stretch_damage(struct world *world,
     bool has_flipped =
         sim_disk_flip(node->disk, path, position, (uint32_t)prng_below(&world->fault_prng, 8));
     ASSERT(has_flipped);
-    helix->count++;
-    helix->taken[node->number] = (struct world_range){place.before.offset, place.behind.offset};
+    corruption->count++;
+    corruption->taken[node->number] = (struct world_range){place.before.offset, place.after.offset};
     node->is_damaged = true;
     node->is_rolled_back = world->rollback.is_power_cut; /* Recovery may quarantine a segment. */
     HISTORY(world, node->number, replica->log,
             "%s at %" PRId64 ": a bit flips, in offsets %" PRId64 " to %" PRId64, path, position,
-            place.before.offset, place.behind.offset - 1);
+            place.before.offset, place.after.offset - 1);
     return true;
 }
 
-static void log_damage(struct world *world, uint32_t index)
+static void corrupt_log(struct world *world, uint32_t index)
 {
-    struct helix helix = {.common = common_of(world, index),
-                          .taken = world->rollback.damaged[index]};
+    struct corruption corruption = {.common = common_of(world, index),
+                                    .taken = world->rollback.damaged[index]};
     int32_t voters = 0;
     for (int32_t number = 0; number < world->options->nodes; number++) {
         bool is_due = members_is_voter(world, index, number);
         voters += is_due;
-        for (int draw = 0; is_due && draw < DRAWS_MAX && helix.common.first < helix.common.end;
+        for (int draw = 0;
+             is_due && draw < DRAWS_MAX && corruption.common.first < corruption.common.end;
              draw++) {
-            int64_t offset =
-                prng_between(&world->fault_prng, helix.common.first, helix.common.end - 1);
-            is_due = !stretch_damage(world, &world->nodes[number].replicas[index], &helix, offset);
+            int64_t offset = prng_between(&world->fault_prng, corruption.common.first,
+                                          corruption.common.end - 1);
+            is_due =
+                !corrupt_range(world, &world->nodes[number].replicas[index], &corruption, offset);
         }
     }
-    if (helix.count == voters) {
+    if (corruption.count == voters) {
         world_count(world, WORLD_COUNT_disjoint_corruptions);
     }
 }
 
-void helix_damage(struct world *world)
+void disjoint_corruption_inject(struct world *world)
 {
     for (uint32_t index = 0; index < world->options->logs; index++) {
-        log_damage(world, index);
+        corrupt_log(world, index);
     }
 }
 
-bool helix_is_mended(struct world *world, struct world_replica *replica)
+bool disjoint_corruption_is_repaired(struct world *world, struct world_replica *replica)
 {
     struct partition *partition = replica->partition;
     struct world_range *range = &world->rollback.damaged[replica->log][replica->node];
     struct segment_view view;
     struct segment_run run = {0};
-    bool is_there = range->first < range->end &&
-                    range->first < segment_log_end(partition->segments).offset &&
-                    segment_log_view_kept(partition->segments, range->first, &view, NULL) == PYR_OK;
+    bool is_there =
+        range->first < range->end && range->first < segment_log_end(partition->segments).offset &&
+        segment_log_view_retained(partition->segments, range->first, &view, NULL) == PYR_OK;
     if (!is_there) {
         return true; /* Its segment was deleted, or will be fetched again. */
     }
@@ -141,7 +144,7 @@ bool helix_is_mended(struct world *world, struct world_replica *replica)
     }
     segment_log_view_release(partition->segments, &view);
     if (err != PYR_OK) {
-        partition_damaged(partition, range->first);
+        partition_report_damage(partition, range->first);
     }
     return err == PYR_OK;
 }

@@ -16,14 +16,14 @@
 #include "partition/state/config_history.h"
 #include "sim/replica/internal.h"
 
-enum { LOOKS_PER_TIMEOUT = 6, VOTERS_MIN_LOSING = 3 };
+enum { POLLS_PER_TIMEOUT = 6, VOTERS_MIN_LOSING = 3 };
 
 /* -- Committed configurations -- */
 
-void members_note(struct world *world,
-                  uint32_t index,
-                  const struct batch_header *header,
-                  struct bytes batch)
+void members_on_commit(struct world *world,
+                       uint32_t index,
+                       const struct batch_header *header,
+                       struct bytes batch)
 {
     struct membership_row row;
     if (membership_read_batch(batch, header, &row)) {
@@ -32,19 +32,19 @@ void members_note(struct world *world,
     }
 }
 
-static int32_t copies_of(const struct world *world,
-                         const struct quorum_config *config,
-                         const struct world_holders *holders)
+static int32_t count_replicas(const struct world *world,
+                              const struct quorum_config *config,
+                              const struct world_holders *holders)
 {
     int32_t copies = 0;
     for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
         for (int32_t number = 0; number < world->options->nodes; number++) {
             copies += (holders->nodes >> number & 1) != 0 &&
-                      quorum_member_equal(&world->nodes[number].self, &config->voters[voter]);
+                      replica_id_equal(&world->nodes[number].self, &config->voters[voter]);
         }
         for (uint32_t lost = 0; lost < world->lost_count; lost++) {
             copies += (holders->lost >> lost & 1) != 0 &&
-                      quorum_member_equal(&world->lost[lost].self, &config->voters[voter]);
+                      replica_id_equal(&world->lost[lost].self, &config->voters[voter]);
         }
     }
     return copies;
@@ -59,17 +59,17 @@ int32_t members_missing(const struct world *world,
     const struct membership_row *row = &world->logs[index].config;
     bool is_behind = row->is_joint && offset_end > row->offset_end;
     const struct quorum_config *config = is_behind ? &row->next : &row->config;
-    return config->rules.write_quorum - copies_of(world, config, holders);
+    return config->rules.write_quorum - count_replicas(world, config, holders);
 }
 
 /* -- Target configurations -- */
 
-static void want(struct world *world, uint32_t index, const struct quorum_config *wanted)
+static void set_target(struct world *world, uint32_t index, const struct quorum_config *wanted)
 {
     struct world_log *log = &world->logs[index];
     log->wanted = *wanted;
     log->is_settled = false;
-    HISTORY(world, NOBODY, index, "target is %d voters, W %d", wanted->rules.voter_count,
+    HISTORY(world, NO_NODE, index, "target is %d voters, W %d", wanted->rules.voter_count,
             wanted->rules.write_quorum);
 }
 
@@ -92,7 +92,7 @@ bool members_change(struct world *world)
     for (int32_t voter = 0; voter < count; voter++) {
         wanted.voters[voter] = world->nodes[(first + voter) % options->nodes].self;
     }
-    want(world, index, &wanted);
+    set_target(world, index, &wanted);
     return true;
 }
 
@@ -103,11 +103,11 @@ void members_restore(struct world *world)
         for (int32_t number = 0; number < world->options->nodes; number++) {
             wanted.voters[number] = world->nodes[number].self;
         }
-        want(world, index, &wanted);
+        set_target(world, index, &wanted);
     }
 }
 
-void members_strike(struct world *world, uint32_t index, int32_t node)
+void members_remove(struct world *world, uint32_t index, int32_t node)
 {
     int32_t count = world->options->nodes - 1;
     int32_t write = world->config.rules.write_quorum;
@@ -121,18 +121,18 @@ void members_strike(struct world *world, uint32_t index, int32_t node)
     for (int32_t voter = 0; voter < count; voter++) {
         wanted.voters[voter] = world->nodes[voter + (voter >= node)].self;
     }
-    want(world, index, &wanted);
+    set_target(world, index, &wanted);
 }
 
 /* -- Lost disks -- */
 
 /* Return whether no voter of @config has lost its disk. */
-static bool is_whole(const struct world *world, const struct quorum_config *config)
+static bool has_all_disks(const struct world *world, const struct quorum_config *config)
 {
     int32_t alive = 0;
     for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
         for (int32_t number = 0; number < world->options->nodes; number++) {
-            alive += quorum_member_equal(&world->nodes[number].self, &config->voters[voter]);
+            alive += replica_id_equal(&world->nodes[number].self, &config->voters[voter]);
         }
     }
     return alive == config->rules.voter_count;
@@ -156,8 +156,7 @@ bool members_is_voter(const struct world *world, uint32_t index, int32_t node)
     const struct quorum_config *config = &world->logs[index].config.config;
     bool is_there = false;
     for (int32_t voter = 0; voter < config->rules.voter_count; voter++) {
-        is_there =
-            is_there || quorum_member_equal(&config->voters[voter], &world->nodes[node].self);
+        is_there = is_there || replica_id_equal(&config->voters[voter], &world->nodes[node].self);
     }
     return is_there;
 }
@@ -169,24 +168,24 @@ bool members_may_lose(const struct world *world)
         const struct membership_row *row = &world->logs[index].config;
         const struct quorum_rules *rules = &row->config.rules;
         may_lose = may_lose && !is_changing(world, index) && rules->write_quorum >= 2 &&
-                   quorum_election(rules) >= 2 && is_whole(world, &row->config);
+                   quorum_election(rules) >= 2 && has_all_disks(world, &row->config);
     }
     return may_lose;
 }
 
 /* Replace @before with @node in the target configuration of log @index. */
-static void want_instead(struct world *world,
-                         uint32_t index,
-                         const struct quorum_member *before,
-                         const struct quorum_member *node)
+static void replace_in_target(struct world *world,
+                              uint32_t index,
+                              const struct replica_id *before,
+                              const struct replica_id *node)
 {
     struct quorum_config wanted = world->logs[index].wanted;
     for (int32_t voter = 0; voter < wanted.rules.voter_count; voter++) {
-        if (quorum_member_equal(&wanted.voters[voter], before)) {
+        if (replica_id_equal(&wanted.voters[voter], before)) {
             wanted.voters[voter] = *node;
         }
     }
-    want(world, index, &wanted);
+    set_target(world, index, &wanted);
 }
 
 void members_lose(struct world *world, struct world_node *node)
@@ -199,10 +198,10 @@ void members_lose(struct world *world, struct world_node *node)
     for (uint32_t index = 0; index < world->options->logs; index++) {
         struct world_replica *replica = &node->replicas[index];
         lost->kept[index] = replica->kept;
-        replica->kept = (struct world_kept){0};
-        replica->promise_told = EPOCH_NONE;
+        replica->kept = (struct world_durable_state){0};
+        replica->promise_sent = EPOCH_NONE;
         replica->heard_most = (struct world_heard){0};
-        want_instead(world, index, &lost->self, &node->self);
+        replace_in_target(world, index, &lost->self, &node->self);
     }
     sim_disk_destroy(node->disk);
     node->disk = world_disk_create(world->options);
@@ -213,7 +212,7 @@ void members_lose(struct world *world, struct world_node *node)
 
 /* -- The simulated controller -- */
 
-static void leader_ask(struct world *world, struct world_node *node, uint32_t index)
+static void request_change(struct world *world, struct world_node *node, uint32_t index)
 {
     struct world_log *log = &world->logs[index];
     struct world_replica *replica = &node->replicas[index];
@@ -223,28 +222,28 @@ static void leader_ask(struct world *world, struct world_node *node, uint32_t in
         return;
     }
     node_clock_set(world, node);
-    if (!member_leads(replica->member, &epoch)) {
+    if (!replica_leads(replica->replica, &epoch)) {
         return;
     }
-    enum pyr_err err = member_change(replica->member, &log->wanted, -1, &error);
+    enum pyr_err err = replica_reconfigure(replica->replica, &log->wanted, -1, &error);
     if (err == PYR_OK && !log->is_settled) {
         log->is_settled = true;
         HISTORY(world, node->number, index, "reaches the target configuration");
     } else if (err != PYR_OK && err != PYR_ERR_BUSY && err != PYR_ERR_NOT_LEADER &&
-               err != PYR_ERR_DISK_FULL && member_health(replica->member, NULL) == PYR_OK) {
+               err != PYR_ERR_DISK_FULL && replica_health(replica->replica, NULL) == PYR_OK) {
         world_violate(world, "node %d log %u: reconfiguration failed: %s", node->number + 1, index,
                       error.message);
     }
-    node_turn(world, node);
+    node_tick(world, node);
 }
 
-void members_happen(struct world *world)
+void members_run_event(struct world *world)
 {
     world->next_ns[ACTOR_MEMBERS] =
-        world->now_ns + 1 + world->options->timeout_ns / LOOKS_PER_TIMEOUT;
+        world->now_ns + 1 + world->options->timeout_ns / POLLS_PER_TIMEOUT;
     for (uint32_t index = 0; index < world->options->logs; index++) {
         for (int32_t number = 0; number < world->options->nodes && !world->is_over; number++) {
-            leader_ask(world, &world->nodes[number], index);
+            request_change(world, &world->nodes[number], index);
         }
     }
 }

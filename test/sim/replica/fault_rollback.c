@@ -32,17 +32,17 @@
 
 enum {
     CALM_TIMEOUTS = 60,
-    TOLD_TIMEOUTS = 60,
-    LOOKS_PER_TIMEOUT = 8,
-    LOOKS_AT_FAREWELL = 64, /* A removed leader steps down within a quarter timeout. */
+    DETECT_TIMEOUTS = 60,
+    POLLS_PER_TIMEOUT = 8,
+    POLLS_ON_REMOVAL = 64, /* A removed leader steps down within a quarter timeout. */
     FLIPS_MAX = 4,
-    WRITES_MAX = 8,      /* The bad write is among this many. */
-    ERRING_TIMEOUTS = 6, /* The node crashes within this time. */
-    FAREWELLS = 4,       /* One in this many rollbacks. */
+    WRITES_MAX = 8,         /* The bad write is among this many. */
+    BAD_WRITE_TIMEOUTS = 6, /* The node crashes within this time. */
+    ON_REMOVAL_ONE_IN = 4,  /* One in this many rollbacks. */
 };
 
 /* Time allowed for repair. A failed repair is retried after ten seconds. */
-#define MEND_NS (25 * NS_PER_S)
+#define REPAIR_NS (25 * NS_PER_S)
 
 bool rollback_is_on(const struct world *world)
 {
@@ -63,37 +63,37 @@ static void node_trust(struct world_node *node)
 static void rollback_end(struct world *world)
 {
     node_trust(&world->nodes[world->rollback.node]);
-    world->rollback = (struct world_rollback){.node = NOBODY};
+    world->rollback = (struct world_rollback){.node = NO_NODE};
 }
 
-void rollback_heard(struct world *world, const struct world_letter *letter)
+void rollback_on_receive(struct world *world, const struct world_msg *msg)
 {
-    const struct replica_message *message = &letter->inner.message;
-    struct world_replica *replica = &world->nodes[letter->from].replicas[letter->log];
+    const struct consensus_message *message = &msg->inner.message;
+    struct world_replica *replica = &world->nodes[msg->from].replicas[msg->log];
     struct world_heard *heard = &replica->heard_most;
-    bool is_own =
-        quorum_member_equal(&letter->inner.envelope.from, &world->nodes[letter->from].self);
-    if (!is_own || message->promise < heard->position.epoch) {
+    bool is_own = replica_id_equal(&msg->inner.envelope.from, &world->nodes[msg->from].self);
+    if (!is_own || message->promised_epoch < heard->position.epoch) {
         return;
     }
-    struct quorum_position position = {.epoch = message->promise};
-    bool is_alike = message->kind == REPLICA_APPEND_ANSWER &&
-                    message->as.answer.outcome == REPLICA_OUTCOME_ALIKE &&
-                    message->epoch == message->promise;
-    bool is_leading = message->kind == REPLICA_APPEND && message->epoch == message->promise;
-    position.end = is_alike ? message->as.answer.durable : 0;
+    struct quorum_position position = {.epoch = message->promised_epoch};
+    bool is_alike = message->kind == CONSENSUS_APPEND_RESPONSE &&
+                    message->as.response.outcome == CONSENSUS_OUTCOME_MATCHED &&
+                    message->epoch == message->promised_epoch;
+    bool is_leading =
+        message->kind == CONSENSUS_APPEND && message->epoch == message->promised_epoch;
+    position.end = is_alike ? message->as.response.durable : 0;
     position.end = is_leading ? message->as.batches.durable : position.end;
     if (quorum_position_compare(position, heard->position) > 0) {
         *heard = (struct world_heard){.position = position,
-                                      .by = letter->to,
-                                      .incarnation = world->nodes[letter->to].incarnation};
+                                      .by = msg->to,
+                                      .incarnation = world->nodes[msg->to].incarnation};
     }
 }
 
 /* -- Injecting a rollback -- */
 
 /* Save the current disk of @node as the rollback point. */
-static void disk_keep(struct world_node *node)
+static void save_disk(struct world_node *node)
 {
     sim_disk_destroy(node->disk_before);
     node->disk_before = sim_disk_crash(node->disk, SIM_CRASH_NONE, 0);
@@ -105,8 +105,8 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
         [WORLD_FAULT_bit_flip] = ROLLBACK_DAMAGED,
         [WORLD_FAULT_empty_disk] = ROLLBACK_TO_NOTHING,
         [WORLD_FAULT_lost_write] = ROLLBACK_WRITE_LOST,
-        [WORLD_FAULT_misdirected_write] = ROLLBACK_WRITE_ASTRAY,
-        [WORLD_FAULT_disjoint_corruption] = ROLLBACK_HELIX,
+        [WORLD_FAULT_misdirected_write] = ROLLBACK_WRITE_MISDIRECTED,
+        [WORLD_FAULT_disjoint_corruption] = ROLLBACK_DISJOINT_CORRUPTION,
     };
 
     if (rollback_is_on(world) || !members_may_lose(world) || node->state != NODE_UP) {
@@ -122,11 +122,12 @@ bool rollback_begin(struct world *world, struct world_node *node, enum world_fau
     }
     world->rollback.is_power_cut = prng_below(&world->fault_prng, 2) == 0;
     struct prng prng = prng_of(world->options->seed + world->now_ns, 9);
-    world->rollback.at_farewell = world->rollback.depth < ROLLBACK_WRITE_LOST &&
-                                  world->options->weights[WORLD_FAULT_reconfigure] > 0 &&
-                                  world->options->nodes > 3 && prng_below(&prng, FAREWELLS) == 0;
+    world->rollback.on_leader_removal = world->rollback.depth < ROLLBACK_WRITE_LOST &&
+                                        world->options->weights[WORLD_FAULT_reconfigure] > 0 &&
+                                        world->options->nodes > 3 &&
+                                        prng_below(&prng, ON_REMOVAL_ONE_IN) == 0;
     if (world->rollback.depth != ROLLBACK_TO_START || !node->disk_before) {
-        disk_keep(node);
+        save_disk(node);
     }
     for (int32_t number = 0; number < world->options->nodes; number++) {
         world->nodes[number].crash_at_promise = false;
@@ -152,11 +153,11 @@ static bool is_known(struct world *world, const struct world_node *node, uint32_
     const struct world_heard *heard = &node->replicas[index].heard_most;
     int32_t leader = world_leader(world, index);
     int32_t epoch;
-    return leader != NOBODY && leader != node->number && heard->by == leader &&
+    return leader != NO_NODE && leader != node->number && heard->by == leader &&
            heard->incarnation == world->nodes[leader].incarnation &&
-           member_leads(world->nodes[leader].replicas[index].member, &epoch) &&
+           replica_leads(world->nodes[leader].replicas[index].replica, &epoch) &&
            epoch == heard->position.epoch && heard->position.end > 0 &&
-           (world->logs[index].is_settled || (world->rollback.is_struck && index == 0));
+           (world->logs[index].is_settled || (world->rollback.is_removal_requested && index == 0));
 }
 
 /* Request the removal of the first log's leader, and return whether it is now leading a
@@ -165,14 +166,14 @@ static bool is_leaving(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
     int32_t leader = world_leader(world, 0);
-    if (leader == NOBODY || leader == rollback->node) {
+    if (leader == NO_NODE || leader == rollback->node) {
         return false;
     }
-    if (!rollback->is_struck && world->logs[0].is_settled) {
-        members_strike(world, 0, leader);
-        rollback->is_struck = true;
+    if (!rollback->is_removal_requested && world->logs[0].is_settled) {
+        members_remove(world, 0, leader);
+        rollback->is_removal_requested = true;
     }
-    const struct replica *core = member_replica(world->nodes[leader].replicas[0].member);
+    const struct consensus *core = replica_consensus(world->nodes[leader].replicas[0].replica);
     return core->number == QUORUM_NO_MEMBER && core->set.half_count == 1;
 }
 
@@ -207,13 +208,13 @@ static void disk_change(struct world *world, struct world_node *node)
     node->disk = is_empty ? world_disk_create(world->options) : sim_disk_copy(node->disk_before);
 }
 
-/* Crash @node (which may be NOBODY), and all other nodes if power is cut. */
-static void nodes_fall(struct world *world, int32_t node)
+/* Crash @node (which may be NO_NODE), and all other nodes if power is cut. */
+static void crash_nodes(struct world *world, int32_t node)
 {
     const struct world_rollback *rollback = &world->rollback;
     for (int32_t number = 0; number < world->options->nodes; number++) {
-        bool falls = rollback->is_power_cut || number == node;
-        if (falls && world->nodes[number].state != NODE_DOWN) {
+        bool crashes = rollback->is_power_cut || number == node;
+        if (crashes && world->nodes[number].state != NODE_DOWN) {
             uint64_t down_ns = world->options->timeout_ns / 4;
             down_ns += rollback->is_power_cut ? prng_below(&world->fault_prng, down_ns) : 0;
             node_crash(world, &world->nodes[number], world->now_ns + down_ns);
@@ -222,10 +223,10 @@ static void nodes_fall(struct world *world, int32_t node)
     }
 }
 
-static void put_back(struct world *world, struct world_node *node)
+static void roll_back_disk(struct world *world, struct world_node *node)
 {
     struct world_rollback *rollback = &world->rollback;
-    nodes_fall(world, node->number);
+    crash_nodes(world, node->number);
     disk_change(world, node);
     sim_disk_set_space(node->disk, UINT64_MAX); /* The saved disk may have been full. */
     node->is_rolled_back = true;
@@ -244,7 +245,7 @@ static void put_back(struct world *world, struct world_node *node)
 
 /* -- Lost and misdirected writes -- */
 
-static void erring_begin(struct world *world, struct world_node *node)
+static void bad_write_start(struct world *world, struct world_node *node)
 {
     /* Most writes go to the WAL, so other files must be targeted explicitly. */
     static const char *const names[] = {NULL, "/wal/", "/log-", ".log", "checkpoint"};
@@ -257,26 +258,26 @@ static void erring_begin(struct world *world, struct world_node *node)
     sim_fault_add(node->sim, &fault);
     node->is_damaged = true;
     node->is_rolled_back = true;
-    rollback->state = ROLLBACK_ERRING;
+    rollback->state = ROLLBACK_BAD_WRITES;
     rollback->since_ns = world->now_ns;
-    rollback->erring_ns = prng_below(prng, ERRING_TIMEOUTS * world->options->timeout_ns);
+    rollback->bad_writes_ns = prng_below(prng, BAD_WRITE_TIMEOUTS * world->options->timeout_ns);
     rollback->faults = sim_fault_count(node->sim);
     HISTORY(world, node->number, WORLD_LOGS_MAX,
             "its write %" PRIu64 " to %s will be lost or misdirected", fault.nth,
             fault.name ? fault.name : "any file");
 }
 
-static void erring_look(struct world *world, struct world_node *node)
+static void bad_write_poll(struct world *world, struct world_node *node)
 {
     const struct world_rollback *rollback = &world->rollback;
     bool is_up = node->state == NODE_UP;
-    if (is_up && world->now_ns < rollback->since_ns + rollback->erring_ns) {
+    if (is_up && world->now_ns < rollback->since_ns + rollback->bad_writes_ns) {
         return;
     }
     if (is_up && sim_fault_count(node->sim) > rollback->faults) {
         world_count(world, WORLD_COUNT_bad_writes);
     }
-    put_back(world, node);
+    roll_back_disk(world, node);
 }
 
 /* -- Checking the outcome -- */
@@ -289,9 +290,9 @@ static bool has_forgotten(const struct world_replica *replica)
 
 /* Return whether the only peer that saw the newest state of @replica cannot be asked: the old disk
  * does not know it, and it is no longer a voter. */
-static bool has_lost_sight(const struct world *world, const struct world_replica *replica)
+static bool is_witness_unreachable(const struct world *world, const struct world_replica *replica)
 {
-    return !replica->asks_hearer && !members_is_voter(world, replica->log, replica->hearer);
+    return !replica->asks_witness && !members_is_voter(world, replica->log, replica->witness);
 }
 
 static bool pass(void *ctx, const struct batch_header *header, struct bytes batch)
@@ -303,7 +304,7 @@ static bool pass(void *ctx, const struct batch_header *header, struct bytes batc
 }
 
 /* Return whether @replica has, and can read, everything that was acknowledged. */
-static bool is_whole(struct world *world, struct world_replica *replica)
+static bool is_intact(struct world *world, struct world_replica *replica)
 {
     struct partition *partition = replica->partition;
     int64_t end = partition->offset_committed;
@@ -313,19 +314,19 @@ static bool is_whole(struct world *world, struct world_replica *replica)
 
 /* Return whether @replica has finished its rollback check. It must not participate if it lost state
  * that a peer has seen. */
-static bool is_told(struct world *world, struct world_replica *replica)
+static bool has_checked_rollback(struct world *world, struct world_replica *replica)
 {
-    const struct replica *core = member_replica(replica->member);
+    const struct consensus *core = replica_consensus(replica->replica);
     const struct world_rollback *rollback = &world->rollback;
-    if (core->is_asking || replica->member->is_blind) {
+    if (core->is_checking_rollback || replica->replica->is_config_unknown) {
         return false;
     }
-    bool takes_part = member_health(replica->member, NULL) == PYR_OK;
+    bool takes_part = replica_health(replica->replica, NULL) == PYR_OK;
     bool may_not_know = rollback->is_power_cut || rollback->depth >= ROLLBACK_DAMAGED ||
-                        has_lost_sight(world, replica);
+                        is_witness_unreachable(world, replica);
     bool is_voter = members_is_voter(world, replica->log, replica->node);
     if (takes_part && may_not_know && is_voter) {
-        return is_whole(world, replica);
+        return is_intact(world, replica);
     }
     bool is_wrong = takes_part == has_forgotten(replica) && !world->nodes[replica->node].is_damaged;
     if (is_wrong && is_voter) {
@@ -344,34 +345,35 @@ static bool is_told(struct world *world, struct world_replica *replica)
  * repaired. */
 static bool stays_damaged(struct world *world, struct world_node *node)
 {
-    bool is_whole = true;
+    bool is_intact = true;
     for (uint32_t index = 0; node->is_damaged && index < world->options->logs; index++) {
         struct world_replica *replica = &node->replicas[index];
-        is_whole = is_whole && (members_is_voter(world, index, node->number) ||
-                                read_walk(world, replica, replica->partition->offset_start,
-                                          replica->partition->offset_committed, pass, NULL));
+        is_intact = is_intact && (members_is_voter(world, index, node->number) ||
+                                  read_walk(world, replica, replica->partition->offset_start,
+                                            replica->partition->offset_committed, pass, NULL));
     }
-    return !is_whole;
+    return !is_intact;
 }
 
-static void back_look(struct world *world, struct world_node *node)
+static void restarted_poll(struct world *world, struct world_node *node)
 {
     bool has_failed = false;
     for (uint32_t index = 0; index < world->options->logs; index++) {
-        if (!is_told(world, &node->replicas[index])) {
+        if (!has_checked_rollback(world, &node->replicas[index])) {
             return;
         }
-        has_failed = has_failed || member_health(node->replicas[index].member, NULL) != PYR_OK;
+        has_failed = has_failed || replica_health(node->replicas[index].replica, NULL) != PYR_OK;
     }
     if (has_failed) {
         world_count(world, WORLD_COUNT_rollbacks_lossy);
         node_crash(world, node, world->now_ns + world->options->timeout_ns / 4);
         members_lose(world, node);
-        node_plan(world, node);
+        node_schedule(world, node);
     }
     for (uint32_t index = 0; index < world->options->logs; index++) {
         struct world_replica *replica = &node->replicas[index];
-        replica->promise_told = has_failed ? EPOCH_NONE : member_replica(replica->member)->promise;
+        replica->promise_sent =
+            has_failed ? EPOCH_NONE : replica_consensus(replica->replica)->promised_epoch;
     }
     bool is_damaged = !has_failed && stays_damaged(world, node);
     rollback_end(world);
@@ -380,48 +382,49 @@ static void back_look(struct world *world, struct world_node *node)
 
 /* -- Corruption on all nodes -- */
 
-static void mending_begin(struct world *world)
+static void repair_start(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
     for (uint32_t index = 0; index < world->options->logs; index++) {
         rollback->acknowledged[index] = world->logs[index].acknowledged_end;
     }
-    helix_damage(world);
-    nodes_fall(world, NOBODY);
-    rollback->state = ROLLBACK_MENDING;
+    disjoint_corruption_inject(world);
+    crash_nodes(world, NO_NODE);
+    rollback->state = ROLLBACK_REPAIRING;
     rollback->since_ns = world->now_ns;
 }
 
 /* Return whether @node can read all that was acknowledged of the logs that it votes in. */
-static bool is_mended(struct world *world, struct world_node *node)
+static bool is_repaired(struct world *world, struct world_node *node)
 {
-    bool is_mended = node->state == NODE_UP;
+    bool is_repaired = node->state == NODE_UP;
     for (uint32_t index = 0; node->state == NODE_UP && index < world->options->logs; index++) {
         struct world_replica *replica = &node->replicas[index];
         if (members_is_voter(world, index, node->number)) {
-            is_mended &= helix_is_mended(world, replica) && is_whole(world, replica) &&
-                         !replica->member->is_blind && !member_replica(replica->member)->is_asking;
+            is_repaired &= disjoint_corruption_is_repaired(world, replica) &&
+                           is_intact(world, replica) && !replica->replica->is_config_unknown &&
+                           !replica_consensus(replica->replica)->is_checking_rollback;
         }
     }
-    return is_mended;
+    return is_repaired;
 }
 
-static void mending_look(struct world *world)
+static void repair_poll(struct world *world)
 {
-    bool are_mended = true;
+    bool are_repaired = true;
     for (int32_t number = 0; number < world->options->nodes; number++) {
-        are_mended &= is_mended(world, &world->nodes[number]);
+        are_repaired &= is_repaired(world, &world->nodes[number]);
     }
-    if (are_mended) {
+    if (are_repaired) {
         for (int32_t number = 0; number < world->options->nodes; number++) {
             struct world_node *node = &world->nodes[number];
             bool is_damaged = stays_damaged(world, node);
             node_trust(node);
             node->is_damaged = is_damaged;
         }
-        world->rollback = (struct world_rollback){.node = NOBODY};
-    } else if (world->now_ns >
-               world->rollback.since_ns + MEND_NS + TOLD_TIMEOUTS * world->options->timeout_ns) {
+        world->rollback = (struct world_rollback){.node = NO_NODE};
+    } else if (world->now_ns > world->rollback.since_ns + REPAIR_NS +
+                                   DETECT_TIMEOUTS * world->options->timeout_ns) {
         world_violate(world, "replicas corrupted at different offsets did not repair each other");
     }
 }
@@ -432,7 +435,7 @@ void rollback_refused(struct world *world, struct world_node *node, const struct
 {
     HISTORY(world, node->number, WORLD_LOGS_MAX, "fails to start: %.120s", error->message);
     world_count(world, WORLD_COUNT_failed_starts);
-    world_disk_leave(node);
+    world_disk_close(node);
     node->state = NODE_DOWN;
     members_lose(world, node);
     node->start_ns = world->now_ns + world->options->timeout_ns / 4;
@@ -448,28 +451,28 @@ static bool may_begin(struct world *world, struct world_node *node)
     for (uint32_t index = 0; may_be && index < world->options->logs; index++) {
         may_be = is_known(world, node, index);
     }
-    return may_be && (!world->rollback.at_farewell || is_leaving(world));
+    return may_be && (!world->rollback.on_leader_removal || is_leaving(world));
 }
 
 /* Inject the fault scheduled for @node, or cancel it if @waited timeouts is too long. */
-static void wanted_look(struct world *world, struct world_node *node, uint64_t waited)
+static void scheduled_poll(struct world *world, struct world_node *node, uint64_t waited)
 {
     enum world_rollback_depth depth = world->rollback.depth;
     bool may_be = may_begin(world, node);
-    if (may_be && depth == ROLLBACK_HELIX) {
-        mending_begin(world);
+    if (may_be && depth == ROLLBACK_DISJOINT_CORRUPTION) {
+        repair_start(world);
     } else if (may_be && depth >= ROLLBACK_WRITE_LOST) {
-        erring_begin(world, node);
+        bad_write_start(world, node);
     } else if (may_be) {
-        put_back(world, node);
+        roll_back_disk(world, node);
     } else if (waited > CALM_TIMEOUTS) {
         rollback_end(world);
     } else if (depth == ROLLBACK_TO_NOW && node->state == NODE_UP) {
-        disk_keep(node);
+        save_disk(node);
     }
 }
 
-void rollback_look(struct world *world)
+void rollback_poll(struct world *world)
 {
     struct world_rollback *rollback = &world->rollback;
     struct world_node *node = &world->nodes[rollback->node];
@@ -477,20 +480,20 @@ void rollback_look(struct world *world)
     if (rollback->state == ROLLBACK_AWAY && node->state == NODE_UP) {
         rollback->state = ROLLBACK_BACK;
     }
-    if (rollback->state == ROLLBACK_MENDING) {
-        mending_look(world);
+    if (rollback->state == ROLLBACK_REPAIRING) {
+        repair_poll(world);
         return;
     }
     if (rollback->state == ROLLBACK_BACK) {
-        back_look(world, node);
-    } else if (rollback->state == ROLLBACK_ERRING) {
-        erring_look(world, node);
+        restarted_poll(world, node);
+    } else if (rollback->state == ROLLBACK_BAD_WRITES) {
+        bad_write_poll(world, node);
     } else if (rollback->state == ROLLBACK_WANTED) {
-        wanted_look(world, node, waited);
+        scheduled_poll(world, node, waited);
         return;
     }
     uint64_t patience =
-        TOLD_TIMEOUTS + (node->is_damaged ? MEND_NS / world->options->timeout_ns : 0);
+        DETECT_TIMEOUTS + (node->is_damaged ? REPAIR_NS / world->options->timeout_ns : 0);
     if (rollback_is_on(world) && waited > patience) {
         world_violate(world, "node %d did not finish its rollback check in time", node->number + 1);
     }
@@ -499,7 +502,7 @@ void rollback_look(struct world *world)
 uint64_t rollback_next_ns(const struct world *world)
 {
     const struct world_rollback *rollback = &world->rollback;
-    bool is_soon = rollback->state == ROLLBACK_WANTED && rollback->is_struck;
-    uint64_t looks = is_soon ? LOOKS_AT_FAREWELL : LOOKS_PER_TIMEOUT;
+    bool is_soon = rollback->state == ROLLBACK_WANTED && rollback->is_removal_requested;
+    uint64_t looks = is_soon ? POLLS_ON_REMOVAL : POLLS_PER_TIMEOUT;
     return rollback_is_on(world) ? world->now_ns + 1 + world->options->timeout_ns / looks : NEVER;
 }

@@ -17,10 +17,10 @@ enum {
     CRASH_LATER_MAX = 60,
     JUMP_HOURS_MAX = 30,
     DRAWS_MAX = 4,
-    BLINK_PARTS = 40,
+    QUICK_RESTART_DIVISOR = 40,
     LULL_TIMEOUTS = 3,
     STALL_TIMEOUTS = 4,
-    EXCHANGE_TIMEOUTS = 16,
+    SWAP_TIMEOUTS = 16,
 };
 
 #define HOUR_MS      INT64_C(3600000)
@@ -37,7 +37,7 @@ static int32_t draw_leader(struct world *world)
     return world_leader(world, log);
 }
 
-static bool is_held_back(const struct world *world, const struct world_node *node)
+static bool is_impaired(const struct world *world, const struct world_node *node)
 {
     return node->state != NODE_UP || node->paused_ns > world->now_ns || node->impaired > 0;
 }
@@ -46,7 +46,7 @@ bool faults_may_impair(const struct world *world, int32_t number)
 {
     int32_t held_back = 0;
     for (int32_t other = 0; other < world->options->nodes; other++) {
-        held_back += other == number || is_held_back(world, &world->nodes[other]);
+        held_back += other == number || is_impaired(world, &world->nodes[other]);
     }
     return held_back <= world->options->down_max;
 }
@@ -79,7 +79,7 @@ static void node_cut(struct world *world, const struct world_active *active, boo
     node->impaired = is_begin ? node->impaired + 1 : node->impaired - (node->impaired > 0);
 }
 
-static bool are_parted(const struct world_active *split, int32_t from, int32_t to)
+static bool are_separated(const struct world_active *split, int32_t from, int32_t to)
 {
     return (split->group >> from & 1) != (split->group >> to & 1);
 }
@@ -88,7 +88,7 @@ static void group_cut(struct world *world, const struct world_active *active, bo
 {
     int32_t nodes = world->options->nodes;
     for (int32_t link = 0; link < nodes * nodes; link++) {
-        if (are_parted(active, link / nodes, link % nodes)) {
+        if (are_separated(active, link / nodes, link % nodes)) {
             link_cut(world, link / nodes, link % nodes, is_begin);
         }
     }
@@ -121,12 +121,12 @@ static void disk_move(struct world *world, int32_t number, int32_t machine)
 {
     struct world_node *node = &world->nodes[number];
     if (node->state != NODE_DOWN) {
-        node_crash(world, node, world->now_ns + world->options->timeout_ns / BLINK_PARTS);
+        node_crash(world, node, world->now_ns + world->options->timeout_ns / QUICK_RESTART_DIVISOR);
     }
     node->machine = machine;
 }
 
-static void lasting(struct world *world, const struct world_active *active, bool is_begin)
+static void set_fault_active(struct world *world, const struct world_active *active, bool is_begin)
 {
     struct world_node *node = &world->nodes[active->node];
     uint32_t *count = NULL;
@@ -153,7 +153,7 @@ static void lasting(struct world *world, const struct world_active *active, bool
         disk_move(world, active->other, is_begin ? active->node : active->other);
         return;
     case WORLD_FAULT_packet_loss:
-        count = &world->network.storms;
+        count = &world->network.packet_loss_count;
         break;
     case WORLD_FAULT_slow_link:
         count = &world->network.slow[active->node];
@@ -182,7 +182,7 @@ static uint64_t end_draw(struct world *world, enum world_fault fault)
         return world->now_ns + timeout_ns + prng_below(&world->fault_prng, timeout_ns);
     }
     if (fault == WORLD_FAULT_swap_disks) { /* May outlast the wait for peers at startup. */
-        return world->now_ns + prng_below(&world->fault_prng, EXCHANGE_TIMEOUTS * timeout_ns);
+        return world->now_ns + prng_below(&world->fault_prng, SWAP_TIMEOUTS * timeout_ns);
     }
     if (fault == WORLD_FAULT_follower_stall) { /* Long enough to elect another leader. */
         return world->now_ns + STALL_TIMEOUTS * timeout_ns;
@@ -190,9 +190,9 @@ static uint64_t end_draw(struct world *world, enum world_fault fault)
     return world->now_ns + world_around(&world->fault_prng, world->options->fault_life_ns);
 }
 
-static bool lasting_begin(struct world *world, enum world_fault fault, int32_t node)
+static bool timed_fault_start(struct world *world, enum world_fault fault, int32_t node)
 {
-    if (world->active_count == ACTIVE_MAX || node == NOBODY) {
+    if (world->active_count == ACTIVE_MAX || node == NO_NODE) {
         return false;
     }
     bool holds_back = fault == WORLD_FAULT_isolate || fault == WORLD_FAULT_isolate_leader ||
@@ -217,34 +217,34 @@ static bool lasting_begin(struct world *world, enum world_fault fault, int32_t n
         world->lull_ns = world->now_ns + LULL_TIMEOUTS * world->options->timeout_ns;
     }
     world->actives[world->active_count++] = active;
-    lasting(world, &active, true);
+    set_fault_active(world, &active, true);
     return true;
 }
 
 /* The second half of stale_election: mute the leader, and restart all nodes except the cut-off
  * follower, so that they forget having granted the leader's lease. */
-static void siege_on(struct world *world, const struct world_active *siege)
+static void stale_election_continue(struct world *world, const struct world_active *active)
 {
-    (void)lasting_begin(world, WORLD_FAULT_cut_out, siege->node);
+    (void)timed_fault_start(world, WORLD_FAULT_cut_out, active->node);
     for (int32_t number = 0; number < world->options->nodes; number++) {
         struct world_node *node = &world->nodes[number];
-        bool falls = number != siege->node && number != siege->other && node->state == NODE_UP;
-        if (falls) {
-            uint64_t down_ns = world->options->timeout_ns / BLINK_PARTS;
+        bool crashes = number != active->node && number != active->other && node->state == NODE_UP;
+        if (crashes) {
+            uint64_t down_ns = world->options->timeout_ns / QUICK_RESTART_DIVISOR;
             node_crash(world, node, world->now_ns + world_around(&world->fault_prng, down_ns));
         }
     }
 }
 
-static void lasting_end(struct world *world, uint32_t index)
+static void timed_fault_end(struct world *world, uint32_t index)
 {
     struct world_active active = world->actives[index];
     world->actives[index] = world->actives[--world->active_count];
-    lasting(world, &active, false);
+    set_fault_active(world, &active, false);
     HISTORY(world, active.node, WORLD_LOGS_MAX, "ends: %s", world_fault_name(active.fault));
-    if (active.fault == WORLD_FAULT_stale_election && world->phase == PHASE_TROUBLE &&
+    if (active.fault == WORLD_FAULT_stale_election && world->phase == PHASE_FAULTS &&
         !world->is_ending) {
-        siege_on(world, &active);
+        stale_election_continue(world, &active);
     }
 }
 
@@ -252,7 +252,7 @@ static void lasting_end(struct world *world, uint32_t index)
 
 static bool crash(struct world *world, int32_t number, uint64_t life_ns)
 {
-    if (number == NOBODY || !faults_may_impair(world, number) ||
+    if (number == NO_NODE || !faults_may_impair(world, number) ||
         world->nodes[number].state != NODE_UP) {
         return false;
     }
@@ -297,7 +297,7 @@ static bool pause_node(struct world *world, struct world_node *node)
     }
     node->paused_ns =
         world->now_ns + world_around(&world->fault_prng, world->options->fault_life_ns);
-    node_plan(world, node);
+    node_schedule(world, node);
     return true;
 }
 
@@ -328,12 +328,12 @@ static bool wall_jump(struct world *world, struct world_node *node, enum world_f
     return true;
 }
 
-static bool hand_over(struct world *world)
+static bool transfer_leadership(struct world *world)
 {
     uint32_t log = (uint32_t)prng_below(&world->fault_prng, world->options->logs);
     int32_t leader = world_leader(world, log);
     int32_t to = draw_node(world);
-    if (leader == NOBODY || to == leader) {
+    if (leader == NO_NODE || to == leader) {
         return false;
     }
     struct world_node *node = &world->nodes[leader];
@@ -341,8 +341,8 @@ static bool hand_over(struct world *world)
         return false;
     }
     node_clock_set(world, node);
-    member_hand_over(node->replicas[log].member, &world->nodes[to].self);
-    node_turn(world, node);
+    replica_transfer_leadership(node->replicas[log].replica, &world->nodes[to].self);
+    node_tick(world, node);
     return true;
 }
 
@@ -356,7 +356,7 @@ static bool disk_lose(struct world *world, struct world_node *node)
     return true;
 }
 
-static bool begin(struct world *world, enum world_fault fault)
+static bool inject(struct world *world, enum world_fault fault)
 {
     int32_t number = draw_node(world);
     struct world_node *node = &world->nodes[number];
@@ -366,7 +366,7 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_crash_leader:
         return crash(world, draw_leader(world), world->options->fault_life_ns);
     case WORLD_FAULT_quick_restart:
-        return crash(world, number, world->options->timeout_ns / BLINK_PARTS);
+        return crash(world, number, world->options->timeout_ns / QUICK_RESTART_DIVISOR);
     case WORLD_FAULT_crash_later:
     case WORLD_FAULT_crash_promise:
     case WORLD_FAULT_crash_new_leader:
@@ -377,7 +377,7 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_cut_leader:
     case WORLD_FAULT_stale_election:
     case WORLD_FAULT_follower_stall:
-        return lasting_begin(world, fault, draw_leader(world));
+        return timed_fault_start(world, fault, draw_leader(world));
     case WORLD_FAULT_isolate:
     case WORLD_FAULT_cut_in:
     case WORLD_FAULT_cut_out:
@@ -388,7 +388,7 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_slow_disk:
     case WORLD_FAULT_disk_full:
     case WORLD_FAULT_swap_disks:
-        return lasting_begin(world, fault, number);
+        return timed_fault_start(world, fault, number);
     case WORLD_FAULT_pause:
         return pause_node(world, node);
     case WORLD_FAULT_sync_error:
@@ -397,7 +397,7 @@ static bool begin(struct world *world, enum world_fault fault)
     case WORLD_FAULT_clock_jump_years:
         return wall_jump(world, node, fault);
     case WORLD_FAULT_transfer_leader:
-        return hand_over(world);
+        return transfer_leadership(world);
     case WORLD_FAULT_reconfigure:
         return members_change(world);
     case WORLD_FAULT_lost_disk:
@@ -435,7 +435,7 @@ static enum world_fault draw_fault(struct world *world)
     return (enum world_fault)fault;
 }
 
-static void plan(struct world *world)
+static void schedule(struct world *world)
 {
     uint64_t next_ns = world->fault_next_ns;
     uint64_t look_ns = rollback_next_ns(world);
@@ -455,27 +455,27 @@ static void fault_begin(struct world *world)
         return;
     }
     enum world_fault fault = draw_fault(world);
-    HISTORY(world, NOBODY, WORLD_LOGS_MAX, "fault: %s", world_fault_name(fault));
-    if (fault != WORLD_FAULT_END && begin(world, fault)) {
+    HISTORY(world, NO_NODE, WORLD_LOGS_MAX, "fault: %s", world_fault_name(fault));
+    if (fault != WORLD_FAULT_END && inject(world, fault)) {
         world->result->faults[fault]++;
         world->fault_total++;
     }
 }
 
-void faults_happen(struct world *world)
+void faults_run_event(struct world *world)
 {
     for (uint32_t index = world->active_count; index > 0; index--) {
         if (world->actives[index - 1].end_ns <= world->now_ns) {
-            lasting_end(world, index - 1);
+            timed_fault_end(world, index - 1);
         }
     }
     if (rollback_is_on(world)) {
-        rollback_look(world);
+        rollback_poll(world);
     }
     if (world->fault_next_ns <= world->now_ns && !world->is_over) {
         fault_begin(world);
     }
-    plan(world);
+    schedule(world);
 }
 
 void faults_end(struct world *world)
@@ -483,7 +483,7 @@ void faults_end(struct world *world)
     world->lull_ns = 0;
     world->is_ending = true;
     while (world->active_count > 0) {
-        lasting_end(world, world->active_count - 1);
+        timed_fault_end(world, world->active_count - 1);
     }
     for (int32_t number = 0; number < world->options->nodes; number++) {
         struct world_node *node = &world->nodes[number];
@@ -498,7 +498,7 @@ void faults_end(struct world *world)
             sim_faults_clear(node->sim);
             node_latency_set(world, node);
         }
-        node_plan(world, node);
+        node_schedule(world, node);
     }
     network_heal(world);
     world->fault_next_ns = NEVER;

@@ -12,7 +12,7 @@
  */
 #include "sim/replica/internal.h"
 
-enum { RETRY_TIMEOUTS = 3, GHOST_ONE_IN = 16 };
+enum { RETRY_TIMEOUTS = 3, DUPLICATE_ONE_IN = 16 };
 
 static struct world_send *send_at(struct world_producer *producer, uint32_t index)
 {
@@ -24,15 +24,16 @@ void producers_begin(struct world *world)
     for (uint32_t index = 0; index < world->options->logs; index++) {
         struct world_log *log = &world->logs[index];
         log->token_last = CONDITION_NONE;
-        fold_start(world, log);
+        state_model_init(world, log);
     }
 }
 
 bool producers_are_done(const struct world *world, const struct world_log *log)
 {
     uint32_t count = 0;
-    for (uint32_t who = 0; who < world->options->producers; who++) {
-        count += log->producers[who].send_count;
+    for (uint32_t producer_index = 0; producer_index < world->options->producers;
+         producer_index++) {
+        count += log->producers[producer_index].send_count;
     }
     return count == 0;
 }
@@ -40,10 +41,10 @@ bool producers_are_done(const struct world *world, const struct world_log *log)
 /* -- Choosing the next batch -- */
 
 /* Draw the conditions for a new batch of @log. */
-static struct member_request request_draw(struct world *world, const struct world_log *log)
+static struct replica_request request_draw(struct world *world, const struct world_log *log)
 {
     struct prng *prng = &world->client_prng;
-    struct member_request request = {.token = CONDITION_NONE, .expected_end = CONDITION_NONE};
+    struct replica_request request = {.token = CONDITION_NONE, .expected_end = CONDITION_NONE};
     if (prng_below(prng, THOUSAND) >= world->options->conditions) {
         return request;
     }
@@ -72,8 +73,8 @@ static struct world_send send_draw(struct world *world, struct world_log *log)
 static void producer_restart(struct world_producer *producer)
 {
     if (producer->send_count > 0) {
-        producer->ghost = *send_at(producer, 0);
-        producer->ghost_epoch = producer->epoch;
+        producer->duplicate = *send_at(producer, 0);
+        producer->duplicate_epoch = producer->epoch;
     }
     producer->send_count = 0;
     producer->epoch++;
@@ -116,21 +117,21 @@ static struct world_send *send_new(struct world *world,
 
 static bool producer_next(struct world *world,
                           struct world_log *log,
-                          int32_t who,
+                          int32_t producer_index,
                           bool may_begin,
                           struct world_offer *ret_offer)
 {
-    struct world_producer *producer = &log->producers[who];
+    struct world_producer *producer = &log->producers[producer_index];
     struct prng *prng = &world->client_prng;
-    *ret_offer = (struct world_offer){.producer = who, .is_judged = true};
+    *ret_offer = (struct world_offer){.producer = producer_index, .is_validated = true};
     if (may_begin && prng_below(prng, THOUSAND) < world->options->restarts) {
         producer_restart(producer);
     }
-    if (may_begin && producer->ghost.records > 0 &&
+    if (may_begin && producer->duplicate.records > 0 &&
         prng_below(prng, THOUSAND) < world->options->repeats) {
-        ret_offer->is_ghost = true;
-        ret_offer->epoch = producer->ghost_epoch;
-        ret_offer->send = producer->ghost;
+        ret_offer->is_late_duplicate = true;
+        ret_offer->epoch = producer->duplicate_epoch;
+        ret_offer->send = producer->duplicate;
         return true;
     }
     struct world_send *send = send_due(world, producer);
@@ -146,26 +147,26 @@ static bool producer_next(struct world *world,
 
 bool producers_next(struct world *world,
                     struct world_log *log,
-                    int32_t who,
+                    int32_t producer_index,
                     bool may_begin,
                     struct world_offer *ret_offer)
 {
     const struct world_options *options = world->options;
     struct prng *prng = &world->client_prng;
     if (may_begin && prng_below(prng, THOUSAND) < options->tokens) {
-        *ret_offer = (struct world_offer){.producer = NOBODY, .is_judged = true};
+        *ret_offer = (struct world_offer){.producer = NO_NODE, .is_validated = true};
         ret_offer->send.request.token = ++log->token_last;
         return true;
     }
-    for (uint32_t more = 0; who != NOBODY && more < options->producers; more++) {
-        int32_t next = (int32_t)(((uint32_t)who + more) % options->producers);
+    for (uint32_t more = 0; producer_index != NO_NODE && more < options->producers; more++) {
+        int32_t next = (int32_t)(((uint32_t)producer_index + more) % options->producers);
         if (producer_next(world, log, next, may_begin, ret_offer)) {
             return true;
         }
     }
     if (may_begin) {
-        *ret_offer = (struct world_offer){.producer = NOBODY,
-                                          .is_judged = prng_below(prng, 2) == 0,
+        *ret_offer = (struct world_offer){.producer = NO_NODE,
+                                          .is_validated = prng_below(prng, 2) == 0,
                                           .send = send_draw(world, log)};
     }
     return may_begin;
@@ -176,7 +177,7 @@ bool producers_next(struct world *world,
 /* Return the batch of @offer in the window of its producer, or NULL. */
 static struct world_send *send_find(struct world_log *log, const struct world_offer *offer)
 {
-    if (offer->producer == NOBODY || offer->is_ghost) {
+    if (offer->producer == NO_NODE || offer->is_late_duplicate) {
         return NULL;
     }
     struct world_producer *producer = &log->producers[offer->producer];
@@ -202,9 +203,9 @@ void producers_sent(struct world *world, struct world_log *log, struct world_off
 static void send_done(struct world *world, struct world_producer *producer, struct world_send *send)
 {
     send->is_done = true;
-    if (prng_below(&world->client_prng, GHOST_ONE_IN) == 0) {
-        producer->ghost = *send;
-        producer->ghost_epoch = producer->epoch;
+    if (prng_below(&world->client_prng, DUPLICATE_ONE_IN) == 0) {
+        producer->duplicate = *send;
+        producer->duplicate_epoch = producer->epoch;
     }
     while (producer->send_count > 0 && send_at(producer, 0)->is_done) {
         producer->send_first = (producer->send_first + 1) % WINDOW_MAX;
@@ -217,19 +218,19 @@ static void send_done(struct world *world, struct world_producer *producer, stru
 static bool is_allowed(const struct world_proposal *proposal)
 {
     const struct world_offer *offer = &proposal->offer;
-    switch (proposal->answer.verdict) {
-    case MEMBER_APPENDED:
-    case MEMBER_REFUSED:
+    switch (proposal->response.result) {
+    case REPLICA_APPENDED:
+    case REPLICA_REFUSED:
         return true;
-    case MEMBER_REPEATED:
-        return offer->producer != NOBODY || offer->send.records == 0;
-    case MEMBER_GAP:
-        return offer->producer != NOBODY && !offer->is_first;
-    case MEMBER_OLD:
-    case MEMBER_FENCED:
-        return offer->is_ghost;
-    case MEMBER_LOST:
-    case MEMBER_FULL:
+    case REPLICA_REPEATED:
+        return offer->producer != NO_NODE || offer->send.records == 0;
+    case REPLICA_GAP:
+        return offer->producer != NO_NODE && !offer->is_first;
+    case REPLICA_OLD:
+    case REPLICA_FENCED:
+        return offer->is_late_duplicate;
+    case REPLICA_LOST:
+    case REPLICA_FULL:
         break;
     }
     return false;
@@ -238,42 +239,42 @@ static bool is_allowed(const struct world_proposal *proposal)
 static void count(struct world *world, const struct world_proposal *proposal)
 {
     static const enum world_count counts[] = {
-        [MEMBER_REPEATED] = WORLD_COUNT_duplicates, [MEMBER_REFUSED] = WORLD_COUNT_declined,
-        [MEMBER_OLD] = WORLD_COUNT_stale,           [MEMBER_GAP] = WORLD_COUNT_gaps,
-        [MEMBER_FENCED] = WORLD_COUNT_stale,
+        [REPLICA_REPEATED] = WORLD_COUNT_duplicates, [REPLICA_REFUSED] = WORLD_COUNT_declined,
+        [REPLICA_OLD] = WORLD_COUNT_stale,           [REPLICA_GAP] = WORLD_COUNT_gaps,
+        [REPLICA_FENCED] = WORLD_COUNT_stale,
     };
 
-    if (proposal->answer.verdict != MEMBER_APPENDED) {
-        world_count(world, counts[proposal->answer.verdict]);
+    if (proposal->response.result != REPLICA_APPENDED) {
+        world_count(world, counts[proposal->response.result]);
     } else if (proposal->offer.send.records == 0) {
         world_count(world, WORLD_COUNT_tokens);
     }
 }
 
-void producers_told(struct world *world,
-                    struct world_replica *replica,
-                    const struct world_proposal *proposal,
-                    bool is_told)
+void producers_completed(struct world *world,
+                         struct world_replica *replica,
+                         const struct world_proposal *proposal,
+                         bool is_known)
 {
     const struct world_offer *offer = &proposal->offer;
-    const struct member_answer *answer = &proposal->answer;
+    const struct replica_response *response = &proposal->response;
     struct world_log *log = &world->logs[replica->log];
     struct world_send *send = send_find(log, offer);
-    if (is_told && !is_allowed(proposal)) {
+    if (is_known && !is_allowed(proposal)) {
         world_violate(world,
                       "node %d log %u: producer %d epoch %d sequence %d got the illegal verdict %d",
                       replica->node + 1, replica->log, offer->producer, offer->epoch,
-                      offer->send.sequence, answer->verdict);
+                      offer->send.sequence, response->result);
         return;
     }
-    if (is_told) {
+    if (is_known) {
         count(world, proposal);
     }
     bool is_settled =
-        is_told && (answer->verdict == MEMBER_APPENDED || answer->verdict == MEMBER_REPEATED ||
-                    answer->verdict == MEMBER_REFUSED);
+        is_known && (response->result == REPLICA_APPENDED || response->result == REPLICA_REPEATED ||
+                     response->result == REPLICA_REFUSED);
     if (is_settled) {
-        judge_acknowledge(world, replica, proposal);
+        checker_on_ack(world, replica, proposal);
     }
     if (!send || send->is_done) {
         return;

@@ -16,11 +16,11 @@
 #include "sim/io/io.h"
 #include "sim/replica/sim.h"
 
-#define NEVER        UINT64_MAX
-#define MILLION      UINT64_C(1000000)
-#define THOUSAND     1000
-#define NOBODY       (-1)
-#define WORLD_FOLDER "/data"
+#define NEVER     UINT64_MAX
+#define MILLION   UINT64_C(1000000)
+#define THOUSAND  1000
+#define NO_NODE   (-1)
+#define WORLD_DIR "/data"
 
 /* One in this many seeds mixes protocol versions. */
 #define SEEDS_PER_MIXED 10
@@ -28,7 +28,7 @@
 enum {
     PROPOSALS_MAX = 64,  /* In flight at one replica. */
     EPOCH_ROWS_MAX = 64, /* Saved for a node that is down; older rows cover committed batches. */
-    LETTERS_MAX = 1024,
+    MSGS_MAX = 1024,
     ACTIVE_MAX = 32,
     READ_BYTES = 64 << 10,
     READS_MAX = 16,
@@ -40,21 +40,21 @@ enum {
 
 /* A client batch, which may be sent many times. */
 struct world_send {
-    uint64_t number;               /* Number of its first value; determines all its bytes. */
-    uint32_t records;              /* 0: a request to raise the fencing token instead. */
-    int32_t sequence;              /* Sequence number of its first record. */
-    struct member_request request; /* Identical for every retry. */
-    uint64_t tried_ns;             /* Time of the last attempt; 0: due now. */
-    bool is_done;                  /* The client has received its outcome. */
+    uint64_t number;                /* Number of its first value; determines all its bytes. */
+    uint32_t records;               /* 0: a request to raise the fencing token instead. */
+    int32_t sequence;               /* Sequence number of its first record. */
+    struct replica_request request; /* Identical for every retry. */
+    uint64_t tried_ns;              /* Time of the last attempt; 0: due now. */
+    bool is_done;                   /* The client has received its outcome. */
 };
 
 /* A proposal and its producer. */
 struct world_offer {
-    int32_t producer; /* NOBODY: no idempotent producer. */
+    int32_t producer; /* NO_NODE: no idempotent producer. */
     int16_t epoch;
-    bool is_judged; /* The leader validates it before appending. */
-    bool is_first;  /* All earlier batches are known to be in the log. */
-    bool is_ghost;  /* A late duplicate that the client no longer tracks. */
+    bool is_validated;      /* The leader validates it before appending. */
+    bool is_first;          /* All earlier batches are known to be in the log. */
+    bool is_late_duplicate; /* A late duplicate that the client no longer tracks. */
     struct world_send send;
 };
 
@@ -65,8 +65,8 @@ struct world_producer {
     uint32_t send_first; /* A ring. */
     uint32_t send_count;
     struct world_send sends[WINDOW_MAX];
-    int16_t ghost_epoch;
-    struct world_send ghost; /* Unused if its record count is 0. */
+    int16_t duplicate_epoch;
+    struct world_send duplicate; /* Unused if its record count is 0. */
 };
 
 /* -- A simple model of the state derived from committed batches -- */
@@ -80,7 +80,7 @@ struct world_entry {
 };
 
 /* The model's state for one producer. */
-struct world_known {
+struct world_producer_state {
     int32_t epoch;  /* -1: no batch yet. */
     uint32_t count; /* Batches of that epoch. */
     int32_t sequence_next;
@@ -89,9 +89,9 @@ struct world_known {
 
 /* The state against which append conditions and new log start offsets are validated. */
 struct world_ends {
-    int64_t users_end;
+    int64_t last_data_offset;
     int64_t token;
-    int64_t users_ms; /* The log's clock at the last data batch. */
+    int64_t last_data_ms; /* The log's clock at the last data batch. */
 };
 
 enum { WORLD_SEEN_BYTES = 1 << 15 };
@@ -103,13 +103,13 @@ struct world_newest {
     bool is_deletion;
 };
 
-struct world_fold {
+struct world_state {
     struct world_newest newest[WORLD_KEYS_MAX + 1];
     uint8_t seen[WORLD_SEEN_BYTES]; /* Bitmap of the record numbers in the log. */
     struct world_ends ends;
     int64_t start; /* Log start offset. */
     int64_t clock_ms;
-    struct world_known producers[WORLD_PRODUCERS_MAX];
+    struct world_producer_state producers[WORLD_PRODUCERS_MAX];
 };
 
 /* -- Checker state -- */
@@ -124,13 +124,13 @@ struct world_batch {
     bool is_acknowledged;
 };
 
-struct world_opening {
+struct world_epoch_start {
     int32_t epoch;
     int32_t node;
     uint64_t incarnation;
 };
 
-enum { HASTE_ROWS = 16 };
+enum { RELAXED_ACK_ROWS = 16 };
 
 /* A log position that was acknowledged before fsync. */
 struct world_held {
@@ -139,8 +139,8 @@ struct world_held {
 };
 
 /* The newest relaxed acknowledgements, in a ring. */
-struct world_haste {
-    struct world_held rows[HASTE_ROWS];
+struct world_relaxed_ack {
+    struct world_held rows[RELAXED_ACK_ROWS];
     uint32_t last;
     uint64_t excused; /* Number that were legitimately lost. */
 };
@@ -152,9 +152,9 @@ struct world_log {
     struct world_batch *committed; /* In offset order, without gaps. */
     struct world_ends *ends;       /* The state before each committed batch. */
     size_t committed_count;
-    size_t committed_room;
+    size_t committed_capacity;
     uint32_t *places; /* Maps an offset to an index in `committed`. */
-    size_t places_room;
+    size_t places_capacity;
     int64_t committed_end;
     int64_t acknowledged_end;
     uint64_t acknowledged;
@@ -162,13 +162,13 @@ struct world_log {
     struct world_batch
         *written; /* Every batch written on any replica, hashed by epoch and offset. */
     size_t written_count;
-    size_t written_room; /* A power of two. */
+    size_t written_capacity; /* A power of two. */
 
-    struct world_opening *openings;
-    size_t opening_count;
-    size_t opening_room;
+    struct world_epoch_start *epoch_starts;
+    size_t epoch_start_count;
+    size_t epoch_start_capacity;
 
-    struct world_haste haste;
+    struct world_relaxed_ack relaxed_ack;
 
     int32_t leader_last; /* The node that started the last epoch. */
     int32_t guess;       /* The node that clients believe is the leader. */
@@ -176,7 +176,7 @@ struct world_log {
     uint64_t phase_acknowledged; /* In this phase. */
     int64_t token_last;          /* Highest fencing token requested. */
     struct world_producer producers[WORLD_PRODUCERS_MAX];
-    struct world_fold fold;
+    struct world_state state;
 
     struct membership_row config; /* Newest committed configuration. */
     struct quorum_config wanted;
@@ -197,7 +197,7 @@ struct world_read {
     int64_t wanted_end;
     int64_t held_end; /* End of the relaxed acknowledgements when the read started. */
     uint64_t excused; /* The count of legitimate losses at that time. */
-    struct member_read inner;
+    struct replica_read inner;
 };
 
 /* -- Nodes -- */
@@ -205,20 +205,20 @@ struct world_read {
 /* A client's proposal and its pending response. */
 struct world_proposal {
     struct world_offer offer;
-    struct member_answer answer;
+    struct replica_response response;
     uint32_t crc;
     bool is_early; /* Acknowledged but not yet committed. */
 };
 
 /* The latest heartbeat for a log that was received from, or confirmed by, another node. */
-struct world_beat {
-    struct quorum_member from;
+struct world_heartbeat {
+    struct replica_id from;
     int32_t epoch;
     uint64_t time_ns; /* Local time of receipt or of sending. */
 };
 
 /* The durable state of a log on one disk. */
-struct world_kept {
+struct world_durable_state {
     int64_t durable_end;
     int32_t promise_durable;
     uint32_t row_count;
@@ -227,8 +227,8 @@ struct world_kept {
 
 /* A lost disk. */
 struct world_lost {
-    struct quorum_member self;
-    struct world_kept kept[WORLD_LOGS_MAX];
+    struct replica_id self;
+    struct world_durable_state kept[WORLD_LOGS_MAX];
 };
 
 /* The disks on which a batch is durable, as bitmasks of nodes and of lost disks. */
@@ -250,36 +250,36 @@ struct world_replica {
     int32_t node;
     uint32_t log;
     struct partition *partition; /* NULL while the node is down. */
-    struct member *member;
-    struct cache_place place;
-    struct world_beat heard[WORLD_NODES_MAX]; /* For replicas that poll for heartbeats. */
-    struct world_beat confirmed[WORLD_NODES_MAX];
+    struct replica *replica;
+    struct cache_cursor place;
+    struct world_heartbeat heard[WORLD_NODES_MAX]; /* For replicas that poll for heartbeats. */
+    struct world_heartbeat confirmed[WORLD_NODES_MAX];
 
     /* State at the last check. */
-    enum replica_role role;
+    enum consensus_role role;
     int32_t promise;
     struct quorum_position position;
-    int64_t committed; /* Verified against the history up to here. */
-    int64_t start;     /* Log start offset. */
-    uint64_t restarts; /* Log resets since the node started. */
-    uint64_t told;     /* Configuration repairs since the node started. */
+    int64_t committed;       /* Verified against the history up to here. */
+    int64_t start;           /* Log start offset. */
+    uint64_t restarts;       /* Log resets since the node started. */
+    uint64_t config_repairs; /* Configuration repairs since the node started. */
 
     uint32_t proposal_first; /* A ring. */
     uint32_t proposal_count;
     struct world_proposal proposals[PROPOSALS_MAX];
 
     uint64_t calm_ns;     /* Last time that it did not need an operator to end its recovery. */
-    int32_t promise_told; /* Highest promised epoch ever sent, across restarts. */
+    int32_t promise_sent; /* Highest promised epoch ever sent, across restarts. */
 
-    struct world_kept kept; /* Durable state at the crash, while the node is down. */
-    int64_t config_end;     /* End offset of its active configuration at the last check. */
+    struct world_durable_state kept; /* Durable state at the crash, while the node is down. */
+    int64_t config_end;              /* End offset of its active configuration at the last check. */
 
     struct world_heard heard_most;
     struct quorum_position heard_before; /* heard_most when the disk was rolled back. */
     struct quorum_position started;      /* Promised epoch and log end at the last start. */
-    bool has_other;   /* At that start, it had a different batch at heard_before. */
-    int32_t hearer;   /* The peer that had seen heard_before. */
-    bool asks_hearer; /* That peer was in the configuration on the disk. */
+    bool has_other;    /* At that start, it had a different batch at heard_before. */
+    int32_t witness;   /* The peer that had seen heard_before. */
+    bool asks_witness; /* That peer was in the configuration on the disk. */
 };
 
 enum world_node_state {
@@ -292,7 +292,7 @@ struct world_node {
     int32_t number;  /* 0-based; the node ID is number + 1. */
     int32_t machine; /* The machine that holds its disk; differs from number during a swap. */
     enum world_node_state state;
-    struct quorum_member self;
+    struct replica_id self;
     uint64_t incarnation;
     struct sim_disk *disk;
     struct sim_disk *disk_before; /* For roll_back. */
@@ -300,7 +300,7 @@ struct world_node {
     /* Valid unless the node is down. */
     struct sim *sim;
     struct io_loop *loop;
-    struct folder folder;
+    struct dir dir;
     struct shard *shard;
     struct shard_report report;
 
@@ -310,11 +310,11 @@ struct world_node {
     int32_t drift_ppm;
     int64_t wall_ms; /* Wall clock offset. */
 
-    uint64_t beat_ns;     /* Local time of the next heartbeats. */
-    uint64_t start_ns;    /* Restart time, while down. */
-    uint64_t paused_ns;   /* Paused until this time. */
-    uint64_t ready_ns;    /* When recovery completes. */
-    uint32_t crash_after; /* Crash after this many more events; 0: never. */
+    uint64_t heartbeat_ns; /* Local time of the next heartbeats. */
+    uint64_t start_ns;     /* Restart time, while down. */
+    uint64_t paused_ns;    /* Paused until this time. */
+    uint64_t ready_ns;     /* When recovery completes. */
+    uint32_t crash_after;  /* Crash after this many more events; 0: never. */
     bool crash_at_promise;
     bool crash_at_lead;
     bool may_fail;       /* A failing sync was injected. */
@@ -332,38 +332,38 @@ struct world_node {
 
 /* -- Network -- */
 
-enum world_letter_kind { LETTER_MESSAGE, LETTER_LIVE, LETTER_CONFIRM };
+enum world_msg_kind { MSG_MESSAGE, MSG_LIVE, MSG_CONFIRM };
 
-struct world_letter {
-    enum world_letter_kind kind;
+struct world_msg {
+    enum world_msg_kind kind;
     int32_t from;
     int32_t to;
     uint32_t log;
-    struct member_letter inner; /* For LETTER_MESSAGE; its batches are in `data`. */
-    struct quorum_member self;  /* This and the next three: for LETTER_LIVE and LETTER_CONFIRM. */
+    struct peer_msg inner;  /* For MSG_MESSAGE; its batches are in `data`. */
+    struct replica_id self; /* This and the next three: for MSG_LIVE and MSG_CONFIRM. */
     int32_t epoch;
     int64_t committed;
     uint64_t sent_ns;
 
     uint8_t *data;
-    size_t room;
-    bool is_gone;    /* Dropped because its sender crashed. */
-    bool is_spoiled; /* A bit in its batches was flipped in transit. */
-    uint32_t users;  /* Pending deliveries. */
+    size_t capacity;
+    bool is_gone;      /* Dropped because its sender crashed. */
+    bool is_corrupted; /* A bit in its batches was flipped in transit. */
+    uint32_t users;    /* Pending deliveries. */
     uint32_t next_free;
 };
 
 struct world_arrival {
     uint64_t time_ns;
     uint64_t order;
-    uint32_t letter;
+    uint32_t msg;
 };
 
 struct world_network {
     struct prng prng;
-    struct world_letter *letters;
+    struct world_msg *msgs;
     uint32_t free_first;
-    uint32_t letter_count;
+    uint32_t msg_count;
     struct world_arrival *arrivals; /* A heap. */
     uint32_t arrival_count;
     uint64_t order;
@@ -371,7 +371,7 @@ struct world_network {
     /* Number of active faults that cut each link. */
     uint32_t cuts[WORLD_NODES_MAX][WORLD_NODES_MAX];
     uint32_t slow[WORLD_NODES_MAX];
-    uint32_t storms;
+    uint32_t packet_loss_count;
 };
 
 /* -- Faults -- */
@@ -387,10 +387,10 @@ struct world_active {
 enum world_rollback_state {
     ROLLBACK_NONE,
     ROLLBACK_WANTED,
-    ROLLBACK_ERRING,
+    ROLLBACK_BAD_WRITES,
     ROLLBACK_AWAY,
     ROLLBACK_BACK,
-    ROLLBACK_MENDING, /* All replicas are corrupted. */
+    ROLLBACK_REPAIRING, /* All replicas are corrupted. */
 };
 
 /* The state in which a disk comes back: as of the node's last start; as of when the fault was
@@ -403,8 +403,8 @@ enum world_rollback_depth {
     ROLLBACK_TO_NOTHING,
     ROLLBACK_DAMAGED,
     ROLLBACK_WRITE_LOST,
-    ROLLBACK_WRITE_ASTRAY,
-    ROLLBACK_HELIX,
+    ROLLBACK_WRITE_MISDIRECTED,
+    ROLLBACK_DISJOINT_CORRUPTION,
 };
 
 /* The offset range [first, end). */
@@ -416,18 +416,18 @@ struct world_range {
 struct world_rollback {
     enum world_rollback_state state;
     enum world_rollback_depth depth;
-    bool is_power_cut; /* All nodes crash too, losing what they knew in memory. */
-    bool at_farewell;  /* Roll back while the first log's leader is being removed from it. */
-    bool is_struck;    /* That removal has been requested. */
+    bool is_power_cut;      /* All nodes crash too, losing what they knew in memory. */
+    bool on_leader_removal; /* Roll back while the first log's leader is being removed from it. */
+    bool is_removal_requested; /* That removal has been requested. */
     int32_t node;
     uint64_t since_ns;
-    uint64_t erring_ns;                   /* How long the node runs after the first bad write. */
+    uint64_t bad_writes_ns;               /* How long the node runs after the first bad write. */
     uint64_t faults;                      /* The disk's injected fault count before that. */
     int64_t acknowledged[WORLD_LOGS_MAX]; /* At the time of the rollback. */
     struct world_range damaged[WORLD_LOGS_MAX][WORLD_NODES_MAX]; /* Not yet repaired. */
 };
 
-enum world_phase { PHASE_TROUBLE, PHASE_CORE, PHASE_ALL, PHASE_REST, PHASE_RUIN };
+enum world_phase { PHASE_FAULTS, PHASE_CORE, PHASE_ALL, PHASE_IDLE, PHASE_QUORUM_LOSS };
 
 struct world {
     const struct world_options *options;
@@ -443,7 +443,7 @@ struct world {
     struct prng node_prng;
     struct prng client_prng;
     struct prng fault_prng;
-    struct prng judge_prng;
+    struct prng checker_prng;
 
     struct world_node nodes[WORLD_NODES_MAX];
     struct world_log logs[WORLD_LOGS_MAX];
@@ -490,7 +490,7 @@ static inline void world_count(struct world *world, enum world_count count)
 /** Return a random time between a tenth of @mean_ns and twice @mean_ns. */
 uint64_t world_around(struct prng *prng, uint64_t mean_ns);
 
-/** Return any node that considers itself leader of @log, or NOBODY. */
+/** Return any node that considers itself leader of @log, or NO_NODE. */
 int32_t world_leader(struct world *world, uint32_t log);
 
 /* -- disk.c -- */
@@ -506,7 +506,7 @@ bool world_disk_open(const struct world_options *options,
                      struct pyr_error *reterr);
 
 /** Close everything that world_disk_open() opened, even after a failure, without writing. */
-void world_disk_leave(struct world_node *node);
+void world_disk_close(struct world_node *node);
 
 /* -- node.c -- */
 
@@ -517,7 +517,7 @@ void node_clock_set(struct world *world, struct world_node *node);
 void node_latency_set(const struct world *world, const struct world_node *node);
 
 /** Return the replica ID of @node: its machine's node ID and its disk's storage ID. */
-struct quorum_member node_name(const struct world_node *node);
+struct replica_id node_name(const struct world_node *node);
 
 /** Initialize node @number with @disk, and schedule it to start immediately. */
 void node_init(struct world *world, int32_t number, struct sim_disk *disk);
@@ -526,13 +526,13 @@ void node_init(struct world *world, int32_t number, struct sim_disk *disk);
 void node_crash(struct world *world, struct world_node *node, uint64_t start_ns);
 
 /** Run the next event of @node. */
-void node_happen(struct world *world, struct world_node *node);
+void node_run_event(struct world *world, struct world_node *node);
 
 /** Run the event loop of the running @node after an input, check it, and reschedule it. */
-void node_turn(struct world *world, struct world_node *node);
+void node_tick(struct world *world, struct world_node *node);
 
 /** Update the next event time of @node. */
-void node_plan(struct world *world, struct world_node *node);
+void node_schedule(struct world *world, struct world_node *node);
 
 /** Free the resources of @node, crashing it if it is up. */
 void node_deinit(struct world *world, struct world_node *node);
@@ -542,15 +542,15 @@ void node_deinit(struct world *world, struct world_node *node);
 void network_init(struct world *world);
 void network_deinit(struct world *world);
 
-/** Send a copy of @letter on its link. */
-void network_send(struct world *world, const struct world_letter *letter);
+/** Send a copy of @msg on its link. */
+void network_send(struct world *world, const struct world_msg *msg);
 
 /** Deliver the next message. */
-void network_happen(struct world *world);
+void network_deliver_next(struct world *world);
 
 /** Return whether the replicas on @node poll for peer liveness, as on a node with thousands of
  * partitions, instead of being notified of each heartbeat. */
-bool network_asks(const struct world *world, int32_t node);
+bool network_polls_liveness(const struct world *world, int32_t node);
 
 /** Drop the undelivered messages from @node, which is crashing. */
 void network_forget(struct world *world, int32_t node);
@@ -560,21 +560,19 @@ void network_heal(struct world *world);
 
 /* -- codec_roundtrip.c -- */
 
-/** Return whether the protocol versions of both endpoints support @letter. */
-bool network_can_say(const struct world *world, const struct world_letter *letter);
+/** Return whether the protocol versions of both endpoints support @msg. */
+bool network_is_supported(const struct world *world, const struct world_msg *msg);
 
-/** Encode @letter into the buffer of its copy @copy, then decode the frame into @copy. */
-void network_write(struct world *world,
-                   const struct world_letter *letter,
-                   struct world_letter *copy);
+/** Encode @msg into the buffer of its copy @copy, then decode the frame into @copy. */
+void network_roundtrip(struct world *world, const struct world_msg *msg, struct world_msg *copy);
 
 /* -- clients.c -- */
 
 /** Run the next client event: propose one or more batches, and possibly read. */
-void clients_happen(struct world *world);
+void clients_run_event(struct world *world);
 
 /** Collect the outcomes of the proposals at @replica. */
-void clients_look(struct world *world, struct world_replica *replica);
+void clients_poll(struct world *world, struct world_replica *replica);
 
 /** Mark the proposals at @replica as unknown, because its node is crashing. */
 void clients_forget(struct world *world, struct world_replica *replica);
@@ -583,49 +581,49 @@ void clients_forget(struct world *world, struct world_replica *replica);
 
 void producers_begin(struct world *world);
 
-/** Choose the next proposal to @log for producer @who (or none). New batches are allowed only if
+/** Choose the next proposal to @log for producer @producer_index (or none). New batches are allowed only if
  * @may_begin. Returns false if there is nothing to send. */
 bool producers_next(struct world *world,
                     struct world_log *log,
-                    int32_t who,
+                    int32_t producer_index,
                     bool may_begin,
                     struct world_offer *ret_offer);
 
 /** Record that a node has accepted @offer. */
 void producers_sent(struct world *world, struct world_log *log, struct world_offer *offer);
 
-/** Record that @proposal at @replica has completed. Its outcome is unknown unless @is_told. */
-void producers_told(struct world *world,
-                    struct world_replica *replica,
-                    const struct world_proposal *proposal,
-                    bool is_told);
+/** Record that @proposal at @replica has completed. Its outcome is unknown unless @is_known. */
+void producers_completed(struct world *world,
+                         struct world_replica *replica,
+                         const struct world_proposal *proposal,
+                         bool is_known);
 
 /** Return whether no producer of @log has a batch in flight. */
 bool producers_are_done(const struct world *world, const struct world_log *log);
 
 /* -- check_state.c -- */
 
-void fold_start(struct world *world, struct world_log *log);
+void state_model_init(struct world *world, struct world_log *log);
 
 /** Apply @batch, the newest committed batch of log @index, to the model. */
-void fold_note(struct world *world,
-               uint32_t index,
-               const struct batch_header *header,
-               struct bytes batch);
+void state_model_apply(struct world *world,
+                       uint32_t index,
+                       const struct batch_header *header,
+                       struct bytes batch);
 
 /** Compare the producer state, token and end offsets of @replica with the model. The replica must
  * hold exactly the committed batches. */
-void fold_compare(struct world *world, struct world_replica *replica);
+void state_model_compare(struct world *world, struct world_replica *replica);
 
 /* -- check_leaks.c -- */
 
 /** Return a description of a resource that the idle @node has not released, or NULL. */
-const char *rest_missing(const struct world *world, const struct world_node *node);
+const char *find_unreleased(const struct world *world, const struct world_node *node);
 
 /* -- faults.c -- */
 
 /** Start or end the next fault. */
-void faults_happen(struct world *world);
+void faults_run_event(struct world *world);
 
 /** End all faults. */
 void faults_end(struct world *world);
@@ -657,7 +655,7 @@ void reads_begin_at(struct world *world, int32_t number, uint32_t log);
 void reads_at_once(struct world *world, struct world_node *node);
 
 /** Poll the reads at @node and check those that have completed. */
-void reads_look(struct world *world, struct world_node *node);
+void reads_poll(struct world *world, struct world_node *node);
 
 /** Cancel the reads at @node, which is crashing. */
 void reads_forget(struct world *world, struct world_node *node);
@@ -665,63 +663,63 @@ void reads_forget(struct world *world, struct world_node *node);
 /* -- check_logs.c, check_durability.c -- */
 
 /** Check @replica after its node has run. */
-void judge_look(struct world *world, struct world_replica *replica);
+void checker_check_replica(struct world *world, struct world_replica *replica);
 
 /** Record a change in the role or promised epoch of @replica. */
-void judge_role(struct world *world, struct world_replica *replica);
+void checker_on_role(struct world *world, struct world_replica *replica);
 
 /** Check the state that @replica recovered at startup against what it had reported before. */
-void judge_start(struct world *world, struct world_replica *replica);
+void checker_on_start(struct world *world, struct world_replica *replica);
 
 /** Record the state of @replica that must survive its node's crash. */
-void judge_crash(struct world_replica *replica);
+void checker_on_crash(struct world_replica *replica);
 
-/** Check and record the contents of @letter before it is sent. */
-void judge_send(struct world *world,
-                struct world_replica *replica,
-                const struct world_letter *letter);
+/** Check and record the contents of @msg before it is sent. */
+void checker_on_send(struct world *world,
+                     struct world_replica *replica,
+                     const struct world_msg *msg);
 
 /** Record that the batch with @header was written. */
-void judge_written(struct world *world, uint32_t index, const struct batch_header *header);
+void checker_on_write(struct world *world, uint32_t index, const struct batch_header *header);
 
 /** Record that the client received the offset of @proposal, or of its refusal record, from
  * @replica. */
-void judge_acknowledge(struct world *world,
-                       struct world_replica *replica,
-                       const struct world_proposal *proposal);
+void checker_on_ack(struct world *world,
+                    struct world_replica *replica,
+                    const struct world_proposal *proposal);
 
 /** Check a lease read on @replica. */
-void judge_lease_read(struct world *world, struct world_replica *replica);
+void checker_lease_read(struct world *world, struct world_replica *replica);
 
 /** Read and check a random committed range of @replica. */
-void judge_read(struct world *world, struct world_replica *replica);
+void checker_read(struct world *world, struct world_replica *replica);
 
 /** Compare the whole log of @replica with the history. If @is_final, also verify checksums and
  * completeness. */
-void judge_walk(struct world *world, struct world_replica *replica, bool is_final);
+void checker_scan_log(struct world *world, struct world_replica *replica, bool is_final);
 
 /** Return the disks on which the batch of @epoch that ends at @offset_end is durable. */
-struct world_holders judge_holders(struct world *world,
-                                   uint32_t index,
-                                   int32_t epoch,
-                                   int64_t offset_end);
+struct world_holders checker_holders(struct world *world,
+                                     uint32_t index,
+                                     int32_t epoch,
+                                     int64_t offset_end);
 
-void judge_init(struct world *world);
-void judge_deinit(struct world *world);
+void checker_init(struct world *world);
+void checker_deinit(struct world *world);
 
 /* -- check_relaxed_ack.c -- */
 
 /** Record the relaxed acknowledgements of @replica, and act as its operator if it is stuck. */
-void haste_judge(struct world *world, struct world_replica *replica);
+void relaxed_ack_check(struct world *world, struct world_replica *replica);
 
 /** Record which relaxed acknowledgements @replica lost in its restart. */
-void haste_start(struct world *world, struct world_replica *replica);
+void relaxed_ack_start(struct world *world, struct world_replica *replica);
 
 /** Check the log of the new leader @replica against the relaxed acknowledgements. */
-void haste_opening(struct world *world, const struct world_replica *replica);
+void relaxed_ack_on_epoch_start(struct world *world, const struct world_replica *replica);
 
 /** Return the highest relaxed-acknowledged end offset that must not be lost. */
-int64_t haste_end(const struct world_haste *haste);
+int64_t relaxed_ack_end(const struct world_relaxed_ack *relaxed_ack);
 
 /* -- fault_reconfigure.c -- */
 
@@ -729,13 +727,13 @@ int64_t haste_end(const struct world_haste *haste);
 void members_begin(struct world *world);
 
 /** Make each leader take the next step toward its target configuration. */
-void members_happen(struct world *world);
+void members_run_event(struct world *world);
 
 /** Record the configuration in @batch, the newest committed batch of log @index, if it has one. */
-void members_note(struct world *world,
-                  uint32_t index,
-                  const struct batch_header *header,
-                  struct bytes batch);
+void members_on_commit(struct world *world,
+                       uint32_t index,
+                       const struct batch_header *header,
+                       struct bytes batch);
 
 /** Return by how many replicas @holders falls short of W for the batch ending at @offset_end; 0 or
  * less if it does not. */
@@ -754,7 +752,7 @@ bool members_change(struct world *world);
 void members_restore(struct world *world);
 
 /** Set the target configuration of log @index to all nodes except @node. */
-void members_strike(struct world *world, uint32_t index, int32_t node);
+void members_remove(struct world *world, uint32_t index, int32_t node);
 
 /** Return whether one more disk may be lost. */
 bool members_may_lose(const struct world *world);
@@ -777,23 +775,23 @@ void rollback_damage(struct world *world, struct world_node *node);
 bool rollback_is_on(const struct world *world);
 
 /** Advance the rollback in progress. */
-void rollback_look(struct world *world);
+void rollback_poll(struct world *world);
 
-/** Return when rollback_look() is next due. */
+/** Return when rollback_poll() is next due. */
 uint64_t rollback_next_ns(const struct world *world);
 
-/** Record what the accepted @letter reveals about its sender's durable state. */
-void rollback_heard(struct world *world, const struct world_letter *letter);
+/** Record what the accepted @msg reveals about its sender's durable state. */
+void rollback_on_receive(struct world *world, const struct world_msg *msg);
 
 /* -- fault_disjoint_corruption.c -- */
 
 /** Flip a bit in each voter's replica of each log, keeping every batch recoverable. All nodes must
  * be up. */
-void helix_damage(struct world *world);
+void disjoint_corruption_inject(struct world *world);
 
-/** Return whether the running @replica has repaired the corruption from helix_damage(). If not,
+/** Return whether the running @replica has repaired the corruption from disjoint_corruption_inject(). If not,
  * report it to the replica as a scrub would. */
-bool helix_is_mended(struct world *world, struct world_replica *replica);
+bool disjoint_corruption_is_repaired(struct world *world, struct world_replica *replica);
 
 /* -- check_crash_image.c -- */
 
@@ -803,12 +801,12 @@ void image_check(struct world *world, uint32_t log, const struct world_batch *ba
 /* -- trace.c -- */
 
 /** Print an event at @node for @log, with the state of all replicas, if history is enabled. Pass
- * NOBODY or an out-of-range log for a global event. */
+ * NO_NODE or an out-of-range log for a global event. */
 void history_line(struct world *world, int32_t node, uint32_t log, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
-/** Print a line for @letter, if message tracing is enabled. */
-void history_letter(struct world *world, const struct world_letter *letter, const char *what);
+/** Print a line for @msg, if message tracing is enabled. */
+void history_msg(struct world *world, const struct world_msg *msg, const char *what);
 
 /* Calls history_line(), evaluating the arguments only if history is enabled. */
 #define HISTORY(world, ...) \

@@ -45,10 +45,10 @@ static bool segment_visit(struct walk_state *walk)
     struct partition *partition = walk->replica->partition;
     struct pyr_error error = {0};
     struct partition_view view;
-    struct cache_place place = {0};
+    struct cache_cursor place = {0};
     struct segment_run run = {0};
     int64_t offset = walk->offset;
-    enum pyr_err err = partition_view_take(partition, offset, &place, &view, &error);
+    enum pyr_err err = partition_view_acquire(partition, offset, &place, &view, &error);
     bool is_taken = err == PYR_OK;
     if (err == PYR_OK && view.kind == PARTITION_VIEW_SEGMENT) {
         const struct segment_read want = {.offset = offset,
@@ -65,7 +65,7 @@ static bool segment_visit(struct walk_state *walk)
         partition_view_release(partition, &view);
     }
     if (err == PYR_ERR_CORRUPT && world->nodes[walk->replica->node].is_damaged) {
-        partition_damaged(partition, offset); /* Report it, as a real reader would. */
+        partition_report_damage(partition, offset); /* Report it, as a real reader would. */
         return false;
     }
     if (err != PYR_OK || (is_good && walk->offset == offset)) {
@@ -83,7 +83,7 @@ static bool chunk_visit(struct walk_state *walk, struct cache_chunk *chunk)
 {
     int64_t before = walk->offset;
     struct bytes part =
-        cache_chunk_part(chunk, walk->offset, walk->offset_end, &walk->replica->place);
+        cache_chunk_slice(chunk, walk->offset, walk->offset_end, &walk->replica->place);
     bool is_good = run_visit(walk, part);
     cache_chunk_release(chunk);
     if (walk->offset == before) {

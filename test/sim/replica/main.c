@@ -18,7 +18,7 @@
 #include "sim/replica/sim.h"
 
 /* The parsed command line. */
-struct wish {
+struct command_line {
     uint64_t seed_first;
     uint64_t seed_end; /* 0: one seed. */
     bool has_history;
@@ -72,13 +72,15 @@ static bool change(struct world_options *options, const char *name, size_t count
 }
 
 /* Draw the options of @seed and apply the overrides. */
-static void draw(const struct wish *wish, uint64_t seed, struct world_options *options)
+static void draw(const struct command_line *command_line,
+                 uint64_t seed,
+                 struct world_options *options)
 {
     world_options_draw(seed, options);
-    options->history = wish->has_history ? stderr : NULL;
-    options->has_messages = wish->has_messages;
-    for (int index = 0; index < wish->change_count; index++) {
-        const char *text = wish->changes[index];
+    options->history = command_line->has_history ? stderr : NULL;
+    options->has_messages = command_line->has_messages;
+    for (int index = 0; index < command_line->change_count; index++) {
+        const char *text = command_line->changes[index];
         const char *equal = strchr(text, '=');
         bool is_known =
             equal && change(options, text, (size_t)(equal - text), strtoull(equal + 1, NULL, 10));
@@ -106,7 +108,7 @@ static void print_result(const struct world_result *result, uint64_t seeds)
 static void add(struct sums *sums, uint64_t seed, const struct world_result *result)
 {
     sums->seeds++;
-    sums->counted += world_result_counts(result);
+    sums->counted += world_result_is_counted(result);
     sums->heal_ns_max = result->heal_ns > sums->heal_ns_max ? result->heal_ns : sums->heal_ns_max;
     sums->sum.virtual_ns += result->virtual_ns;
     for (int count = 0; count < WORLD_COUNT_END; count++) {
@@ -122,12 +124,12 @@ static void add(struct sums *sums, uint64_t seed, const struct world_result *res
     }
 }
 
-_Noreturn static void child_main(const struct wish *wish, uint64_t seed, int out)
+_Noreturn static void child_main(const struct command_line *command_line, uint64_t seed, int out)
 {
-    for (; seed < wish->seed_end; seed++) {
+    for (; seed < command_line->seed_end; seed++) {
         struct world_options options;
         struct world_result result;
-        draw(wish, seed, &options);
+        draw(command_line, seed, &options);
         world_run(&options, &result);
         if (write(out, &result, sizeof result) != (ssize_t)sizeof result) {
             _exit(1);
@@ -137,7 +139,7 @@ _Noreturn static void child_main(const struct wish *wish, uint64_t seed, int out
 }
 
 /* Read results until the child closes the pipe. */
-static void results_take(int in, uint64_t *seed, struct sums *sums)
+static void read_results(int in, uint64_t *seed, struct sums *sums)
 {
     struct world_result result;
     size_t got = 0;
@@ -153,7 +155,7 @@ static void results_take(int in, uint64_t *seed, struct sums *sums)
 }
 
 /* Run the seeds from *@seed on in a child process, until it finishes or dies. */
-static void run_child(const struct wish *wish, uint64_t *seed, struct sums *sums)
+static void run_child(const struct command_line *command_line, uint64_t *seed, struct sums *sums)
 {
     int ends[2];
     if (pipe(ends) != 0) {
@@ -161,10 +163,10 @@ static void run_child(const struct wish *wish, uint64_t *seed, struct sums *sums
     }
     pid_t child = fork();
     if (child == 0) {
-        child_main(wish, *seed, ends[1]);
+        child_main(command_line, *seed, ends[1]);
     }
     (void)close(ends[1]);
-    results_take(ends[0], seed, sums);
+    read_results(ends[0], seed, sums);
     (void)close(ends[0]);
     int status = 0;
     (void)waitpid(child, &status, 0);
@@ -174,17 +176,17 @@ static void run_child(const struct wish *wish, uint64_t *seed, struct sums *sums
     }
 }
 
-static int run_one(const struct wish *wish)
+static int run_one(const struct command_line *command_line)
 {
     struct world_options options;
     struct world_result result;
-    draw(wish, wish->seed_first, &options);
+    draw(command_line, command_line->seed_first, &options);
     world_options_print(&options, stdout);
     (void)fflush(stdout);
     world_run(&options, &result);
     print_result(&result, 1);
     (void)printf("virtual %.3f s, faults %.3f s, converged in %.3f s, hash %016" PRIx64 "\n%s %s\n",
-                 (double)result.virtual_ns / 1e9, (double)result.trouble_ns / 1e9,
+                 (double)result.virtual_ns / 1e9, (double)result.fault_phase_ns / 1e9,
                  (double)result.heal_ns / 1e9, result.hash,
                  result.verdict == WORLD_GOOD ? "good" : "VIOLATION:", result.violation);
     return result.verdict == WORLD_GOOD ? 0 : 1;
@@ -196,24 +198,24 @@ int main(int count, char **arguments)
         (void)fprintf(stderr, "usage: replica_sim SEED [LAST_SEED] [-h] [-l] [NAME=VALUE...]\n");
         return 2;
     }
-    struct wish wish = {.seed_first = strtoull(arguments[1], NULL, 10)};
+    struct command_line command_line = {.seed_first = strtoull(arguments[1], NULL, 10)};
     int at = 2;
     for (; at < count && !strchr(arguments[at], '='); at++) {
-        wish.has_history |= strcmp(arguments[at], "-h") == 0;
-        wish.has_messages |= strcmp(arguments[at], "-l") == 0;
+        command_line.has_history |= strcmp(arguments[at], "-h") == 0;
+        command_line.has_messages |= strcmp(arguments[at], "-l") == 0;
         if (arguments[at][0] != '-') {
-            wish.seed_end = strtoull(arguments[at], NULL, 10) + 1;
+            command_line.seed_end = strtoull(arguments[at], NULL, 10) + 1;
         }
     }
-    wish.changes = arguments + at;
-    wish.change_count = count - at;
-    if (wish.seed_end == 0) {
-        return run_one(&wish);
+    command_line.changes = arguments + at;
+    command_line.change_count = count - at;
+    if (command_line.seed_end == 0) {
+        return run_one(&command_line);
     }
-    uint64_t seed = wish.seed_first;
+    uint64_t seed = command_line.seed_first;
     struct sums sums = {0};
-    while (seed < wish.seed_end) {
-        run_child(&wish, &seed, &sums);
+    while (seed < command_line.seed_end) {
+        run_child(&command_line, &seed, &sums);
     }
     print_result(&sums.sum, sums.seeds);
     (void)printf("%" PRIu64 " seeds, %" PRIu64 " counted, %" PRIu64

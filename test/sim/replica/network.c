@@ -11,7 +11,7 @@
 
 #include "sim/replica/internal.h"
 
-enum { STORM_LOSS = 333, SLOW_PARTS = 4 };
+enum { PACKET_LOSS_PER_THOUSAND = 333, SLOW_PARTS = 4 };
 
 /* -- The heap -- */
 
@@ -25,7 +25,7 @@ static void arrival_push(struct world *world, struct world_arrival arrival)
 {
     struct world_network *network = &world->network;
     struct world_arrival *heap = network->arrivals;
-    ASSERT(network->arrival_count < LETTERS_MAX);
+    ASSERT(network->arrival_count < MSGS_MAX);
     uint32_t place = network->arrival_count++;
     while (place > 0 && is_before(&arrival, &heap[(place - 1) / 2])) {
         heap[place] = heap[(place - 1) / 2];
@@ -62,58 +62,58 @@ static struct world_arrival arrival_pop(struct world *world)
 
 /* -- Sending -- */
 
-/* Return a slot with @letter after a codec round trip, or NULL if too many messages are in
+/* Return a slot with @msg after a codec round trip, or NULL if too many messages are in
  * flight. */
-static struct world_letter *letter_copy(struct world *world, const struct world_letter *letter)
+static struct world_msg *msg_copy(struct world *world, const struct world_msg *msg)
 {
     struct world_network *network = &world->network;
-    if (network->letter_count == LETTERS_MAX) {
+    if (network->msg_count == MSGS_MAX) {
         return NULL;
     }
-    struct world_letter *copy = &network->letters[network->free_first];
-    struct world_letter kept = *copy;
+    struct world_msg *copy = &network->msgs[network->free_first];
+    struct world_msg kept = *copy;
     network->free_first = kept.next_free;
-    network->letter_count++;
-    *copy = *letter;
+    network->msg_count++;
+    *copy = *msg;
     copy->data = kept.data;
-    copy->room = kept.room;
+    copy->capacity = kept.capacity;
     copy->users = 0;
     copy->is_gone = false;
-    copy->is_spoiled = false;
-    network_write(world, letter, copy);
+    copy->is_corrupted = false;
+    network_roundtrip(world, msg, copy);
     return copy;
 }
 
-static void letter_release(struct world_network *network, struct world_letter *letter)
+static void msg_release(struct world_network *network, struct world_msg *msg)
 {
-    ASSERT(letter->users > 0);
-    letter->users--;
-    if (letter->users == 0) {
-        letter->next_free = network->free_first;
-        network->free_first = (uint32_t)(letter - network->letters);
-        network->letter_count--;
+    ASSERT(msg->users > 0);
+    msg->users--;
+    if (msg->users == 0) {
+        msg->next_free = network->free_first;
+        network->free_first = (uint32_t)(msg - network->msgs);
+        network->msg_count--;
     }
 }
 
-static void letter_spoil(struct world *world, struct world_letter *letter)
+static void corrupt_message(struct world *world, struct world_msg *msg)
 {
     struct prng *prng = &world->network.prng;
-    size_t count = letter->inner.batches.count;
-    if (letter->kind == LETTER_MESSAGE && count > 0) {
-        uint8_t *batches = bytes_unconst(letter->inner.batches.data);
+    size_t count = msg->inner.batches.count;
+    if (msg->kind == MSG_MESSAGE && count > 0) {
+        uint8_t *batches = bytes_unconst(msg->inner.batches.data);
         batches[prng_below(prng, count)] ^= (uint8_t)(1U << prng_below(prng, 8));
-        letter->is_spoiled = true;
+        msg->is_corrupted = true;
         world_count(world, WORLD_COUNT_messages_corrupted);
     }
 }
 
-static void post(struct world *world, struct world_letter *letter, uint64_t time_ns)
+static void post(struct world *world, struct world_msg *msg, uint64_t time_ns)
 {
     struct world_network *network = &world->network;
-    letter->users++;
+    msg->users++;
     arrival_push(world, (struct world_arrival){.time_ns = time_ns,
                                                .order = network->order++,
-                                               .letter = (uint32_t)(letter - network->letters)});
+                                               .msg = (uint32_t)(msg - network->msgs)});
 }
 
 /* Return the arrival time of a message sent now, preserving link order unless it is delayed. */
@@ -128,7 +128,7 @@ static uint64_t arrival_ns(struct world *world, int32_t from, int32_t to)
         time_ns += options->timeout_ns / SLOW_PARTS +
                    prng_below(&network->prng, options->timeout_ns / SLOW_PARTS);
     }
-    if (prng_below(&network->prng, THOUSAND) < options->delay && world->phase == PHASE_TROUBLE) {
+    if (prng_below(&network->prng, THOUSAND) < options->delay && world->phase == PHASE_FAULTS) {
         world_count(world, WORLD_COUNT_messages_reordered);
         return time_ns + prng_below(&network->prng, options->timeout_ns / 2);
     }
@@ -137,56 +137,56 @@ static uint64_t arrival_ns(struct world *world, int32_t from, int32_t to)
     return *last_ns;
 }
 
-/* Return whether @letter is a leadership transfer to be delayed until its sender has given up. This
+/* Return whether @msg is a leadership transfer to be delayed until its sender has given up. This
  * applies in every second epoch. */
-static bool is_late_hand_over(const struct world_letter *letter)
+static bool is_late_transfer(const struct world_msg *msg)
 {
-    const struct replica_message *message = &letter->inner.message;
-    return letter->kind == LETTER_MESSAGE && message->kind == REPLICA_HAND_OVER &&
-           (epoch_round(message->epoch) + letter->from + letter->to) % 2 == 0;
+    const struct consensus_message *message = &msg->inner.message;
+    return msg->kind == MSG_MESSAGE && message->kind == CONSENSUS_TIMEOUT_NOW &&
+           (epoch_round(message->epoch) + msg->from + msg->to) % 2 == 0;
 }
 
-/* Return whether @letter carries the first batch of its sender's epoch. */
-static bool is_opening(const struct world_letter *letter)
+/* Return whether @msg carries the first batch of its sender's epoch. */
+static bool is_epoch_start(const struct world_msg *msg)
 {
-    const struct replica_message *message = &letter->inner.message;
-    return letter->kind == LETTER_MESSAGE && message->kind == REPLICA_APPEND &&
+    const struct consensus_message *message = &msg->inner.message;
+    return msg->kind == MSG_MESSAGE && message->kind == CONSENSUS_APPEND &&
            message->as.batches.epoch == message->epoch &&
            message->as.batches.before.epoch != message->epoch;
 }
 
-void network_send(struct world *world, const struct world_letter *letter)
+void network_send(struct world *world, const struct world_msg *msg)
 {
     const struct world_options *options = world->options;
     struct world_network *network = &world->network;
-    ASSERT(letter->to >= 0 && letter->to < options->nodes && letter->to != letter->from);
+    ASSERT(msg->to >= 0 && msg->to < options->nodes && msg->to != msg->from);
     world_count(world, WORLD_COUNT_messages);
-    if (network->cuts[letter->from][letter->to] > 0 || !network_can_say(world, letter)) {
+    if (network->cuts[msg->from][msg->to] > 0 || !network_is_supported(world, msg)) {
         world_count(world, WORLD_COUNT_messages_blocked);
-        history_letter(world, letter, "cut off");
+        history_msg(world, msg, "cut off");
         return;
     }
-    bool is_troubled = world->phase == PHASE_TROUBLE;
-    uint32_t loss = options->lose + (network->storms > 0 ? STORM_LOSS : 0);
-    loss += options->lose_epoch_starts > 0 && is_opening(letter) ? options->lose_epoch_starts : 0;
-    bool is_lost = is_troubled && prng_below(&network->prng, THOUSAND) < loss;
-    bool is_repeated = is_troubled && prng_below(&network->prng, THOUSAND) < options->repeat;
-    bool has_room = network->arrival_count + 2 <= LETTERS_MAX;
-    if (is_lost || !has_room) {
+    bool has_faults = world->phase == PHASE_FAULTS;
+    uint32_t loss = options->lose + (network->packet_loss_count > 0 ? PACKET_LOSS_PER_THOUSAND : 0);
+    loss += options->lose_epoch_starts > 0 && is_epoch_start(msg) ? options->lose_epoch_starts : 0;
+    bool is_lost = has_faults && prng_below(&network->prng, THOUSAND) < loss;
+    bool is_repeated = has_faults && prng_below(&network->prng, THOUSAND) < options->repeat;
+    bool has_space = network->arrival_count + 2 <= MSGS_MAX;
+    if (is_lost || !has_space) {
         world_count(world, WORLD_COUNT_messages_lost);
-        history_letter(world, letter, "lost");
+        history_msg(world, msg, "lost");
         return;
     }
-    struct world_letter *copy = letter_copy(world, letter);
+    struct world_msg *copy = msg_copy(world, msg);
     if (!copy) {
         return;
     }
-    if (is_troubled && prng_below(&network->prng, THOUSAND) < options->corrupt) {
-        letter_spoil(world, copy);
+    if (has_faults && prng_below(&network->prng, THOUSAND) < options->corrupt) {
+        corrupt_message(world, copy);
     }
-    history_letter(world, copy, copy->is_spoiled ? "sent corrupted" : "sent");
-    uint64_t time_ns = arrival_ns(world, letter->from, letter->to);
-    if (is_troubled && is_late_hand_over(letter)) {
+    history_msg(world, copy, copy->is_corrupted ? "sent corrupted" : "sent");
+    uint64_t time_ns = arrival_ns(world, msg->from, msg->to);
+    if (has_faults && is_late_transfer(msg)) {
         time_ns += options->timeout_ns + prng_below(&network->prng, 2 * options->timeout_ns);
     }
     post(world, copy, time_ns);
@@ -199,97 +199,92 @@ void network_send(struct world *world, const struct world_letter *letter)
 
 /* -- Delivery -- */
 
-bool network_asks(const struct world *world, int32_t node)
+bool network_polls_liveness(const struct world *world, int32_t node)
 {
     return (world->options->seed / 4 + (uint64_t)node) % 2 == 0;
 }
 
-/* Store the heartbeat @letter and @time_ns in @newest, if they are newer. */
-static void beat_note(struct world_beat *newest,
-                      const struct world_letter *letter,
-                      uint64_t time_ns)
+/* Store the heartbeat @msg and @time_ns in @newest, if they are newer. */
+static void record_heartbeat(struct world_heartbeat *newest,
+                             const struct world_msg *msg,
+                             uint64_t time_ns)
 {
-    int32_t epoch = letter->epoch;
+    int32_t epoch = msg->epoch;
     if (epoch > newest->epoch || (epoch == newest->epoch && time_ns > newest->time_ns)) {
-        *newest = (struct world_beat){letter->self, epoch, time_ns};
+        *newest = (struct world_heartbeat){msg->self, epoch, time_ns};
     }
 }
 
-/* Handle the heartbeat @letter, and return whether to confirm it. A replica that polls for liveness
+/* Handle the heartbeat @msg, and return whether to confirm it. A replica that polls for liveness
  * is notified only of new information. */
-static bool beat_take(struct world *world,
-                      struct world_replica *replica,
-                      const struct world_letter *letter)
+static bool on_heartbeat(struct world *world,
+                         struct world_replica *replica,
+                         const struct world_msg *msg)
 {
-    const struct quorum_member *from = &letter->self;
+    const struct replica_id *from = &msg->self;
     uint64_t now_ns = sim_now_ns(world->nodes[replica->node].sim);
-    beat_note(&replica->heard[from->node.value - 1], letter, now_ns);
-    bool is_known = network_asks(world, replica->node) &&
-                    letter->committed <= replica->partition->offset_committed &&
-                    member_follows(replica->member, from, letter->epoch);
-    return is_known || member_heard(replica->member, from, letter->epoch, letter->committed);
+    record_heartbeat(&replica->heard[from->node.value - 1], msg, now_ns);
+    bool is_known = network_polls_liveness(world, replica->node) &&
+                    msg->committed <= replica->partition->offset_committed &&
+                    replica_follows(replica->replica, from, msg->epoch);
+    return is_known || replica_on_heartbeat(replica->replica, from, msg->epoch, msg->committed);
 }
 
-static void live_take(struct world *world,
-                      struct world_node *node,
-                      const struct world_letter *letter)
+static void on_liveness(struct world *world, struct world_node *node, const struct world_msg *msg)
 {
-    struct world_replica *replica = &node->replicas[letter->log];
-    if (letter->kind == LETTER_CONFIRM) {
-        beat_note(&replica->confirmed[letter->self.node.value - 1], letter, letter->sent_ns);
-        if (!network_asks(world, node->number)) {
-            member_confirmed(replica->member, &letter->self, letter->epoch, letter->sent_ns);
+    struct world_replica *replica = &node->replicas[msg->log];
+    if (msg->kind == MSG_CONFIRM) {
+        record_heartbeat(&replica->confirmed[msg->self.node.value - 1], msg, msg->sent_ns);
+        if (!network_polls_liveness(world, node->number)) {
+            replica_on_heartbeat_confirmed(replica->replica, &msg->self, msg->epoch, msg->sent_ns);
         }
         return;
     }
-    if (beat_take(world, replica, letter)) {
-        const struct world_letter answer = {.kind = LETTER_CONFIRM,
-                                            .from = letter->to,
-                                            .self = node_name(node),
-                                            .to = letter->from,
-                                            .log = letter->log,
-                                            .epoch = letter->epoch,
-                                            .sent_ns = letter->sent_ns};
-        judge_send(world, replica, &answer);
-        network_send(world, &answer);
+    if (on_heartbeat(world, replica, msg)) {
+        const struct world_msg response = {.kind = MSG_CONFIRM,
+                                           .from = msg->to,
+                                           .self = node_name(node),
+                                           .to = msg->from,
+                                           .log = msg->log,
+                                           .epoch = msg->epoch,
+                                           .sent_ns = msg->sent_ns};
+        checker_on_send(world, replica, &response);
+        network_send(world, &response);
     }
 }
 
-static void letter_take(struct world *world,
-                        struct world_node *node,
-                        const struct world_letter *letter)
+static void deliver(struct world *world, struct world_node *node, const struct world_msg *msg)
 {
     node_clock_set(world, node);
-    history_letter(world, letter, "arrives");
-    if (letter->kind == LETTER_MESSAGE) {
+    history_msg(world, msg, "arrives");
+    if (msg->kind == MSG_MESSAGE) {
         struct pyr_error error = {0};
-        enum pyr_err err =
-            member_receive(node->replicas[letter->log].member, &letter->inner, &error);
+        enum pyr_err err = replica_receive(node->replicas[msg->log].replica, &msg->inner, &error);
         if (err == PYR_OK) {
-            rollback_heard(world, letter);
+            rollback_on_receive(world, msg);
         } else if (err == PYR_ERR_BUSY) {
             world_count(world, WORLD_COUNT_messages_refused);
-        } else if (!letter->is_spoiled && !node->is_rolled_back) {
+        } else if (!msg->is_corrupted && !node->is_rolled_back) {
             world_violate(world, "node %d rejected a valid message: %s", node->number + 1,
                           error.message);
         }
     } else {
-        live_take(world, node, letter);
+        on_liveness(world, node, msg);
     }
-    node_turn(world, node);
+    node_tick(world, node);
 }
 
-void network_happen(struct world *world)
+void network_deliver_next(struct world *world)
 {
     struct world_network *network = &world->network;
     struct world_arrival arrival = arrival_pop(world);
-    struct world_letter *letter = &network->letters[arrival.letter];
-    struct world_node *node = &world->nodes[letter->to];
-    world_mix(world, (uint64_t)letter->from * WORLD_NODES_MAX + (uint64_t)letter->to);
-    world_mix(world, (uint64_t)letter->kind << 32 | (uint64_t)letter->inner.message.kind);
-    if (letter->is_gone) {
+    struct world_msg *msg = &network->msgs[arrival.msg];
+    struct world_node *node = &world->nodes[msg->to];
+    world_mix(world, (uint64_t)msg->from * WORLD_NODES_MAX + (uint64_t)msg->to);
+    world_mix(world, (uint64_t)msg->kind << 32 | (uint64_t)msg->inner.message.kind);
+    if (msg->is_gone) {
         world_count(world, WORLD_COUNT_messages_lost);
-        letter_release(network, letter);
+        msg_release(network, msg);
         return;
     }
     if (node->state == NODE_UP && node->paused_ns > world->now_ns) {
@@ -297,15 +292,15 @@ void network_happen(struct world *world)
         arrival_push(world, arrival);
         return;
     }
-    bool is_cut = network->cuts[letter->from][letter->to] > 0;
+    bool is_cut = network->cuts[msg->from][msg->to] > 0;
     if (node->state == NODE_UP && !is_cut) {
-        letter_take(world, node, letter);
+        deliver(world, node, msg);
     } else {
         world_count(world,
                     is_cut ? WORLD_COUNT_messages_blocked : WORLD_COUNT_messages_undelivered);
-        history_letter(world, letter, "undelivered");
+        history_msg(world, msg, "undelivered");
     }
-    letter_release(network, letter);
+    msg_release(network, msg);
 }
 
 /* -- Setup and teardown -- */
@@ -314,8 +309,8 @@ void network_forget(struct world *world, int32_t node)
 {
     struct world_network *network = &world->network;
     for (uint32_t index = 0; index < network->arrival_count; index++) {
-        struct world_letter *letter = &network->letters[network->arrivals[index].letter];
-        letter->is_gone |= letter->from == node;
+        struct world_msg *msg = &network->msgs[network->arrivals[index].msg];
+        msg->is_gone |= msg->from == node;
     }
 }
 
@@ -324,26 +319,26 @@ void network_heal(struct world *world)
     struct world_network *network = &world->network;
     memset(network->cuts, 0, sizeof network->cuts);
     memset(network->slow, 0, sizeof network->slow);
-    network->storms = 0;
+    network->packet_loss_count = 0;
 }
 
 void network_init(struct world *world)
 {
     struct world_network *network = &world->network;
-    network->letters = calloc(LETTERS_MAX, sizeof *network->letters);
-    network->arrivals = calloc(LETTERS_MAX, sizeof *network->arrivals);
-    ASSERT(network->letters && network->arrivals);
-    for (uint32_t letter = 0; letter < LETTERS_MAX; letter++) {
-        network->letters[letter].next_free = letter + 1;
+    network->msgs = calloc(MSGS_MAX, sizeof *network->msgs);
+    network->arrivals = calloc(MSGS_MAX, sizeof *network->arrivals);
+    ASSERT(network->msgs && network->arrivals);
+    for (uint32_t msg = 0; msg < MSGS_MAX; msg++) {
+        network->msgs[msg].next_free = msg + 1;
     }
     world->next_ns[ACTOR_NETWORK] = NEVER;
 }
 
 void network_deinit(struct world *world)
 {
-    for (uint32_t letter = 0; letter < LETTERS_MAX; letter++) {
-        free(world->network.letters[letter].data);
+    for (uint32_t msg = 0; msg < MSGS_MAX; msg++) {
+        free(world->network.msgs[msg].data);
     }
-    free(world->network.letters);
+    free(world->network.msgs);
     free(world->network.arrivals);
 }

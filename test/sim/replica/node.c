@@ -62,14 +62,12 @@ void node_latency_set(const struct world *world, const struct world_node *node)
 
 /* -- Start -- */
 
-struct quorum_member node_name(const struct world_node *node)
+struct replica_id node_name(const struct world_node *node)
 {
-    return (struct quorum_member){.node = {node->machine + 1}, .storage = node->self.storage};
+    return (struct replica_id){.node = {node->machine + 1}, .storage = node->self.storage};
 }
 
-static void letter_send(void *ctx,
-                        const struct quorum_member *to,
-                        const struct member_letter *inner)
+static void msg_send(void *ctx, const struct replica_id *to, const struct peer_msg *inner)
 {
     struct world_replica *replica = ctx;
     struct world *world = replica->world;
@@ -79,32 +77,34 @@ static void letter_send(void *ctx,
     if (node->state != NODE_UP || receiver == node->number) {
         return; /* The node is closing, or is sending to its own swapped disk. */
     }
-    struct world_letter letter = {.kind = LETTER_MESSAGE,
-                                  .from = replica->node,
-                                  .to = receiver,
-                                  .log = replica->log,
-                                  .inner = *inner};
-    judge_send(world, replica, &letter);
-    network_send(world, &letter);
+    struct world_msg msg = {.kind = MSG_MESSAGE,
+                            .from = replica->node,
+                            .to = receiver,
+                            .log = replica->log,
+                            .inner = *inner};
+    checker_on_send(world, replica, &msg);
+    network_send(world, &msg);
 }
 
-static uint64_t beat_ns(const struct world_beat *beat,
-                        const struct quorum_member *from,
-                        int32_t epoch)
+static uint64_t heartbeat_ns(const struct world_heartbeat *heartbeat,
+                             const struct replica_id *from,
+                             int32_t epoch)
 {
-    return beat->epoch == epoch && quorum_member_equal(&beat->from, from) ? beat->time_ns : 0;
+    return heartbeat->epoch == epoch && replica_id_equal(&heartbeat->from, from)
+               ? heartbeat->time_ns
+               : 0;
 }
 
-static uint64_t heard_ns(void *ctx, const struct quorum_member *leader, int32_t epoch)
-{
-    const struct world_replica *replica = ctx;
-    return beat_ns(&replica->heard[leader->node.value - 1], leader, epoch);
-}
-
-static uint64_t confirmed_ns(void *ctx, const struct quorum_member *voter, int32_t epoch)
+static uint64_t heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch)
 {
     const struct world_replica *replica = ctx;
-    return beat_ns(&replica->confirmed[voter->node.value - 1], voter, epoch);
+    return heartbeat_ns(&replica->heard[leader->node.value - 1], leader, epoch);
+}
+
+static uint64_t confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch)
+{
+    const struct world_replica *replica = ctx;
+    return heartbeat_ns(&replica->confirmed[voter->node.value - 1], voter, epoch);
 }
 
 static bool members_open(struct world *world, struct world_node *node, struct pyr_error *error)
@@ -112,26 +112,27 @@ static bool members_open(struct world *world, struct world_node *node, struct py
     uint64_t run = prng_next(&world->node_prng);
     for (uint32_t log = 0; log < world->options->logs; log++) {
         struct world_replica *replica = &node->replicas[log];
-        bool asks = network_asks(world, node->number);
+        bool asks = network_polls_liveness(world, node->number);
         memset(replica->heard, 0, sizeof replica->heard);
         memset(replica->confirmed, 0, sizeof replica->confirmed);
-        const struct member_options options = {.config = &world->config,
-                                               .self = node_name(node),
-                                               .incarnation = node->incarnation,
-                                               .run = run,
-                                               .timeout_ns = world->options->timeout_ns,
-                                               .seed = prng_next(&world->node_prng),
-                                               .start_wait_ns = world->options->start_wait_ns,
-                                               .fold_save_bytes = world->options->snapshot_bytes,
-                                               .has_company = world->options->nodes > 1,
-                                               .send = letter_send,
-                                               .ctx = replica,
-                                               .heard_ns = asks ? heard_ns : NULL,
-                                               .confirmed_ns = asks ? confirmed_ns : NULL};
-        if (member_open(replica->partition, &options, &replica->member, error) != PYR_OK) {
+        const struct replica_options options = {.config = &world->config,
+                                                .self = node_name(node),
+                                                .incarnation = node->incarnation,
+                                                .boot_id = run,
+                                                .timeout_ns = world->options->timeout_ns,
+                                                .seed = prng_next(&world->node_prng),
+                                                .start_wait_ns = world->options->start_wait_ns,
+                                                .snapshot_interval_bytes =
+                                                    world->options->snapshot_bytes,
+                                                .has_peers = world->options->nodes > 1,
+                                                .send = msg_send,
+                                                .ctx = replica,
+                                                .last_heartbeat_ns = asks ? heard_ns : NULL,
+                                                .confirmed_ns = asks ? confirmed_ns : NULL};
+        if (replica_open(replica->partition, &options, &replica->replica, error) != PYR_OK) {
             return false;
         }
-        replica->place = (struct cache_place){0};
+        replica->place = (struct cache_cursor){0};
     }
     return true;
 }
@@ -153,7 +154,7 @@ static void sim_begin(struct world *world, struct world_node *node)
 }
 
 /* Crash the node at a random point of its recovery, which was recorded from event @first on. */
-static bool falls_opening(struct world *world, struct world_node *node, size_t first)
+static bool crash_during_recovery(struct world *world, struct world_node *node, size_t first)
 {
     size_t count = sim_record_count(node->disk);
     if (count == first) {
@@ -163,7 +164,7 @@ static bool falls_opening(struct world *world, struct world_node *node, size_t f
     uint64_t mark = 0;
     struct sim_disk *image =
         sim_record_image(node->disk, event, SIM_CRASH_RANDOM, prng_next(&world->node_prng), &mark);
-    world_disk_leave(node);
+    world_disk_close(node);
     sim_disk_destroy(node->disk);
     node->disk = image;
     node->state = NODE_DOWN;
@@ -179,7 +180,7 @@ static void node_start(struct world *world, struct world_node *node)
 {
     struct pyr_error error = {0};
     bool is_first = node->incarnation == 0;
-    bool is_recorded = !is_first && world->phase == PHASE_TROUBLE && !rollback_is_on(world) &&
+    bool is_recorded = !is_first && world->phase == PHASE_FAULTS && !rollback_is_on(world) &&
                        prng_below(&world->node_prng, THOUSAND) < world->options->crash_in_recovery;
     node->incarnation++;
     if (world->options->weights[WORLD_FAULT_roll_back] > 0 && !is_first) {
@@ -196,11 +197,11 @@ static void node_start(struct world *world, struct world_node *node)
     if (is_recorded) {
         sim_record_stop(node->disk);
     }
-    if (is_open && is_recorded && falls_opening(world, node, recorded_first)) {
+    if (is_open && is_recorded && crash_during_recovery(world, node, recorded_first)) {
         return;
     }
     if (!is_open && node->full_disk > 0) { /* An expected startup failure. */
-        world_disk_leave(node);
+        world_disk_close(node);
         node->state = NODE_DOWN;
         node->start_ns = world->now_ns + world->options->fault_life_ns + 1;
         world_count(world, WORLD_COUNT_failed_starts);
@@ -224,14 +225,14 @@ static void node_start(struct world *world, struct world_node *node)
 static void node_ready(struct world *world, struct world_node *node)
 {
     node->state = NODE_UP;
-    node->beat_ns = 0;
+    node->heartbeat_ns = 0;
     node->crash_after = 0;
     node->crash_at_promise = false;
     node->crash_at_lead = false;
     node->may_fail = false;
     node_latency_set(world, node);
     for (uint32_t log = 0; log < world->options->logs; log++) {
-        judge_start(world, &node->replicas[log]);
+        checker_on_start(world, &node->replicas[log]);
     }
     HISTORY(world, node->number, WORLD_LOGS_MAX, "is up");
 }
@@ -248,7 +249,7 @@ void node_init(struct world *world, int32_t number, struct sim_disk *disk)
         node->replicas[log].node = number;
         node->replicas[log].log = log;
     }
-    node_plan(world, node);
+    node_schedule(world, node);
 }
 
 /* -- Crash -- */
@@ -261,7 +262,7 @@ void node_crash(struct world *world, struct world_node *node, uint64_t start_ns)
         world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoints;
         reads_forget(world, node);
         for (uint32_t log = 0; log < world->options->logs; log++) {
-            judge_crash(&node->replicas[log]);
+            checker_on_crash(&node->replicas[log]);
             clients_forget(world, &node->replicas[log]);
         }
     }
@@ -272,13 +273,13 @@ void node_crash(struct world *world, struct world_node *node, uint64_t start_ns)
     }
     struct sim_disk *image =
         sim_disk_crash(node->disk, SIM_CRASH_RANDOM, prng_next(&world->node_prng));
-    world_disk_leave(node);
+    world_disk_close(node);
     sim_disk_destroy(node->disk);
     node->disk = image;
     node->start_ns = start_ns;
     node->paused_ns = 0;
     world_count(world, WORLD_COUNT_crashes);
-    node_plan(world, node);
+    node_schedule(world, node);
 }
 
 void node_deinit(struct world *world, struct world_node *node)
@@ -290,7 +291,7 @@ void node_deinit(struct world *world, struct world_node *node)
         }
         world_mix(world, sim_trace(node->sim));
         node->state = NODE_DOWN;
-        world_disk_leave(node);
+        world_disk_close(node);
     }
     sim_disk_destroy(node->disk);
     sim_disk_destroy(node->disk_before);
@@ -298,37 +299,37 @@ void node_deinit(struct world *world, struct world_node *node)
 
 /* -- Event loop -- */
 
-/* Send @beat to all other nodes. */
-static void beat_send(struct world *world, struct world_letter *beat)
+/* Send @heartbeat to all other nodes. */
+static void heartbeat_send(struct world *world, struct world_msg *heartbeat)
 {
     for (int32_t other = 0; other < world->options->nodes; other++) {
-        beat->to = other;
-        if (other != beat->from) {
+        heartbeat->to = other;
+        if (other != heartbeat->from) {
             world_count(world, WORLD_COUNT_heartbeats);
-            network_send(world, beat);
+            network_send(world, heartbeat);
         }
     }
 }
 
-static void beats_send(struct world *world, struct world_node *node)
+static void heartbeats_send(struct world *world, struct world_node *node)
 {
     uint64_t now_ns = sim_now_ns(node->sim);
-    node->beat_ns = now_ns + world->options->heartbeat_ns;
+    node->heartbeat_ns = now_ns + world->options->heartbeat_ns;
     for (uint32_t log = 0; log < world->options->logs; log++) {
-        struct world_letter letter = {.kind = LETTER_LIVE,
-                                      .from = node->number,
-                                      .self = node_name(node),
-                                      .log = log,
-                                      .sent_ns = now_ns,
-                                      .committed = node->replicas[log].partition->offset_committed};
-        if (!member_leads(node->replicas[log].member, &letter.epoch)) {
+        struct world_msg msg = {.kind = MSG_LIVE,
+                                .from = node->number,
+                                .self = node_name(node),
+                                .log = log,
+                                .sent_ns = now_ns,
+                                .committed = node->replicas[log].partition->offset_committed};
+        if (!replica_leads(node->replicas[log].replica, &msg.epoch)) {
             continue;
         }
-        beat_send(world, &letter);
+        heartbeat_send(world, &msg);
     }
 }
 
-void node_plan(struct world *world, struct world_node *node)
+void node_schedule(struct world *world, struct world_node *node)
 {
     uint64_t *next_ns = &world->next_ns[node->number];
     switch (node->state) {
@@ -342,13 +343,13 @@ void node_plan(struct world *world, struct world_node *node)
         break;
     }
     uint64_t local_ns = sim_next_ns(node->sim, node->loop);
-    local_ns = node->beat_ns < local_ns ? node->beat_ns : local_ns;
+    local_ns = node->heartbeat_ns < local_ns ? node->heartbeat_ns : local_ns;
     *next_ns = world_of(node, local_ns);
     *next_ns = node->paused_ns > *next_ns ? node->paused_ns : *next_ns;
 }
 
 /* Return whether the node must crash now, because its WAL failed or a scheduled crash is due. */
-static bool falls_now(struct world *world, struct world_node *node)
+static bool must_crash(struct world *world, struct world_node *node)
 {
     struct pyr_error error;
     if (shard_health(node->shard, &error) != PYR_OK) {
@@ -365,14 +366,17 @@ static bool falls_now(struct world *world, struct world_node *node)
 }
 
 /* Randomly schedule a crash soon after the node started an epoch or truncated its log. */
-static void crash_arm(struct world *world, struct world_node *node, bool has_opened, bool has_cut)
+static void crash_arm(struct world *world,
+                      struct world_node *node,
+                      bool has_opened,
+                      bool has_truncated)
 {
     const struct world_options *options = world->options;
-    if (world->phase != PHASE_TROUBLE || rollback_is_on(world) || node->crash_after > 0 ||
-        (!has_opened && !has_cut)) {
+    if (world->phase != PHASE_FAULTS || rollback_is_on(world) || node->crash_after > 0 ||
+        (!has_opened && !has_truncated)) {
         return;
     }
-    if (has_cut && node->stalls > 0) { /* The new tail will take long to become durable. */
+    if (has_truncated && node->stalls > 0) { /* The new tail will take long to become durable. */
         node->crash_after = 1 + (uint32_t)prng_below(&world->node_prng, STALL_EVENTS_MAX);
         return;
     }
@@ -384,48 +388,48 @@ static void crash_arm(struct world *world, struct world_node *node, bool has_ope
     }
 }
 
-void node_turn(struct world *world, struct world_node *node)
+void node_tick(struct world *world, struct world_node *node)
 {
     ASSERT(node->state == NODE_UP);
     uint64_t promises = world->result->counts[WORLD_COUNT_promises];
-    uint64_t cuts = world->result->counts[WORLD_COUNT_truncations];
+    uint64_t truncations = world->result->counts[WORLD_COUNT_truncations];
     uint64_t openings = world->result->counts[WORLD_COUNT_epoch_starts];
     (void)io_loop_dispatch(node->loop);
     shard_step(node->shard);
-    shard_members_step(node->shard);
-    if (node->beat_ns <= sim_now_ns(node->sim)) {
-        beats_send(world, node);
+    shard_replicas_step(node->shard);
+    if (node->heartbeat_ns <= sim_now_ns(node->sim)) {
+        heartbeats_send(world, node);
     }
     shard_kick(node->shard);
     for (uint32_t log = 0; log < world->options->logs && !world->is_over; log++) {
-        judge_look(world, &node->replicas[log]);
+        checker_check_replica(world, &node->replicas[log]);
     }
     if (node->reads > 0 && !world->is_over) {
-        reads_look(world, node);
+        reads_poll(world, node);
     }
     bool has_opened = world->result->counts[WORLD_COUNT_epoch_starts] > openings;
-    bool has_cut = world->result->counts[WORLD_COUNT_truncations] > cuts;
-    crash_arm(world, node, has_opened, has_cut);
+    bool has_truncated = world->result->counts[WORLD_COUNT_truncations] > truncations;
+    crash_arm(world, node, has_opened, has_truncated);
     bool has_promised = world->result->counts[WORLD_COUNT_promises] > promises;
-    if (falls_now(world, node) || (node->crash_at_promise && has_promised)) {
+    if (must_crash(world, node) || (node->crash_at_promise && has_promised)) {
         uint64_t down_ns = world_around(&world->node_prng, world->options->fault_life_ns);
         node_crash(world, node, world->now_ns + down_ns);
         return;
     }
-    node_plan(world, node);
+    node_schedule(world, node);
 }
 
-void node_happen(struct world *world, struct world_node *node)
+void node_run_event(struct world *world, struct world_node *node)
 {
     switch (node->state) {
     case NODE_DOWN:
         node_start(world, node);
-        node_plan(world, node);
+        node_schedule(world, node);
         return;
     case NODE_OPENING:
         node_ready(world, node);
         node_clock_set(world, node);
-        node_plan(world, node);
+        node_schedule(world, node);
         return;
     case NODE_UP:
         node_clock_set(world, node);
@@ -433,7 +437,7 @@ void node_happen(struct world *world, struct world_node *node)
             node->paused_ns = 0;
             reads_at_once(world, node);
         }
-        node_turn(world, node);
+        node_tick(world, node);
         return;
     }
 }

@@ -138,7 +138,7 @@ static void keys_draw(uint64_t seed, struct world_options *options)
     }
 }
 
-static void trouble_draw(struct prng *prng, struct world_options *options)
+static void faults_draw(struct prng *prng, struct world_options *options)
 {
     int32_t election = options->nodes - options->write_quorum + 1;
     int32_t least = election > options->write_quorum ? election : options->write_quorum;
@@ -229,7 +229,7 @@ void world_options_draw(uint64_t seed, struct world_options *ret_options)
     cluster_draw(&prng, ret_options);
     network_draw(&prng, ret_options);
     clients_draw(&prng, ret_options);
-    trouble_draw(&prng, ret_options);
+    faults_draw(&prng, ret_options);
     struct prng members_prng = prng_of(seed, 6);
     members_draw(&members_prng, ret_options);
     starts_draw(seed, ret_options);
@@ -283,7 +283,7 @@ void world_options_print(const struct world_options *options, FILE *out)
     }
 }
 
-bool world_result_counts(const struct world_result *result)
+bool world_result_is_counted(const struct world_result *result)
 {
     uint64_t faults = 0;
     int kinds_seen = 0;

@@ -13,12 +13,12 @@
 
 #include "sim/replica/check_kv.h"
 
-enum { SETTLE_TIMEOUTS = 400, SETTLE_LOOK_EVENTS = 16, MORE_WANTED = 1, AROUND_TENTHS = 20 };
+enum { SETTLE_TIMEOUTS = 400, SETTLE_POLL_EVENTS = 16, MORE_WANTED = 1, AROUND_TENTHS = 20 };
 
-enum { RUIN_TIMEOUTS = 24 }; /* Longer than any wait for peers at startup. */
+enum { QUORUM_LOSS_TIMEOUTS = 24 }; /* Longer than any wait for peers at startup. */
 
 /* Exceeds the longest delay before an append is written to a segment. */
-#define REST_NS_MAX (10 * NS_PER_S)
+#define IDLE_NS_MAX (10 * NS_PER_S)
 
 /* -- Shared helpers -- */
 
@@ -33,9 +33,9 @@ void world_violate(struct world *world, const char *format, ...)
     va_start(arguments, format);
     (void)vsnprintf(world->result->violation, sizeof world->result->violation, format, arguments);
     va_end(arguments);
-    HISTORY(world, NOBODY, WORLD_LOGS_MAX, "VIOLATION: %s", world->result->violation);
+    HISTORY(world, NO_NODE, WORLD_LOGS_MAX, "VIOLATION: %s", world->result->violation);
     for (uint32_t log = 0; log < world->options->logs; log++) {
-        HISTORY(world, NOBODY, log, "at the end");
+        HISTORY(world, NO_NODE, log, "at the end");
     }
 }
 
@@ -57,11 +57,11 @@ int32_t world_leader(struct world *world, uint32_t log)
         int32_t number = (int32_t)((first + (uint64_t)index) % (uint64_t)world->options->nodes);
         const struct world_node *node = &world->nodes[number];
         int32_t epoch;
-        if (node->state == NODE_UP && member_leads(node->replicas[log].member, &epoch)) {
+        if (node->state == NODE_UP && replica_leads(node->replicas[log].replica, &epoch)) {
             return number;
         }
     }
-    return NOBODY;
+    return NO_NODE;
 }
 
 /* -- Phases -- */
@@ -72,7 +72,7 @@ static bool is_in(const struct world *world, int32_t number)
 }
 
 /* Return whether every core node has committed the whole log, including a batch from this phase. */
-static bool is_level(struct world *world, uint32_t index)
+static bool is_converged(struct world *world, uint32_t index)
 {
     const struct world_log *log = &world->logs[index];
     if (log->phase_acknowledged < MORE_WANTED || !producers_are_done(world, log) ||
@@ -130,9 +130,9 @@ static void core_begin(struct world *world)
         if (node->state == NODE_DOWN) {
             node->start_ns = is_in(world, number) ? world->now_ns : NEVER;
         }
-        node_plan(world, node);
+        node_schedule(world, node);
     }
-    HISTORY(world, NOBODY, 0, "all faults end, core %x", world->core);
+    HISTORY(world, NO_NODE, 0, "all faults end, core %x", world->core);
     phase_begin(world, PHASE_CORE);
 }
 
@@ -144,20 +144,20 @@ static void all_begin(struct world *world)
         if (node->state == NODE_DOWN) {
             node->start_ns = world->now_ns;
         }
-        node_plan(world, node);
+        node_schedule(world, node);
     }
-    HISTORY(world, NOBODY, 0, "all nodes restart");
+    HISTORY(world, NO_NODE, 0, "all nodes restart");
     phase_begin(world, PHASE_ALL);
 }
 
 /* Compare every core replica in full with the history and the models. */
-static void walk_core(struct world *world)
+static void verify_core(struct world *world)
 {
     for (int32_t number = 0; number < world->options->nodes && !world->is_over; number++) {
         for (uint32_t log = 0; is_in(world, number) && log < world->options->logs; log++) {
             struct world_replica *replica = &world->nodes[number].replicas[log];
-            judge_walk(world, replica, true);
-            fold_compare(world, replica);
+            checker_scan_log(world, replica, true);
+            state_model_compare(world, replica);
             tables_compare(world, replica);
         }
     }
@@ -165,12 +165,12 @@ static void walk_core(struct world *world)
 
 /* Crash all nodes, lose one disk more than an election tolerates, and corrupt the rest. No replica
  * may then lead (check_durability.c) or return wrong data. */
-static void ruin_begin(struct world *world)
+static void quorum_loss_start(struct world *world)
 {
     int32_t nodes = world->options->nodes;
     int32_t left = quorum_election(&world->config.rules) - 1;
     int32_t first = (int32_t)prng_below(&world->fault_prng, (uint64_t)nodes);
-    HISTORY(world, NOBODY, 0, "all but %d disks are lost", left);
+    HISTORY(world, NO_NODE, 0, "all but %d disks are lost", left);
     for (int32_t count = 0; count < nodes; count++) {
         struct world_node *node = &world->nodes[(first + count) % nodes];
         node_crash(world, node, world->now_ns + world->options->timeout_ns);
@@ -182,43 +182,43 @@ static void ruin_begin(struct world *world)
         }
     }
     world_count(world, WORLD_COUNT_quorum_losses);
-    phase_begin(world, PHASE_RUIN);
+    phase_begin(world, PHASE_QUORUM_LOSS);
 }
 
 /* With clients stopped, every node must release its resources in time. */
-static void rest_look(struct world *world)
+static void idle_poll(struct world *world)
 {
     const char *missing = NULL;
     int32_t number = 0;
     for (; number < world->options->nodes && !missing; number++) {
-        missing = rest_missing(world, &world->nodes[number]);
+        missing = find_unreleased(world, &world->nodes[number]);
     }
     bool goes_on =
         world->options->quorum_loss > 0 && world->lost_count + WORLD_NODES_MAX <= LOST_MAX;
     if (!missing && goes_on) {
-        ruin_begin(world);
+        quorum_loss_start(world);
         return;
     }
     world->is_over = !missing;
-    if (missing && world->now_ns > world->phase_ns + world->options->buffer_time_ns + REST_NS_MAX) {
+    if (missing && world->now_ns > world->phase_ns + world->options->buffer_time_ns + IDLE_NS_MAX) {
         world_violate(world, "node %d did not become idle: it has %s", number, missing);
         world->result->verdict = WORLD_STUCK;
     }
 }
 
-static void settle_look(struct world *world)
+static void convergence_poll(struct world *world)
 {
-    bool are_level = true;
-    for (uint32_t log = 0; log < world->options->logs && are_level; log++) {
-        are_level = is_level(world, log);
+    bool are_converged = true;
+    for (uint32_t log = 0; log < world->options->logs && are_converged; log++) {
+        are_converged = is_converged(world, log);
     }
-    if (are_level) {
-        walk_core(world);
+    if (are_converged) {
+        verify_core(world);
         if (world->phase == PHASE_CORE && !world->is_over) {
             world->result->heal_ns = world->now_ns - world->phase_ns;
             all_begin(world);
         } else {
-            phase_begin(world, PHASE_REST);
+            phase_begin(world, PHASE_IDLE);
         }
         return;
     }
@@ -229,7 +229,7 @@ static void settle_look(struct world *world)
     }
 }
 
-static void trouble_look(struct world *world)
+static void fault_phase_poll(struct world *world)
 {
     const struct world_options *options = world->options;
     bool has_enough =
@@ -238,7 +238,7 @@ static void trouble_look(struct world *world)
         world->result->counts[WORLD_COUNT_truncations] >= options->truncations_wanted;
     bool is_over = has_enough || world->now_ns >= options->fault_phase_ns_max;
     if (is_over && !rollback_is_on(world)) {
-        world->result->trouble_ns = world->now_ns;
+        world->result->fault_phase_ns = world->now_ns;
         core_begin(world);
     }
 }
@@ -254,7 +254,7 @@ static void config_set(struct world *world)
                                                 .unclean_election = options->unclean_election != 0};
     for (int32_t number = 0; number < options->nodes; number++) {
         world->config.voters[number] =
-            (struct quorum_member){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
+            (struct replica_id){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
     }
 }
 
@@ -270,10 +270,10 @@ static struct world *world_create(const struct world_options *options, struct wo
     world->node_prng = prng_of(options->seed, 1);
     world->client_prng = prng_of(options->seed, 2);
     world->fault_prng = prng_of(options->seed, 3);
-    world->judge_prng = prng_of(options->seed, 4);
+    world->checker_prng = prng_of(options->seed, 4);
     world->network.prng = prng_of(options->seed, 5);
     config_set(world);
-    judge_init(world);
+    checker_init(world);
     tables_init(world);
     producers_begin(world);
     members_begin(world);
@@ -297,7 +297,7 @@ static void world_destroy(struct world *world)
     for (int32_t number = 0; number < world->options->nodes; number++) {
         node_deinit(world, &world->nodes[number]);
     }
-    judge_deinit(world);
+    checker_deinit(world);
     tables_deinit(world);
     network_deinit(world);
     free(world->buffer);
@@ -319,19 +319,19 @@ static void world_step(struct world *world)
     world_count(world, WORLD_COUNT_events);
     switch (first) {
     case ACTOR_NETWORK:
-        network_happen(world);
+        network_deliver_next(world);
         return;
     case ACTOR_CLIENTS:
-        clients_happen(world);
+        clients_run_event(world);
         return;
     case ACTOR_FAULTS:
-        faults_happen(world);
+        faults_run_event(world);
         return;
     case ACTOR_MEMBERS:
-        members_happen(world);
+        members_run_event(world);
         return;
     default:
-        node_happen(world, &world->nodes[first]);
+        node_run_event(world, &world->nodes[first]);
         return;
     }
 }
@@ -350,16 +350,17 @@ void world_run(const struct world_options *options, struct world_result *ret_res
         if (world->is_over) {
             break;
         }
-        if (world->phase == PHASE_TROUBLE) {
-            trouble_look(world);
-        } else if (ret_result->counts[WORLD_COUNT_events] % SETTLE_LOOK_EVENTS != 0) {
+        if (world->phase == PHASE_FAULTS) {
+            fault_phase_poll(world);
+        } else if (ret_result->counts[WORLD_COUNT_events] % SETTLE_POLL_EVENTS != 0) {
             continue;
-        } else if (world->phase == PHASE_RUIN) {
-            world->is_over = world->now_ns > world->phase_ns + RUIN_TIMEOUTS * options->timeout_ns;
-        } else if (world->phase == PHASE_REST) {
-            rest_look(world);
+        } else if (world->phase == PHASE_QUORUM_LOSS) {
+            world->is_over =
+                world->now_ns > world->phase_ns + QUORUM_LOSS_TIMEOUTS * options->timeout_ns;
+        } else if (world->phase == PHASE_IDLE) {
+            idle_poll(world);
         } else {
-            settle_look(world);
+            convergence_poll(world);
         }
     }
     ret_result->virtual_ns = world->now_ns;

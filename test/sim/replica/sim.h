@@ -178,8 +178,8 @@ struct world_result {
     char violation[WORLD_VIOLATION_BYTES]; /* Empty if the run passed. */
     uint64_t hash;                         /* Hash of all events. */
     uint64_t virtual_ns;
-    uint64_t trouble_ns; /* Duration of the fault phase. */
-    uint64_t heal_ns;    /* Time that the core took to converge. */
+    uint64_t fault_phase_ns; /* Duration of the fault phase. */
+    uint64_t heal_ns;        /* Time that the core took to converge. */
     uint64_t faults[WORLD_FAULT_END];
     uint64_t counts[WORLD_COUNT_END];
 };
@@ -201,6 +201,6 @@ void world_run(const struct world_options *options, struct world_result *ret_res
 
 /** Return whether the run was demanding enough to be counted: at least 1,000 acknowledged batches,
  * 20 faults of 5 kinds, 2 crashes, 2 leader changes and 1 truncation. */
-bool world_result_counts(const struct world_result *result);
+bool world_result_is_counted(const struct world_result *result);
 
 #endif /* SIM_REPLICA_SIM_H */

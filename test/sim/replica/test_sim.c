@@ -10,7 +10,7 @@
 #include "lib/case.h"
 #include "sim/replica/sim.h"
 
-enum { SEEDS = 60, SEEDS_TWICE = 5, SEEDS_TABLES = 4, SEEDS_HASTY = 10, TABLE_KEYS = 30 };
+enum { SEEDS = 60, SEEDS_TWICE = 5, SEEDS_TABLES = 4, SEEDS_RELAXED = 10, TABLE_KEYS = 30 };
 
 /* Run @options, and fail the test on a violation. */
 static struct world_result run_result(const struct world_options *options)
@@ -27,7 +27,7 @@ static struct world_result run_result(const struct world_options *options)
 static bool run(const struct world_options *options)
 {
     struct world_result result = run_result(options);
-    return world_result_counts(&result);
+    return world_result_is_counted(&result);
 }
 
 static bool run_seed(uint64_t seed)
@@ -71,7 +71,7 @@ TEST(world, tables_match_client_writes)
 TEST(world, survives_bad_writes_and_quorum_loss)
 {
     uint64_t wrong = 0;
-    uint64_t ruins = 0;
+    uint64_t quorum_losses = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
         world_options_draw(seed, &options);
@@ -81,22 +81,22 @@ TEST(world, survives_bad_writes_and_quorum_loss)
         options.quorum_loss = 1;
         struct world_result result = run_result(&options);
         wrong += result.counts[WORLD_COUNT_bad_writes];
-        ruins += result.counts[WORLD_COUNT_quorum_losses];
+        quorum_losses += result.counts[WORLD_COUNT_quorum_losses];
     }
     CHECK(wrong > 0);
-    CHECK(ruins > 0);
+    CHECK(quorum_losses > 0);
 }
 
 TEST(world, repairs_disjoint_corruption)
 {
-    uint64_t helices = 0;
+    uint64_t corruptions = 0;
     for (uint64_t seed = 1; seed <= SEEDS_TABLES; seed++) {
         struct world_options options;
         world_options_draw(seed, &options);
         options.weights[WORLD_FAULT_disjoint_corruption] = 15;
-        helices += run_result(&options).counts[WORLD_COUNT_disjoint_corruptions];
+        corruptions += run_result(&options).counts[WORLD_COUNT_disjoint_corruptions];
     }
-    CHECK(helices > 0);
+    CHECK(corruptions > 0);
 }
 
 /* RPL-12: a write acknowledged before fsync is not lost while any replica still holds it. */
@@ -104,7 +104,7 @@ TEST(world, keeps_what_was_acknowledged_from_memory)
 {
     uint64_t early = 0;
     uint64_t suspects = 0;
-    for (uint64_t seed = 1; seed < SEEDS_HASTY; seed++) {
+    for (uint64_t seed = 1; seed < SEEDS_RELAXED; seed++) {
         struct world_options options;
         world_options_draw(seed, &options);
         options.sync_ns = options.timeout_ns / 4;

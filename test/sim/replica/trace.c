@@ -30,14 +30,14 @@ static void put_column(struct text *text, const struct world *world, int32_t num
     const struct world_node *node = &world->nodes[number];
     const struct world_replica *replica = &node->replicas[log];
     text_format(text, "| %d ", number + 1);
-    if (node->state != NODE_UP || !replica->member) {
+    if (node->state != NODE_UP || !replica->replica) {
         text_put(text, node->state == NODE_OPENING ? "starting " : "down ");
         return;
     }
-    const struct replica *core = member_replica(replica->member);
+    const struct consensus *core = replica_consensus(replica->replica);
     text_put(text, roles[core->role]);
     text_put(text, " ");
-    put_epoch(text, core->promise);
+    put_epoch(text, core->promised_epoch);
     text_format(text, " %" PRId64 "/%" PRId64 "%s ", core->epochs.offset_end, core->committed,
                 node->paused_ns > world->now_ns ? " paused" : "");
 }
@@ -52,7 +52,7 @@ void history_line(struct world *world, int32_t node, uint32_t log, const char *f
     char line[LINE_BYTES];
     struct text text = text_of(line, sizeof line);
     put_time(&text, world);
-    if (node != NOBODY) {
+    if (node != NO_NODE) {
         text_format(&text, "node %d ", node + 1);
     }
     if (log < world->options->logs) {
@@ -74,45 +74,46 @@ void history_line(struct world *world, int32_t node, uint32_t log, const char *f
     (void)fprintf(world->options->history, "%s\n", line);
 }
 
-static void put_message(struct text *text, const struct replica_message *message)
+static void put_message(struct text *text, const struct consensus_message *message)
 {
-    static const char *const names[REPLICA_MESSAGE_KINDS] = {"none",
-                                                             "prevote",
-                                                             "prevote response",
-                                                             "vote",
-                                                             "vote response",
-                                                             "append",
-                                                             "append response",
-                                                             "transfer leadership",
-                                                             "get log end",
-                                                             "get log end response",
-                                                             "install snapshot",
-                                                             "repair",
-                                                             "repair response"};
+    static const char *const names[CONSENSUS_MESSAGE_KINDS] = {"none",
+                                                               "prevote",
+                                                               "prevote response",
+                                                               "vote",
+                                                               "vote response",
+                                                               "append",
+                                                               "append response",
+                                                               "transfer leadership",
+                                                               "get log end",
+                                                               "get log end response",
+                                                               "install snapshot",
+                                                               "repair",
+                                                               "repair response"};
     static const char *const outcomes[] = {"refused", "match", "diverged", "unknown"};
     text_format(text, "%s epoch ", names[message->kind]);
     put_epoch(text, message->epoch);
     text_put(text, " promise ");
-    put_epoch(text, message->promise);
-    if (message->kind == REPLICA_PREVOTE || message->kind == REPLICA_VOTE) {
+    put_epoch(text, message->promised_epoch);
+    if (message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE) {
         text_put(text, " log ");
-        quorum_position_put_text(text, message->as.candidacy.log);
-    } else if (message->kind == REPLICA_PREVOTE_ANSWER || message->kind == REPLICA_VOTE_ANSWER) {
-        text_put(text, message->as.ballot.is_granted ? " granted" : " refused");
-    } else if (message->kind == REPLICA_APPEND) {
+        quorum_position_put_text(text, message->as.vote_request.log);
+    } else if (message->kind == CONSENSUS_PREVOTE_RESPONSE ||
+               message->kind == CONSENSUS_VOTE_RESPONSE) {
+        text_put(text, message->as.vote_response.is_granted ? " granted" : " refused");
+    } else if (message->kind == CONSENSUS_APPEND) {
         text_put(text, " after ");
         quorum_position_put_text(text, message->as.batches.before);
         text_format(text, " to %" PRId64 " epoch ", message->as.batches.offset_end);
         put_epoch(text, message->as.batches.epoch);
         text_format(text, " committed %" PRId64, message->as.batches.committed);
-    } else if (message->kind == REPLICA_APPEND_ANSWER) {
-        const struct replica_answer *answer = &message->as.answer;
-        text_format(text, " %s place %" PRId64 " durable %" PRId64, outcomes[answer->outcome],
-                    answer->place, answer->durable);
+    } else if (message->kind == CONSENSUS_APPEND_RESPONSE) {
+        const struct consensus_append_response *response = &message->as.response;
+        text_format(text, " %s place %" PRId64 " durable %" PRId64, outcomes[response->outcome],
+                    response->position, response->durable);
     }
 }
 
-void history_letter(struct world *world, const struct world_letter *letter, const char *what)
+void history_msg(struct world *world, const struct world_msg *msg, const char *what)
 {
     if (!world->options->history || !world->options->has_messages) {
         return;
@@ -120,14 +121,13 @@ void history_letter(struct world *world, const struct world_letter *letter, cons
     char line[LINE_BYTES];
     struct text text = text_of(line, sizeof line);
     put_time(&text, world);
-    text_format(&text, "  %d -> %d log %u %s: ", letter->from + 1, letter->to + 1, letter->log,
-                what);
-    if (letter->kind == LETTER_MESSAGE) {
-        put_message(&text, &letter->inner.message);
+    text_format(&text, "  %d -> %d log %u %s: ", msg->from + 1, msg->to + 1, msg->log, what);
+    if (msg->kind == MSG_MESSAGE) {
+        put_message(&text, &msg->inner.message);
     } else {
-        text_put(&text, letter->kind == LETTER_LIVE ? "heartbeat epoch " : "confirm epoch ");
-        put_epoch(&text, letter->epoch);
-        text_format(&text, " committed %" PRId64, letter->committed);
+        text_put(&text, msg->kind == MSG_LIVE ? "heartbeat epoch " : "confirm epoch ");
+        put_epoch(&text, msg->epoch);
+        text_format(&text, " committed %" PRId64, msg->committed);
     }
     (void)fprintf(world->options->history, "%s\n", line);
 }

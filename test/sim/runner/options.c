@@ -29,7 +29,7 @@ static const struct args_option own_table[] = {
      FIELD(resume)},
     {"results", "FILE", NULL, "write a Markdown report to FILE", ARGS_TEXT, FIELD(results)},
     {"seed-timeout", "TIME", "5m", "fail a seed that runs longer than this in real time",
-     ARGS_DURATION, FIELD(patience_ns), .range = {1000000, HOUR_NS}},
+     ARGS_DURATION, FIELD(seed_timeout_ns), .range = {1000000, HOUR_NS}},
     {"history", NULL, NULL, "with --seed: print the history even if there is no violation",
      ARGS_FLAG, FIELD(has_history)},
     {"messages", NULL, NULL, "include every message between nodes in the history", ARGS_FLAG,
@@ -117,7 +117,7 @@ static void name_make(char *name, const char *prefix, const char *from)
         text_format(&text, "%.*s", (int)count, *from == '_' ? "-" : from);
         from += count;
     }
-    ASSERT(!text.is_cut);
+    ASSERT(!text.is_truncated);
 }
 
 static const char *value_name(enum args_kind kind)
@@ -229,14 +229,14 @@ const struct args_option *sim_weight_option(const struct args_command *command,
 
 /* -- Validation -- */
 
-struct sim_options sim_options_untyped(void)
+struct sim_options sim_options_unset(void)
 {
-    struct sim_options options = {.seed = SIM_NOT_TYPED};
+    struct sim_options options = {.seed = SIM_UNSET};
     for (int number = 0; number < SIM_NUMBER_END; number++) {
-        options.numbers[number] = SIM_NOT_TYPED;
+        options.numbers[number] = SIM_UNSET;
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        options.weights[fault] = SIM_NOT_TYPED;
+        options.weights[fault] = SIM_UNSET;
     }
     ASSERT(options.seeds == NULL);
     return options;
@@ -281,8 +281,7 @@ static enum pyr_err pair_check(const struct sim_options *options,
                                struct pyr_error *reterr)
 {
     ASSERT(message != NULL);
-    bool is_wrong = options->numbers[low] != SIM_NOT_TYPED &&
-                    options->numbers[high] != SIM_NOT_TYPED &&
+    bool is_wrong = options->numbers[low] != SIM_UNSET && options->numbers[high] != SIM_UNSET &&
                     options->numbers[low] > options->numbers[high];
     return is_wrong ? err_set(reterr, PYR_ERR_INVALID, "%s", message) : PYR_OK;
 }
@@ -307,9 +306,9 @@ static enum pyr_err numbers_check(const struct sim_options *options, struct pyr_
     return err;
 }
 
-enum pyr_err sim_options_settle(struct sim_options *options, struct pyr_error *reterr)
+enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr)
 {
-    bool has_seed = options->seed != SIM_NOT_TYPED;
+    bool has_seed = options->seed != SIM_UNSET;
     if (has_seed == (options->seeds != NULL)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s; see pyralog-sim --help",
                        has_seed ? "--seed and --seeds are mutually exclusive"

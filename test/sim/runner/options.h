@@ -18,7 +18,7 @@
 #include "sim/replica/sim.h"
 
 /* Marks an option that the user did not set. Valid values are never negative. */
-#define SIM_NOT_TYPED INT64_C(-1)
+#define SIM_UNSET INT64_C(-1)
 
 /* Identifies a numeric field of struct world_options. */
 enum sim_number {
@@ -36,12 +36,12 @@ struct sim_options {
     const char *config; /* File paths: this and the next two. */
     const char *resume;
     const char *results;
-    int64_t jobs;        /* Worker processes; 0: one per core. */
-    int64_t patience_ns; /* Real-time limit per seed. */
+    int64_t jobs;            /* Worker processes; 0: one per core. */
+    int64_t seed_timeout_ns; /* Real-time limit per seed. */
     bool has_history;
     bool has_messages;
     bool is_quiet;
-    int64_t numbers[SIM_NUMBER_END]; /* Or SIM_NOT_TYPED. */
+    int64_t numbers[SIM_NUMBER_END]; /* Or SIM_UNSET. */
     int64_t weights[WORLD_FAULT_END];
     /* The seed range, derived from seed or seeds. */
     uint64_t seed_first;
@@ -63,9 +63,9 @@ const struct args_option *sim_weight_option(const struct args_command *command,
                                             enum world_fault fault);
 
 /** Return options in which no value is set. */
-struct sim_options sim_options_untyped(void);
+struct sim_options sim_options_unset(void);
 
 /** Validate @options and fill in the derived fields. */
-MUST_CHECK enum pyr_err sim_options_settle(struct sim_options *options, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err sim_options_validate(struct sim_options *options, struct pyr_error *reterr);
 
 #endif /* SIM_RUNNER_OPTIONS_H */

@@ -114,7 +114,7 @@ static void write_head(const struct sim_report *report, FILE *file)
                   show_count(tally->done).text);
     (void)fprintf(file, "| verdict | **%s** |\n", verdict.data);
     (void)fprintf(file, "| command | `pyralog-sim --seeds=%" PRIu64 "-%" PRIu64 "%s` |\n",
-                  report->seed_first, report->seed_last, report->wishes);
+                  report->seed_first, report->seed_last, report->overrides);
     (void)fprintf(file, "| build | %s (%s) |\n", report->build, pyr_version_details());
     (void)fprintf(file, "| seeds done |");
     for (size_t index = 0; index < tally->range_count; index++) {

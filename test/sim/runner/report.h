@@ -16,8 +16,8 @@
 
 struct sim_report {
     const struct sim_tally *tally;
-    const char *build;  /* From sim_keep_put_build. */
-    const char *wishes; /* From sim_set_put_wishes. */
+    const char *build;     /* From sim_put_build_id. */
+    const char *overrides; /* From sim_set_put_overrides. */
     uint64_t seed_first;
     uint64_t seed_last;
     size_t jobs;

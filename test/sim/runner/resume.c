@@ -47,7 +47,7 @@ static uint32_t program_checksum(void)
     return crc;
 }
 
-void sim_keep_put_build(struct text *text)
+void sim_put_build_id(struct text *text)
 {
     static const char commit[] = EMBED_COMMIT;
     bool is_clean = strcmp(commit, "unknown") != 0 && !strchr(commit, '-');
@@ -55,15 +55,15 @@ void sim_keep_put_build(struct text *text)
     if (!is_clean) {
         text_format(text, " program %08" PRIx32, program_checksum());
     }
-    ASSERT(!text->is_cut);
+    ASSERT(!text->is_truncated);
 }
 
 /* -- Writing -- */
 
-static void lines_write(const struct sim_keep *keep, const struct sim_tally *tally, FILE *file)
+static void lines_write(const struct sim_resume *resume, const struct sim_tally *tally, FILE *file)
 {
-    ASSERT(tally->range_count <= tally->range_room);
-    (void)fprintf(file, TITLE "\nbuild %s\noptions%s\n", keep->build, keep->wishes);
+    ASSERT(tally->range_count <= tally->range_capacity);
+    (void)fprintf(file, TITLE "\nbuild %s\noptions%s\n", resume->build, resume->overrides);
     for (size_t index = 0; index < tally->range_count; index++) {
         (void)fprintf(file, "done %" PRIu64 " %" PRIu64 "\n", tally->ranges[index].first,
                       tally->ranges[index].last);
@@ -91,14 +91,14 @@ static void lines_write(const struct sim_keep *keep, const struct sim_tally *tal
     (void)fprintf(file, "end\n");
 }
 
-enum pyr_err sim_keep_write(const struct sim_keep *keep,
-                            const struct sim_tally *tally,
-                            struct pyr_error *reterr)
+enum pyr_err sim_resume_write(const struct sim_resume *resume,
+                              const struct sim_tally *tally,
+                              struct pyr_error *reterr)
 {
     char path[PATH_BYTES];
     struct text name = text_of(path, sizeof path);
-    text_format(&name, "%s.new", keep->path);
-    if (name.is_cut) {
+    text_format(&name, "%s.new", resume->path);
+    if (name.is_truncated) {
         return err_set(reterr, PYR_ERR_INVALID, "--resume: the path is too long");
     }
     ASSERT(name.count > 0);
@@ -106,14 +106,14 @@ enum pyr_err sim_keep_write(const struct sim_keep *keep,
     if (!file) {
         return err_set_errno(reterr, errno, "--resume: create '%s'", path);
     }
-    lines_write(keep, tally, file);
+    lines_write(resume, tally, file);
     bool is_written = fflush(file) == 0 && !ferror(file) && fsync(fileno(file)) == 0;
     int error = errno;
     is_written = fclose(file) == 0 && is_written;
-    if (!is_written || rename(path, keep->path) != 0) {
+    if (!is_written || rename(path, resume->path) != 0) {
         error = is_written || error == 0 ? errno : error;
         (void)unlink(path);
-        return err_set_errno(reterr, error, "--resume: write '%s'", keep->path);
+        return err_set_errno(reterr, error, "--resume: write '%s'", resume->path);
     }
     return PYR_OK;
 }
@@ -121,7 +121,7 @@ enum pyr_err sim_keep_write(const struct sim_keep *keep,
 /* -- Reading -- */
 
 struct reader {
-    const struct sim_keep *keep;
+    const struct sim_resume *resume;
     struct sim_tally *tally;
     char *rest; /* Unparsed rest of the line. */
     unsigned line;
@@ -136,11 +136,11 @@ static enum pyr_err damaged(const struct reader *reader, struct pyr_error *reter
     ASSERT(reader->line > 0);
     return err_set(reterr, PYR_ERR_INVALID,
                    "--resume: '%s', line %u: not a valid resume file: remove it to start over",
-                   reader->keep->path, reader->line);
+                   reader->resume->path, reader->line);
 }
 
 /* Consume and return the next word of the line, or "" at its end. */
-static const char *word_take(struct reader *reader)
+static const char *next_word(struct reader *reader)
 {
     char *word = reader->rest;
     size_t count = strcspn(word, " ");
@@ -150,11 +150,11 @@ static const char *word_take(struct reader *reader)
     return word;
 }
 
-static bool number_take(struct reader *reader, uint64_t *ret_number)
+static bool next_number(struct reader *reader, uint64_t *ret_number)
 {
     int64_t number = 0;
     const struct parse_range range = {0, INT64_MAX};
-    if (parse_number(word_take(reader), range, &number, NULL) != PYR_OK) {
+    if (parse_number(next_word(reader), range, &number, NULL) != PYR_OK) {
         return false;
     }
     ASSERT(number >= 0);
@@ -197,11 +197,11 @@ static uint64_t *fault_find(struct sim_tally *tally, const char *name)
 }
 
 /* Parse the rest of a "done FIRST LAST" line. */
-static bool done_take(struct reader *reader)
+static bool parse_done(struct reader *reader)
 {
     struct sim_tally *tally = reader->tally;
     struct sim_range range = {0, 0};
-    if (!number_take(reader, &range.first) || !number_take(reader, &range.last) ||
+    if (!next_number(reader, &range.first) || !next_number(reader, &range.last) ||
         reader->rest[0] != '\0') {
         return false;
     }
@@ -216,10 +216,10 @@ static bool done_take(struct reader *reader)
     return true;
 }
 
-static bool violated_take(struct reader *reader)
+static bool parse_violated(struct reader *reader)
 {
     uint64_t seed = 0;
-    if (!number_take(reader, &seed)) {
+    if (!next_number(reader, &seed)) {
         return false;
     }
     ASSERT(reader->rest != NULL);
@@ -228,29 +228,29 @@ static bool violated_take(struct reader *reader)
 }
 
 /* Parse the rest of a numeric line whose first word is @kind. */
-static bool number_line_take(struct reader *reader, const char *kind)
+static bool parse_number_line(struct reader *reader, const char *kind)
 {
     uint64_t *field = NULL;
     uint64_t bucket = 0;
     if (strcmp(kind, "sum") == 0) {
-        field = sum_find(reader->tally, word_take(reader));
+        field = sum_find(reader->tally, next_word(reader));
     } else if (strcmp(kind, "count") == 0) {
-        field = count_find(reader->tally, word_take(reader));
+        field = count_find(reader->tally, next_word(reader));
     } else if (strcmp(kind, "fault") == 0) {
-        field = fault_find(reader->tally, word_take(reader));
-    } else if (strcmp(kind, "events") == 0 && number_take(reader, &bucket) &&
+        field = fault_find(reader->tally, next_word(reader));
+    } else if (strcmp(kind, "events") == 0 && next_number(reader, &bucket) &&
                bucket < SIM_EVENT_BUCKETS) {
         field = &reader->tally->events[bucket];
     }
     ASSERT(reader->rest != NULL);
-    return field && number_take(reader, field) && reader->rest[0] == '\0';
+    return field && next_number(reader, field) && reader->rest[0] == '\0';
 }
 
 /* Check that the rest of a "build" or "options" line equals @wanted. */
-static enum pyr_err same_take(struct reader *reader,
-                              const char *wanted,
-                              const char *what,
-                              struct pyr_error *reterr)
+static enum pyr_err expect_same(struct reader *reader,
+                                const char *wanted,
+                                const char *what,
+                                struct pyr_error *reterr)
 {
     ASSERT(wanted != NULL);
     if (strcmp(reader->rest, wanted) == 0) {
@@ -259,10 +259,10 @@ static enum pyr_err same_take(struct reader *reader,
     return err_set(reterr, PYR_ERR_INVALID,
                    "--resume: '%s' was written with a different %s ('%s', this is '%s'), so the "
                    "results cannot be combined: use another file",
-                   reader->keep->path, what, reader->rest, wanted);
+                   reader->resume->path, what, reader->rest, wanted);
 }
 
-static enum pyr_err line_take(struct reader *reader, char *line, struct pyr_error *reterr)
+static enum pyr_err parse_line(struct reader *reader, char *line, struct pyr_error *reterr)
 {
     bool is_good = false;
     reader->rest = line;
@@ -275,40 +275,41 @@ static enum pyr_err line_take(struct reader *reader, char *line, struct pyr_erro
         reader->has_title = strcmp(line, TITLE) == 0;
         return reader->has_title ? PYR_OK : damaged(reader, reterr);
     }
-    const char *kind = word_take(reader);
+    const char *kind = next_word(reader);
     if (!reader->has_build || !reader->has_options) {
         bool is_build = !reader->has_build;
         is_good = strcmp(kind, is_build ? "build" : "options") == 0;
         reader->has_options = reader->has_build;
         reader->has_build = true;
-        const char *wishes = reader->keep->wishes + (reader->keep->wishes[0] == ' ' ? 1 : 0);
+        const char *overrides =
+            reader->resume->overrides + (reader->resume->overrides[0] == ' ' ? 1 : 0);
         return !is_good   ? damaged(reader, reterr)
-               : is_build ? same_take(reader, reader->keep->build, "build", reterr)
-                          : same_take(reader, wishes, "set of options", reterr);
+               : is_build ? expect_same(reader, reader->resume->build, "build", reterr)
+                          : expect_same(reader, overrides, "set of options", reterr);
     }
     if (strcmp(kind, "end") == 0) {
         is_good = true;
         reader->has_end = true;
     } else if (strcmp(kind, "done") == 0) {
-        is_good = done_take(reader);
+        is_good = parse_done(reader);
     } else if (strcmp(kind, "violated") == 0) {
-        is_good = violated_take(reader);
+        is_good = parse_violated(reader);
     } else {
-        is_good = number_line_take(reader, kind);
+        is_good = parse_number_line(reader, kind);
     }
     return is_good ? PYR_OK : damaged(reader, reterr);
 }
 
-enum pyr_err sim_keep_read(const struct sim_keep *keep,
-                           struct sim_tally *tally,
-                           struct pyr_error *reterr)
+enum pyr_err sim_resume_read(const struct sim_resume *resume,
+                             struct sim_tally *tally,
+                             struct pyr_error *reterr)
 {
-    struct reader reader = {.keep = keep, .tally = tally};
+    struct reader reader = {.resume = resume, .tally = tally};
     ASSERT(tally->done == 0);
-    FILE *file = fopen(keep->path, "re");
+    FILE *file = fopen(resume->path, "re");
     if (!file) {
         return errno == ENOENT ? PYR_OK
-                               : err_set_errno(reterr, errno, "--resume: open '%s'", keep->path);
+                               : err_set_errno(reterr, errno, "--resume: open '%s'", resume->path);
     }
     char *line = malloc(LINE_BYTES);
     ASSERT(line);
@@ -317,13 +318,13 @@ enum pyr_err sim_keep_read(const struct sim_keep *keep,
         size_t count = strcspn(line, "\n");
         bool is_whole = line[count] == '\n';
         line[count] = '\0';
-        err = line_take(&reader, line, reterr);
+        err = parse_line(&reader, line, reterr);
         if (err == PYR_OK && !is_whole) {
             err = damaged(&reader, reterr);
         }
     }
     if (err == PYR_OK && ferror(file)) {
-        err = err_set_errno(reterr, errno, "--resume: read '%s'", keep->path);
+        err = err_set_errno(reterr, errno, "--resume: read '%s'", resume->path);
     } else if (err == PYR_OK && !reader.has_end) {
         reader.line++;
         err = damaged(&reader, reterr); /* SMP-3 */

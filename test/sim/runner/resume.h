@@ -30,15 +30,15 @@
 #include "sim/runner/totals.h"
 
 /* A resume file, and the build and options that it must match. */
-struct sim_keep {
+struct sim_resume {
     const char *path;
-    const char *build;  /* One line, from sim_keep_put_build. */
-    const char *wishes; /* One line, from sim_set_put_wishes. */
+    const char *build;     /* One line, from sim_put_build_id. */
+    const char *overrides; /* One line, from sim_set_put_overrides. */
 };
 
 /** Append this build's identity to @text: version, commit and, for a modified tree, a checksum of
  * the executable. */
-void sim_keep_put_build(struct text *text);
+void sim_put_build_id(struct text *text);
 
 /**
  * Load the resume file into the empty @tally. A missing file is not an error.
@@ -46,13 +46,13 @@ void sim_keep_put_build(struct text *text);
  * Returns PYR_ERR_INVALID if the file is malformed or was written with a different build or
  * options.
  */
-MUST_CHECK enum pyr_err sim_keep_read(const struct sim_keep *keep,
-                                      struct sim_tally *tally,
-                                      struct pyr_error *reterr);
+MUST_CHECK enum pyr_err sim_resume_read(const struct sim_resume *resume,
+                                        struct sim_tally *tally,
+                                        struct pyr_error *reterr);
 
 /** Write @tally to the resume file atomically. */
-MUST_CHECK enum pyr_err sim_keep_write(const struct sim_keep *keep,
-                                       const struct sim_tally *tally,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err sim_resume_write(const struct sim_resume *resume,
+                                         const struct sim_tally *tally,
+                                         struct pyr_error *reterr);
 
 #endif /* SIM_RUNNER_RESUME_H */

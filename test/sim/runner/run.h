@@ -12,9 +12,9 @@
 int sim_run_one(const struct args_command *command, const struct sim_options *options);
 
 /** Print the command line for @seed, then rerun it in a child process to print its history. */
-void sim_run_tell(const struct args_command *command,
-                  const struct sim_options *options,
-                  uint64_t seed);
+void sim_print_history(const struct args_command *command,
+                       const struct sim_options *options,
+                       uint64_t seed);
 
 /** Run the requested seeds that are not yet done, print the totals, and return the exit status. A
  * signal stops the sweep and reports the seeds completed so far. */

@@ -46,10 +46,10 @@ static enum pyr_err file_read(const char *path,
 }
 
 /* Set @number to @value unless the user set it. */
-static void take(struct sim_options *options, enum sim_number number, int64_t value)
+static void set_default(struct sim_options *options, enum sim_number number, int64_t value)
 {
     ASSERT(value >= 0);
-    if (options->numbers[number] == SIM_NOT_TYPED) {
+    if (options->numbers[number] == SIM_UNSET) {
         options->numbers[number] = value;
     }
 }
@@ -62,21 +62,21 @@ enum pyr_err sim_set_configure(struct sim_options *options,
     struct workspace *space = calloc(1, sizeof *space);
     ASSERT(space);
     struct bytes bytes = {NULL, 0};
-    struct config_target target = config_begin(&space->loaded);
+    struct config_target target = config_init(&space->loaded);
     enum pyr_err err = file_read(path, space, &bytes, reterr);
     if (err == PYR_OK) {
         err = config_read(&target, path, bytes, &space->scan, &space->problems, reterr);
     }
     if (err == PYR_OK) {
-        config_settle(&target, &space->problems);
-        err = config_problems_end(&space->problems, reterr);
+        config_validate(&target, &space->problems);
+        err = config_problems_result(&space->problems, reterr);
     }
     if (err == PYR_OK) {
         const struct config_topic *topic = &space->loaded.config.topic;
-        take(options, SIM_NUMBER_nodes, topic->replication_factor);
-        take(options, SIM_NUMBER_write_quorum, topic->write_quorum);
-        take(options, SIM_NUMBER_read_quorum, topic->read_quorum);
-        take(options, SIM_NUMBER_unclean_election, topic->unclean_election ? 1 : 0);
+        set_default(options, SIM_NUMBER_nodes, topic->replication_factor);
+        set_default(options, SIM_NUMBER_write_quorum, topic->write_quorum);
+        set_default(options, SIM_NUMBER_read_quorum, topic->read_quorum);
+        set_default(options, SIM_NUMBER_unclean_election, topic->unclean_election ? 1 : 0);
     } else {
         err_wrap(reterr, "--config");
     }
@@ -127,10 +127,10 @@ static void number_set(struct world_options *world, enum sim_number number, int6
     memcpy(field, &narrow, sizeof narrow);
 }
 
-static bool is_typed(const struct sim_options *options, enum sim_number number)
+static bool is_set(const struct sim_options *options, enum sim_number number)
 {
     ASSERT(number < SIM_NUMBER_END);
-    return options->numbers[number] != SIM_NOT_TYPED;
+    return options->numbers[number] != SIM_UNSET;
 }
 
 static int32_t larger(int32_t left, int32_t right)
@@ -144,12 +144,12 @@ static int32_t smaller(int32_t left, int32_t right)
 }
 
 /* Adjust the drawn values of N, W and R to fit the overrides, which @world already contains. */
-static void quorums_settle(const struct sim_options *options, struct world_options *world)
+static void adjust_quorums(const struct sim_options *options, struct world_options *world)
 {
-    bool has_nodes = is_typed(options, SIM_NUMBER_nodes);
-    bool has_write = is_typed(options, SIM_NUMBER_write_quorum);
-    bool has_read = is_typed(options, SIM_NUMBER_read_quorum);
-    bool has_unclean = is_typed(options, SIM_NUMBER_unclean_election);
+    bool has_nodes = is_set(options, SIM_NUMBER_nodes);
+    bool has_write = is_set(options, SIM_NUMBER_write_quorum);
+    bool has_read = is_set(options, SIM_NUMBER_read_quorum);
+    bool has_unclean = is_set(options, SIM_NUMBER_unclean_election);
     if (!has_unclean && (has_nodes || has_write || has_read)) {
         world->unclean_election = 0; /* It was drawn only to suit the drawn quorums. */
     }
@@ -176,7 +176,7 @@ static void quorums_settle(const struct sim_options *options, struct world_optio
 }
 
 /* If @low exceeds @high, adjust the drawn bound to match the one that the user set. */
-static void bounds_settle(const struct sim_options *options,
+static void adjust_bounds(const struct sim_options *options,
                           enum sim_number low,
                           enum sim_number high,
                           struct world_options *world)
@@ -184,7 +184,7 @@ static void bounds_settle(const struct sim_options *options,
     ASSERT(low != high);
     uint64_t least = sim_set_number(world, low);
     uint64_t most = sim_set_number(world, high);
-    if (least > most && is_typed(options, low)) {
+    if (least > most && is_set(options, low)) {
         number_set(world, high, (int64_t)least);
     } else if (least > most) {
         number_set(world, low, (int64_t)most);
@@ -199,18 +199,18 @@ enum pyr_err sim_set_expand(const struct sim_options *options,
     struct world_options world;
     world_options_draw(seed, &world);
     for (int number = 0; number < SIM_NUMBER_END; number++) {
-        if (is_typed(options, (enum sim_number)number)) {
+        if (is_set(options, (enum sim_number)number)) {
             number_set(&world, (enum sim_number)number, options->numbers[number]);
         }
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        if (options->weights[fault] != SIM_NOT_TYPED) {
+        if (options->weights[fault] != SIM_UNSET) {
             world.weights[fault] = (uint32_t)options->weights[fault];
         }
     }
-    quorums_settle(options, &world);
-    bounds_settle(options, SIM_NUMBER_disk_ns_min, SIM_NUMBER_disk_ns_max, &world);
-    bounds_settle(options, SIM_NUMBER_link_ns_min, SIM_NUMBER_link_ns_max, &world);
+    adjust_quorums(options, &world);
+    adjust_bounds(options, SIM_NUMBER_disk_ns_min, SIM_NUMBER_disk_ns_max, &world);
+    adjust_bounds(options, SIM_NUMBER_link_ns_min, SIM_NUMBER_link_ns_max, &world);
     const struct quorum_rules rules = {.voter_count = world.nodes,
                                        .write_quorum = world.write_quorum,
                                        .read_quorum = world.read_quorum,
@@ -262,8 +262,8 @@ static size_t word_print(const struct text *word, size_t column, FILE *out)
 
 void sim_set_print(const struct args_command *command, const struct world_options *world, FILE *out)
 {
-    char room[WORD_BYTES];
-    struct text word = text_of(room, sizeof room);
+    char buffer[WORD_BYTES];
+    struct text word = text_of(buffer, sizeof buffer);
     size_t column = strlen(command->words);
     ASSERT(column > 0);
     (void)fprintf(out, "%s", command->words);
@@ -284,20 +284,20 @@ void sim_set_print(const struct args_command *command, const struct world_option
     (void)fprintf(out, "\n");
 }
 
-void sim_set_put_wishes(const struct args_command *command,
-                        const struct sim_options *options,
-                        struct text *text)
+void sim_set_put_overrides(const struct args_command *command,
+                           const struct sim_options *options,
+                           struct text *text)
 {
     ASSERT(command->option_count > 0);
     for (int number = 0; number < SIM_NUMBER_END; number++) {
-        if (options->numbers[number] != SIM_NOT_TYPED) {
+        if (options->numbers[number] != SIM_UNSET) {
             text_put(text, " ");
             put_value(text, sim_number_option(command, (enum sim_number)number),
                       (uint64_t)options->numbers[number]);
         }
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        if (options->weights[fault] != SIM_NOT_TYPED) {
+        if (options->weights[fault] != SIM_UNSET) {
             text_put(text, " ");
             put_value(text, sim_weight_option(command, (enum world_fault)fault),
                       (uint64_t)options->weights[fault]);

@@ -44,12 +44,12 @@ void sim_set_print(const struct args_command *command,
                    FILE *out);
 
 /** Append the user's overrides (not seeds or files) to @text in a canonical order, each preceded by
- * a space. @text needs at most SIM_SET_WISHES_BYTES. */
-void sim_set_put_wishes(const struct args_command *command,
-                        const struct sim_options *options,
-                        struct text *text);
+ * a space. @text needs at most SIM_SET_OVERRIDES_BYTES. */
+void sim_set_put_overrides(const struct args_command *command,
+                           const struct sim_options *options,
+                           struct text *text);
 
-/* Maximum output of sim_set_put_wishes(). */
-enum { SIM_SET_WISHES_BYTES = 8192 };
+/* Maximum output of sim_set_put_overrides(). */
+enum { SIM_SET_OVERRIDES_BYTES = 8192 };
 
 #endif /* SIM_RUNNER_SEED_OPTIONS_H */

@@ -25,10 +25,11 @@
 enum { VERDICT_BYTES = 512, WAIT_MS = 1000 };
 
 /* Run @world with its history on stdout, then exit. */
-static _Noreturn void teller_live(const struct sim_options *options, struct world_options *world)
+static _Noreturn void history_child_main(const struct sim_options *options,
+                                         struct world_options *world)
 {
     struct world_result result;
-    int64_t seconds = options->patience_ns / NS_PER_S + 1;
+    int64_t seconds = options->seed_timeout_ns / NS_PER_S + 1;
     ASSERT(seconds < UINT_MAX);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)alarm((unsigned)seconds); /* A run that hung will hang here too. */
@@ -39,9 +40,9 @@ static _Noreturn void teller_live(const struct sim_options *options, struct worl
     _exit(0);
 }
 
-void sim_run_tell(const struct args_command *command,
-                  const struct sim_options *options,
-                  uint64_t seed)
+void sim_print_history(const struct args_command *command,
+                       const struct sim_options *options,
+                       uint64_t seed)
 {
     struct world_options world;
     enum pyr_err err = sim_set_expand(options, seed, &world, NULL);
@@ -52,7 +53,7 @@ void sim_run_tell(const struct args_command *command,
     (void)setvbuf(stdout, NULL, _IOLBF, BUFSIZ); /* Print complete lines even if the child dies. */
     pid_t pid = fork();
     if (pid == 0) {
-        teller_live(options, &world);
+        history_child_main(options, &world);
     }
     while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR) {
     }
@@ -71,30 +72,31 @@ static void print_result(const struct world_result *result)
                          show_count(result->faults[fault]).text);
         }
     }
-    ASSERT(result->trouble_ns <= result->virtual_ns);
+    ASSERT(result->fault_phase_ns <= result->virtual_ns);
     (void)printf("virtual time %s, of which %s with faults; the core converged after %s\n",
-                 show_duration(result->virtual_ns).text, show_duration(result->trouble_ns).text,
+                 show_duration(result->virtual_ns).text, show_duration(result->fault_phase_ns).text,
                  show_duration(result->heal_ns).text);
     (void)printf("hash %016" PRIx64 "\n", result->hash);
 }
 
 /* Run the seed in a worker, until it finishes or a signal arrives. */
-static enum pyr_err one_judge(const struct sim_options *options,
-                              struct sim_outcome *ret_outcome,
-                              bool *ret_was_interrupted,
-                              struct pyr_error *reterr)
+static enum pyr_err run_in_worker(const struct sim_options *options,
+                                  struct sim_outcome *ret_outcome,
+                                  bool *ret_was_interrupted,
+                                  struct pyr_error *reterr)
 {
-    struct sim_crew crew;
+    struct sim_workers workers;
     int signal_fd = watch_signals_block();
-    sim_crew_init(&crew, options, 1);
-    enum pyr_err err = sim_crew_order(&crew, sim_crew_idle(&crew), options->seed_first, reterr);
+    sim_workers_init(&workers, options, 1);
+    enum pyr_err err =
+        sim_workers_assign(&workers, sim_workers_idle(&workers), options->seed_first, reterr);
     bool is_done = err != PYR_OK;
     while (!is_done && !*ret_was_interrupted) {
-        is_done = sim_crew_wait(&crew, signal_fd, WAIT_MS, ret_outcome);
-        *ret_was_interrupted = !is_done && watch_signal_take(signal_fd) != 0;
+        is_done = sim_workers_wait(&workers, signal_fd, WAIT_MS, ret_outcome);
+        *ret_was_interrupted = !is_done && watch_signal_read(signal_fd) != 0;
     }
     ASSERT(is_done || *ret_was_interrupted);
-    sim_crew_deinit(&crew);
+    sim_workers_deinit(&workers);
     if (signal_fd >= 0) {
         (void)close(signal_fd);
     }
@@ -110,15 +112,15 @@ int sim_run_one(const struct args_command *command, const struct sim_options *op
     char line[VERDICT_BYTES];
     struct text text = text_of(line, sizeof line);
     ASSERT(options->seed_first == options->seed_last);
-    if (one_judge(options, &outcome, &was_interrupted, &error) != PYR_OK) {
+    if (run_in_worker(options, &outcome, &was_interrupted, &error) != PYR_OK) {
         return args_fail(command, &error);
     }
-    sim_keep_put_build(&text);
+    sim_put_build_id(&text);
     (void)printf("pyralog-sim %s, seed %" PRIu64 "\n", text.data, outcome.seed);
     bool is_bad = outcome.result.verdict != WORLD_GOOD;
     bool is_slow = strcmp(outcome.result.violation, SIM_SLOW_TEXT) == 0;
     if (!was_interrupted && ((is_bad && !is_slow) || options->has_history)) {
-        sim_run_tell(command, options, outcome.seed);
+        sim_print_history(command, options, outcome.seed);
     } else {
         struct world_options world;
         enum pyr_err err = sim_set_expand(options, outcome.seed, &world, NULL);

@@ -21,7 +21,7 @@
 enum {
     TICK_MS = 200,
     PLAIN_SECONDS = 10,
-    KEEP_SECONDS = 2,
+    SAVE_SECONDS = 2,
     BUILD_BYTES = 128,
     VERDICT_BYTES = 512
 };
@@ -29,9 +29,9 @@ enum {
 struct sweep {
     const struct args_command *command;
     const struct sim_options *options;
-    struct sim_crew crew;
+    struct sim_workers workers;
     struct sim_tally tally;
-    struct sim_keep keep; /* Its path is NULL without --resume. */
+    struct sim_resume resume; /* Its path is NULL without --resume. */
     int signal_fd;
     bool is_terminal;
     bool was_interrupted;
@@ -41,9 +41,9 @@ struct sweep {
     uint64_t done_before;    /* Seeds completed by earlier runs. */
     uint64_t wall_before_ns; /* Elapsed time of earlier runs. */
     uint64_t drawn_ns;       /* When progress was last shown. */
-    uint64_t kept_ns;        /* When the totals were last saved. */
+    uint64_t saved_ns;       /* When the totals were last saved. */
     char build[BUILD_BYTES];
-    char wishes[SIM_SET_WISHES_BYTES];
+    char overrides[SIM_SET_OVERRIDES_BYTES];
 };
 
 /* -- Progress -- */
@@ -75,12 +75,12 @@ static void progress_clear(const struct sweep *sweep)
     }
 }
 
-static enum pyr_err keep_now(struct sweep *sweep, uint64_t now_ns, struct pyr_error *reterr)
+static enum pyr_err save_totals(struct sweep *sweep, uint64_t now_ns, struct pyr_error *reterr)
 {
     ASSERT(now_ns >= sweep->begin_ns);
-    sweep->kept_ns = now_ns;
+    sweep->saved_ns = now_ns;
     sweep->tally.wall_ns = sweep->wall_before_ns + now_ns - sweep->begin_ns;
-    return sweep->keep.path ? sim_keep_write(&sweep->keep, &sweep->tally, reterr) : PYR_OK;
+    return sweep->resume.path ? sim_resume_write(&sweep->resume, &sweep->tally, reterr) : PYR_OK;
 }
 
 /* Show progress and save the totals when each is due. */
@@ -93,32 +93,32 @@ static enum pyr_err sweep_tick(struct sweep *sweep, struct pyr_error *reterr)
         sweep->drawn_ns = now_ns;
         progress_print(sweep, now_ns);
     }
-    bool is_time = now_ns >= sweep->kept_ns + KEEP_SECONDS * NS_PER_S;
-    return is_time ? keep_now(sweep, now_ns, reterr) : PYR_OK;
+    bool is_time = now_ns >= sweep->saved_ns + SAVE_SECONDS * NS_PER_S;
+    return is_time ? save_totals(sweep, now_ns, reterr) : PYR_OK;
 }
 
 /* -- Seeds -- */
 
 /* Assign seeds to all idle workers. */
-static enum pyr_err sweep_hand_out(struct sweep *sweep, struct pyr_error *reterr)
+static enum pyr_err assign_seeds(struct sweep *sweep, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    struct sim_worker *worker = sim_crew_idle(&sweep->crew);
+    struct sim_worker *worker = sim_workers_idle(&sweep->workers);
     while (err == PYR_OK && worker && sweep->is_handing_out) {
         sweep->next = sim_tally_next(&sweep->tally, sweep->next);
         if (sweep->next > sweep->options->seed_last) {
             sweep->is_handing_out = false;
             break;
         }
-        err = sim_crew_order(&sweep->crew, worker, sweep->next, reterr);
+        err = sim_workers_assign(&sweep->workers, worker, sweep->next, reterr);
         ASSERT(sweep->next >= sweep->options->seed_first);
         sweep->next++;
-        worker = sim_crew_idle(&sweep->crew);
+        worker = sim_workers_idle(&sweep->workers);
     }
     return err;
 }
 
-static void outcome_take(struct sweep *sweep, const struct sim_outcome *outcome)
+static void record_outcome(struct sweep *sweep, const struct sim_outcome *outcome)
 {
     ASSERT(outcome->seed < sweep->next);
     sim_tally_add(&sweep->tally, outcome);
@@ -131,20 +131,20 @@ static void outcome_take(struct sweep *sweep, const struct sim_outcome *outcome)
 
 static enum pyr_err sweep_run(struct sweep *sweep, struct pyr_error *reterr)
 {
-    enum pyr_err err = sweep_hand_out(sweep, reterr);
-    while (err == PYR_OK && sim_crew_is_busy(&sweep->crew) && !sweep->was_interrupted) {
+    enum pyr_err err = assign_seeds(sweep, reterr);
+    while (err == PYR_OK && sim_workers_is_busy(&sweep->workers) && !sweep->was_interrupted) {
         struct sim_outcome outcome;
-        ASSERT(sweep->crew.count > 0);
-        if (sim_crew_wait(&sweep->crew, sweep->signal_fd, TICK_MS, &outcome)) {
-            outcome_take(sweep, &outcome);
-            err = sweep_hand_out(sweep, reterr);
+        ASSERT(sweep->workers.count > 0);
+        if (sim_workers_wait(&sweep->workers, sweep->signal_fd, TICK_MS, &outcome)) {
+            record_outcome(sweep, &outcome);
+            err = assign_seeds(sweep, reterr);
         }
-        sweep->was_interrupted = watch_signal_take(sweep->signal_fd) != 0;
+        sweep->was_interrupted = watch_signal_read(sweep->signal_fd) != 0;
         err = err == PYR_OK ? sweep_tick(sweep, reterr) : err;
     }
     progress_clear(sweep);
     struct pyr_error later;
-    enum pyr_err kept = keep_now(sweep, load_now_ns(), err == PYR_OK ? reterr : &later);
+    enum pyr_err kept = save_totals(sweep, load_now_ns(), err == PYR_OK ? reterr : &later);
     return err == PYR_OK ? kept : err;
 }
 
@@ -153,7 +153,7 @@ static enum pyr_err sweep_resume(struct sweep *sweep, struct pyr_error *reterr)
 {
     const struct sim_options *options = sweep->options;
     struct sim_tally *tally = &sweep->tally;
-    enum pyr_err err = sweep->keep.path ? sim_keep_read(&sweep->keep, tally, reterr) : PYR_OK;
+    enum pyr_err err = sweep->resume.path ? sim_resume_read(&sweep->resume, tally, reterr) : PYR_OK;
     if (err != PYR_OK) {
         return err;
     }
@@ -164,7 +164,7 @@ static enum pyr_err sweep_resume(struct sweep *sweep, struct pyr_error *reterr)
         return err_set(
             reterr, PYR_ERR_INVALID,
             "--resume: '%s' contains seeds outside --seeds=%s: widen the range or use another file",
-            sweep->keep.path, options->seeds);
+            sweep->resume.path, options->seeds);
     }
     sweep->done_before = tally->done;
     sweep->wall_before_ns = tally->wall_ns;
@@ -185,15 +185,15 @@ static void sweep_init(struct sweep *sweep,
                             .is_handing_out = true,
                             .is_terminal = show_is_terminal(stderr)};
     struct text build = text_of(sweep->build, sizeof sweep->build);
-    struct text wishes = text_of(sweep->wishes, sizeof sweep->wishes);
-    sim_keep_put_build(&build);
-    sim_set_put_wishes(command, options, &wishes);
-    sweep->keep = (struct sim_keep){options->resume, sweep->build, sweep->wishes};
+    struct text overrides = text_of(sweep->overrides, sizeof sweep->overrides);
+    sim_put_build_id(&build);
+    sim_set_put_overrides(command, options, &overrides);
+    sweep->resume = (struct sim_resume){options->resume, sweep->build, sweep->overrides};
     sim_tally_init(&sweep->tally);
     sweep->signal_fd = watch_signals_block();
     sweep->begin_ns = load_now_ns();
     sweep->drawn_ns = sweep->begin_ns;
-    sweep->kept_ns = sweep->begin_ns;
+    sweep->saved_ns = sweep->begin_ns;
 }
 
 static void sweep_deinit(struct sweep *sweep)
@@ -209,7 +209,7 @@ static void print_begin(const struct sweep *sweep, size_t jobs)
 {
     ASSERT(jobs > 0);
     (void)printf("pyralog-sim %s, seeds %" PRIu64 "-%" PRIu64 "%s, %zu process%s\n", sweep->build,
-                 sweep->options->seed_first, sweep->options->seed_last, sweep->wishes, jobs,
+                 sweep->options->seed_first, sweep->options->seed_last, sweep->overrides, jobs,
                  jobs == 1 ? "" : "es");
     if (sweep->done_before > 0) {
         (void)printf("%" PRIu64 " seeds were already completed\n", sweep->done_before);
@@ -218,7 +218,7 @@ static void print_begin(const struct sweep *sweep, size_t jobs)
 }
 
 /* Print the history of the first failing seed that did not time out. */
-static void violation_tell(const struct sweep *sweep)
+static void print_first_violation(const struct sweep *sweep)
 {
     const struct sim_tally *tally = &sweep->tally;
     size_t index = 0;
@@ -229,7 +229,7 @@ static void violation_tell(const struct sweep *sweep)
     }
     if (index < tally->violation_count) {
         (void)printf("\n");
-        sim_run_tell(sweep->command, sweep->options, tally->violations[index].seed);
+        sim_print_history(sweep->command, sweep->options, tally->violations[index].seed);
         (void)printf("seed %" PRIu64 ": %s\n", tally->violations[index].seed,
                      tally->violations[index].text);
     }
@@ -240,7 +240,7 @@ static int sweep_end(struct sweep *sweep, size_t jobs)
 {
     const struct sim_report report = {.tally = &sweep->tally,
                                       .build = sweep->build,
-                                      .wishes = sweep->wishes,
+                                      .overrides = sweep->overrides,
                                       .seed_first = sweep->options->seed_first,
                                       .seed_last = sweep->options->seed_last,
                                       .jobs = jobs,
@@ -248,7 +248,7 @@ static int sweep_end(struct sweep *sweep, size_t jobs)
     struct pyr_error error;
     int status = sim_report_status(&report);
     if (!sweep->was_interrupted) {
-        violation_tell(sweep);
+        print_first_violation(sweep);
     }
     sim_report_print(&report, stdout);
     const char *path = sweep->options->results;
@@ -270,14 +270,14 @@ int sim_run_sweep(const struct args_command *command, const struct sim_options *
     struct pyr_error error;
     ASSERT(sweep);
     sweep_init(sweep, command, options);
-    size_t jobs = sim_crew_jobs(options);
+    size_t jobs = sim_workers_jobs(options);
     int status = 1;
     enum pyr_err err = sweep_resume(sweep, &error);
     if (err == PYR_OK) {
         print_begin(sweep, jobs);
-        sim_crew_init(&sweep->crew, options, jobs);
+        sim_workers_init(&sweep->workers, options, jobs);
         err = sweep_run(sweep, &error);
-        sim_crew_deinit(&sweep->crew);
+        sim_workers_deinit(&sweep->workers);
     }
     if (err == PYR_OK) {
         status = sweep_end(sweep, jobs);

@@ -63,7 +63,9 @@ static void add_again(void *ctx)
     sim_tally_add(ctx, &outcome);
 }
 
-static const struct sim_keep keep = {.path = "kept", .build = "0.1.0 abc", .wishes = " --nodes=3"};
+static const struct sim_resume keep = {.path = "kept",
+                                       .build = "0.1.0 abc",
+                                       .overrides = " --nodes=3"};
 
 /* Write @text as the resume file and return the result of reading it. */
 static enum pyr_err read_text(const char *text, struct pyr_error *ret_error)
@@ -74,7 +76,7 @@ static enum pyr_err read_text(const char *text, struct pyr_error *ret_error)
     CHECK(fputs(text, file) >= 0);
     CHECK_INT(fclose(file), 0);
     sim_tally_init(&tally);
-    enum pyr_err err = sim_keep_read(&keep, &tally, ret_error);
+    enum pyr_err err = sim_resume_read(&keep, &tally, ret_error);
     sim_tally_deinit(&tally);
     return err;
 }
@@ -152,14 +154,14 @@ TEST(sim_tally, counts_more_violations_than_it_keeps)
 /* -- The file -- */
 
 /* SMP-3: otherwise a resumed sweep would lose earlier results. */
-TEST(sim_keep, reads_back_what_was_written)
+TEST(sim_resume, reads_back_what_was_written)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     struct sim_tally tally;
     struct sim_tally again;
     sim_tally_init(&tally);
     sim_tally_init(&again);
-    CHECK_INT(sim_keep_read(&keep, &again, NULL), PYR_OK); /* There is no file yet. */
+    CHECK_INT(sim_resume_read(&keep, &again, NULL), PYR_OK); /* There is no file yet. */
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
         struct sim_outcome outcome = outcome_of(seed);
         if (seed % 40 != 9) {
@@ -168,8 +170,8 @@ TEST(sim_keep, reads_back_what_was_written)
     }
     tally.wall_ns = 5;
 
-    CHECK_INT(sim_keep_write(&keep, &tally, NULL), PYR_OK);
-    CHECK_INT(sim_keep_read(&keep, &again, NULL), PYR_OK);
+    CHECK_INT(sim_resume_write(&keep, &tally, NULL), PYR_OK);
+    CHECK_INT(sim_resume_read(&keep, &again, NULL), PYR_OK);
 
     check_same(&tally, &again);
     CHECK(access("kept.new", F_OK) != 0);
@@ -178,16 +180,16 @@ TEST(sim_keep, reads_back_what_was_written)
 }
 
 /* SMP-3: a truncated file could hide violations. */
-TEST(sim_keep, rejects_every_truncated_file)
+TEST(sim_resume, rejects_every_truncated_file)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     struct sim_tally tally;
     sim_tally_init(&tally);
     for (uint64_t seed = 5; seed < 9; seed++) {
         struct sim_outcome outcome = outcome_of(seed);
         sim_tally_add(&tally, &outcome);
     }
-    CHECK_INT(sim_keep_write(&keep, &tally, NULL), PYR_OK);
+    CHECK_INT(sim_resume_write(&keep, &tally, NULL), PYR_OK);
     sim_tally_deinit(&tally);
     char *text = calloc(1, 1 << 16);
     CHECK(text != NULL);
@@ -206,7 +208,7 @@ TEST(sim_keep, rejects_every_truncated_file)
 }
 
 /* Users may edit the file by hand. */
-TEST(sim_keep, names_the_line_that_it_cannot_read)
+TEST(sim_resume, names_the_line_that_it_cannot_read)
 {
     static const char *const lines[] = {
         "done 5 4\n",
@@ -227,7 +229,7 @@ TEST(sim_keep, names_the_line_that_it_cannot_read)
         "sum counted 1 2\nend\n",
         "done 1 2 3\nend\n",
     };
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     struct pyr_error error;
     CHECK_INT(read_text(HEAD "end\n", &error), PYR_OK);
     for (size_t index = 0; index < sizeof lines / sizeof *lines; index++) {
@@ -245,9 +247,9 @@ TEST(sim_keep, names_the_line_that_it_cannot_read)
 }
 
 /* Results of different builds or options cannot be combined. */
-TEST(sim_keep, refuses_another_build_and_other_options)
+TEST(sim_resume, refuses_another_build_and_other_options)
 {
-    CHECK_INT(chdir(case_folder()), 0);
+    CHECK_INT(chdir(case_dir()), 0);
     struct pyr_error error;
     CHECK_INT(read_text("pyralog-sim resume 1\nbuild 0.1.0 abd\noptions --nodes=3\nend\n", &error),
               PYR_ERR_INVALID);

@@ -15,9 +15,9 @@ enum { WORDS_MAX = 128, TEXT_BYTES = 8192, DRAWS = 2000 };
 
 /* -- Helpers -- */
 
-static enum pyr_err settle(const char *const *words,
-                           struct sim_options *options,
-                           struct pyr_error *reterr)
+static enum pyr_err parse_and_validate(const char *const *words,
+                                       struct sim_options *options,
+                                       struct pyr_error *reterr)
 {
     struct args_command *command = sim_command_create();
     struct args_found found;
@@ -25,10 +25,10 @@ static enum pyr_err settle(const char *const *words,
     while (words[count]) {
         count++;
     }
-    *options = sim_options_untyped();
+    *options = sim_options_unset();
     enum pyr_err err = args_parse(command, count, words, options, &found, reterr);
     sim_command_destroy(command);
-    return err == PYR_OK ? sim_options_settle(options, reterr) : err;
+    return err == PYR_OK ? sim_options_validate(options, reterr) : err;
 }
 
 #define WORDS(...)        \
@@ -42,7 +42,7 @@ static struct world_options expand(const char *const *words, uint64_t seed)
     struct sim_options options;
     struct world_options world = {0};
     struct pyr_error error = {0};
-    CHECK_INT(settle(words, &options, &error), PYR_OK);
+    CHECK_INT(parse_and_validate(words, &options, &error), PYR_OK);
     if (sim_set_expand(&options, seed, &world, &error) != PYR_OK) {
         CHECK_TEXT(error.message, "");
     }
@@ -60,9 +60,9 @@ static void check_same(const struct world_options *left, const struct world_opti
 }
 
 /* Override a random subset of the options with random valid values. */
-static void wishes_draw(const struct args_command *command,
-                        struct prng *prng,
-                        struct sim_options *options)
+static void draw_overrides(const struct args_command *command,
+                           struct prng *prng,
+                           struct sim_options *options)
 {
     for (int number = 0; number < SIM_NUMBER_END; number++) {
         const struct args_option *option = sim_number_option(command, (enum sim_number)number);
@@ -99,7 +99,7 @@ static struct world_options reread(char *text)
     struct sim_options options;
     struct world_options world = {0};
     struct pyr_error error = {0};
-    if (settle(words + 1, &options, &error) != PYR_OK ||
+    if (parse_and_validate(words + 1, &options, &error) != PYR_OK ||
         sim_set_expand(&options, options.seed_first, &world, &error) != PYR_OK) {
         CHECK_TEXT(error.message, "");
     }
@@ -154,12 +154,12 @@ TEST(sim_set, prints_a_command_that_expands_to_the_same)
     char *text = malloc(TEXT_BYTES);
     CHECK(text != NULL);
     for (int draw = 0; draw < DRAWS; draw++) {
-        struct sim_options options = sim_options_untyped();
+        struct sim_options options = sim_options_unset();
         struct world_options world;
         struct pyr_error error;
         options.seed = (int64_t)prng_below(&prng, INT64_MAX);
-        wishes_draw(command, &prng, &options);
-        if (sim_options_settle(&options, &error) != PYR_OK ||
+        draw_overrides(command, &prng, &options);
+        if (sim_options_validate(&options, &error) != PYR_OK ||
             sim_set_expand(&options, options.seed_first, &world, &error) != PYR_OK) {
             continue;
         }
@@ -192,9 +192,10 @@ TEST(sim_set, rejects_quorums_that_do_not_overlap)
     struct world_options world;
     struct pyr_error error;
 
-    CHECK_INT(settle(WORDS("--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"),
-                     &options, &error),
-              PYR_OK);
+    CHECK_INT(
+        parse_and_validate(WORDS("--seed=1", "--nodes=3", "--write-quorum=1", "--read-quorum=1"),
+                           &options, &error),
+        PYR_OK);
     CHECK_INT(sim_set_expand(&options, 1, &world, &error), PYR_ERR_INVALID);
     options.numbers[SIM_NUMBER_unclean_election] = 1;
     CHECK_INT(sim_set_expand(&options, 1, &world, &error), PYR_OK);

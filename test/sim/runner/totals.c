@@ -12,7 +12,7 @@ enum { RANGES_FIRST = 16 };
 
 void sim_tally_init(struct sim_tally *tally)
 {
-    *tally = (struct sim_tally){.range_room = RANGES_FIRST};
+    *tally = (struct sim_tally){.range_capacity = RANGES_FIRST};
     tally->ranges = calloc(RANGES_FIRST, sizeof *tally->ranges);
     tally->violations = calloc(SIM_VIOLATIONS_KEPT, sizeof *tally->violations);
     ASSERT(tally->ranges);
@@ -21,7 +21,7 @@ void sim_tally_init(struct sim_tally *tally)
 
 void sim_tally_deinit(struct sim_tally *tally)
 {
-    ASSERT(tally->range_count <= tally->range_room);
+    ASSERT(tally->range_count <= tally->range_capacity);
     free(tally->ranges);
     free(tally->violations);
 }
@@ -82,10 +82,10 @@ void sim_tally_mark(struct sim_tally *tally, struct sim_range range)
         tally->ranges[index].first = range.first;
         return;
     }
-    if (tally->range_count == tally->range_room) {
-        tally->range_room *= 2;
-        ASSERT(tally->range_room > 0);
-        tally->ranges = realloc(tally->ranges, tally->range_room * sizeof *tally->ranges);
+    if (tally->range_count == tally->range_capacity) {
+        tally->range_capacity *= 2;
+        ASSERT(tally->range_capacity > 0);
+        tally->ranges = realloc(tally->ranges, tally->range_capacity * sizeof *tally->ranges);
         ASSERT(tally->ranges);
     }
     memmove(&tally->ranges[index + 1], &tally->ranges[index],
@@ -125,7 +125,7 @@ void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome)
     ASSERT(!sim_tally_has(tally, outcome->seed)); /* SMP-2 */
     sim_tally_mark(tally, (struct sim_range){outcome->seed, outcome->seed});
     tally->repeated += outcome->was_repeated ? 1 : 0;
-    tally->counted += world_result_counts(result) ? 1 : 0;
+    tally->counted += world_result_is_counted(result) ? 1 : 0;
     if (result->verdict != WORLD_GOOD) {
         tally->violated++;
         sim_tally_violation(tally, outcome->seed, result->violation);

@@ -46,9 +46,9 @@ struct sim_violation {
 struct sim_tally {
     struct sim_range *ranges; /* Completed seeds. */
     size_t range_count;
-    size_t range_room;
+    size_t range_capacity;
     uint64_t done;
-    uint64_t counted; /* Seeds that satisfy world_result_counts(). */
+    uint64_t counted; /* Seeds that satisfy world_result_is_counted(). */
     uint64_t repeated;
     uint64_t violated;
     struct sim_violation *violations; /* The first SIM_VIOLATIONS_KEPT. */

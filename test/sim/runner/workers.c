@@ -30,7 +30,7 @@ static uint64_t clock_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-size_t sim_crew_jobs(const struct sim_options *options)
+size_t sim_workers_jobs(const struct sim_options *options)
 {
     long cores = sysconf(_SC_NPROCESSORS_ONLN);
     ASSERT(options->jobs >= 0);
@@ -42,7 +42,9 @@ size_t sim_crew_jobs(const struct sim_options *options)
 
 /* -- In the worker process -- */
 
-void sim_crew_run(const struct sim_options *options, uint64_t seed, struct sim_outcome *ret_outcome)
+void sim_workers_run(const struct sim_options *options,
+                     uint64_t seed,
+                     struct sim_outcome *ret_outcome)
 {
     struct world_options world;
     struct sim_outcome outcome = {.seed = seed};
@@ -66,17 +68,17 @@ void sim_crew_run(const struct sim_options *options, uint64_t seed, struct sim_o
 }
 
 /* Run seeds until the parent closes the pipe. */
-static _Noreturn void worker_live(const struct sim_options *options, int order_fd, int outcome_fd)
+static _Noreturn void worker_loop(const struct sim_options *options, int seed_fd, int outcome_fd)
 {
     uint64_t seed = 0;
-    while (read(order_fd, &seed, sizeof seed) == (ssize_t)sizeof seed) {
+    while (read(seed_fd, &seed, sizeof seed) == (ssize_t)sizeof seed) {
         struct sim_outcome outcome;
         /* Discard the stderr output of earlier seeds. */
         (void)lseek(STDERR_FILENO, 0, SEEK_SET);
         if (ftruncate(STDERR_FILENO, 0) != 0) {
             _exit(1);
         }
-        sim_crew_run(options, seed, &outcome);
+        sim_workers_run(options, seed, &outcome);
         ASSERT(outcome.seed == seed);
         if (write(outcome_fd, &outcome, sizeof outcome) != (ssize_t)sizeof outcome) {
             _exit(1);
@@ -87,42 +89,42 @@ static _Noreturn void worker_live(const struct sim_options *options, int order_f
 
 /* -- Starting and stopping -- */
 
-void sim_crew_init(struct sim_crew *crew, const struct sim_options *options, size_t count)
+void sim_workers_init(struct sim_workers *workers, const struct sim_options *options, size_t count)
 {
     ASSERT(count > 0);
-    *crew = (struct sim_crew){.options = options, .count = count};
-    crew->workers = calloc(count, sizeof *crew->workers);
-    crew->fds = calloc(count + 1, sizeof *crew->fds);
-    ASSERT(crew->workers);
-    ASSERT(crew->fds);
+    *workers = (struct sim_workers){.options = options, .count = count};
+    workers->workers = calloc(count, sizeof *workers->workers);
+    workers->fds = calloc(count + 1, sizeof *workers->fds);
+    ASSERT(workers->workers);
+    ASSERT(workers->fds);
 }
 
 /* Wait for @worker's process to exit, and return its wait status. */
-static int worker_bury(struct sim_worker *worker)
+static int worker_reap(struct sim_worker *worker)
 {
     int status = 0;
     ASSERT(worker->pid > 0);
     while (waitpid(worker->pid, &status, 0) < 0 && errno == EINTR) {
     }
-    (void)close(worker->order_fd);
+    (void)close(worker->seed_fd);
     (void)close(worker->outcome_fd);
     (void)close(worker->errors_fd);
     *worker = (struct sim_worker){.pid = 0};
     return status;
 }
 
-void sim_crew_deinit(struct sim_crew *crew)
+void sim_workers_deinit(struct sim_workers *workers)
 {
-    ASSERT(crew->count > 0);
-    for (size_t index = 0; index < crew->count; index++) {
-        struct sim_worker *worker = &crew->workers[index];
+    ASSERT(workers->count > 0);
+    for (size_t index = 0; index < workers->count; index++) {
+        struct sim_worker *worker = &workers->workers[index];
         if (worker->pid > 0) {
             (void)kill(worker->pid, SIGKILL);
-            (void)worker_bury(worker);
+            (void)worker_reap(worker);
         }
     }
-    free(crew->workers);
-    free(crew->fds);
+    free(workers->workers);
+    free(workers->fds);
 }
 
 /* A worker's pipes and the memfd that captures its stderr. */
@@ -132,9 +134,9 @@ struct ends {
     int errors_fd;
 };
 
-static _Noreturn void worker_become(const struct sim_options *options,
-                                    const struct ends *ends,
-                                    pid_t parent)
+static _Noreturn void worker_child_main(const struct sim_options *options,
+                                        const struct ends *ends,
+                                        pid_t parent)
 {
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent || dup2(ends->errors_fd, STDERR_FILENO) < 0) {
@@ -143,7 +145,7 @@ static _Noreturn void worker_become(const struct sim_options *options,
     ASSERT(ends->errors_fd != STDERR_FILENO);
     (void)close(ends->orders[1]);
     (void)close(ends->outcomes[0]);
-    worker_live(options, ends->orders[0], ends->outcomes[1]);
+    worker_loop(options, ends->orders[0], ends->outcomes[1]);
 }
 
 static enum pyr_err ends_open(struct ends *ends, struct pyr_error *reterr)
@@ -173,7 +175,7 @@ fail_close_orders:
     return err;
 }
 
-static enum pyr_err worker_start(const struct sim_crew *crew,
+static enum pyr_err worker_start(const struct sim_workers *workers,
                                  struct sim_worker *worker,
                                  struct pyr_error *reterr)
 {
@@ -188,7 +190,7 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
     pid_t pid = fork();
     int error = errno;
     if (pid == 0) {
-        worker_become(crew->options, &ends, parent);
+        worker_child_main(workers->options, &ends, parent);
     }
     (void)close(ends.orders[0]);
     (void)close(ends.outcomes[1]);
@@ -199,7 +201,7 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
         return err_set_errno(reterr, error, "start a worker process");
     }
     *worker = (struct sim_worker){.pid = pid,
-                                  .order_fd = ends.orders[1],
+                                  .seed_fd = ends.orders[1],
                                   .outcome_fd = ends.outcomes[0],
                                   .errors_fd = ends.errors_fd};
     return PYR_OK;
@@ -207,40 +209,40 @@ static enum pyr_err worker_start(const struct sim_crew *crew,
 
 /* -- Assigning seeds -- */
 
-struct sim_worker *sim_crew_idle(struct sim_crew *crew)
+struct sim_worker *sim_workers_idle(struct sim_workers *workers)
 {
-    ASSERT(crew->workers);
-    for (size_t index = 0; index < crew->count; index++) {
-        if (!crew->workers[index].is_busy) {
-            return &crew->workers[index];
+    ASSERT(workers->workers);
+    for (size_t index = 0; index < workers->count; index++) {
+        if (!workers->workers[index].is_busy) {
+            return &workers->workers[index];
         }
     }
     return NULL;
 }
 
-bool sim_crew_is_busy(const struct sim_crew *crew)
+bool sim_workers_is_busy(const struct sim_workers *workers)
 {
-    ASSERT(crew->workers);
-    for (size_t index = 0; index < crew->count; index++) {
-        if (crew->workers[index].is_busy) {
+    ASSERT(workers->workers);
+    for (size_t index = 0; index < workers->count; index++) {
+        if (workers->workers[index].is_busy) {
             return true;
         }
     }
     return false;
 }
 
-enum pyr_err sim_crew_order(struct sim_crew *crew,
-                            struct sim_worker *worker,
-                            uint64_t seed,
-                            struct pyr_error *reterr)
+enum pyr_err sim_workers_assign(struct sim_workers *workers,
+                                struct sim_worker *worker,
+                                uint64_t seed,
+                                struct pyr_error *reterr)
 {
     ASSERT(!worker->is_busy);
-    enum pyr_err err = worker->pid == 0 ? worker_start(crew, worker, reterr) : PYR_OK;
+    enum pyr_err err = worker->pid == 0 ? worker_start(workers, worker, reterr) : PYR_OK;
     if (err != PYR_OK) {
         return err;
     }
-    /* If the worker is dead, sim_crew_wait() sees the closed pipe and fails this seed. */
-    if (write(worker->order_fd, &seed, sizeof seed) < 0 && errno != EPIPE) {
+    /* If the worker is dead, sim_workers_wait() sees the closed pipe and fails this seed. */
+    if (write(worker->seed_fd, &seed, sizeof seed) < 0 && errno != EPIPE) {
         return err_set_errno(reterr, errno, "send a seed to a worker");
     }
     worker->is_busy = true;
@@ -253,7 +255,7 @@ enum pyr_err sim_crew_order(struct sim_crew *crew,
 
 /* Append the first assertion or sanitizer error in the worker's stderr to @text, or else its first
  * line. */
-static void errors_take(int errors_fd, struct text *text)
+static void read_errors(int errors_fd, struct text *text)
 {
     char errors[2048];
     ssize_t count = pread(errors_fd, errors, sizeof errors - 1, 0);
@@ -277,9 +279,9 @@ static void worker_fail(struct sim_worker *worker, bool is_slow, struct sim_outc
         (void)kill(worker->pid, SIGKILL);
         text_put(&text, SIM_SLOW_TEXT);
     } else {
-        errors_take(worker->errors_fd, &text);
+        read_errors(worker->errors_fd, &text);
     }
-    int status = worker_bury(worker);
+    int status = worker_reap(worker);
     if (text.count == 0 && WIFSIGNALED(status)) {
         text_format(&text, "the worker was killed by signal %d", WTERMSIG(status));
     } else if (text.count == 0) {
@@ -289,7 +291,7 @@ static void worker_fail(struct sim_worker *worker, bool is_slow, struct sim_outc
 }
 
 /* Read the outcome from @worker, whose pipe is readable or closed. */
-static bool outcome_take(struct sim_worker *worker, struct sim_outcome *ret_outcome)
+static bool read_outcome(struct sim_worker *worker, struct sim_outcome *ret_outcome)
 {
     struct sim_outcome outcome;
     ssize_t count = read(worker->outcome_fd, &outcome, sizeof outcome);
@@ -306,30 +308,30 @@ static bool outcome_take(struct sim_worker *worker, struct sim_outcome *ret_outc
     return true;
 }
 
-bool sim_crew_wait(struct sim_crew *crew,
-                   int signal_fd,
-                   int timeout_ms,
-                   struct sim_outcome *ret_outcome)
+bool sim_workers_wait(struct sim_workers *workers,
+                      int signal_fd,
+                      int timeout_ms,
+                      struct sim_outcome *ret_outcome)
 {
     ASSERT(timeout_ms >= 0);
     uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
-    crew->fds[crew->count] = (struct pollfd){.fd = signal_fd, .events = POLLIN};
-    for (size_t index = 0; index < crew->count; index++) {
-        struct sim_worker *worker = &crew->workers[index];
-        uint64_t patience_ns = (uint64_t)crew->options->patience_ns;
-        if (worker->is_busy && now_ns > worker->since_ns + patience_ns) {
+    workers->fds[workers->count] = (struct pollfd){.fd = signal_fd, .events = POLLIN};
+    for (size_t index = 0; index < workers->count; index++) {
+        struct sim_worker *worker = &workers->workers[index];
+        uint64_t timeout_ns = (uint64_t)workers->options->seed_timeout_ns;
+        if (worker->is_busy && now_ns > worker->since_ns + timeout_ns) {
             worker_fail(worker, true, ret_outcome);
             return true;
         }
-        crew->fds[index] =
+        workers->fds[index] =
             (struct pollfd){.fd = worker->is_busy ? worker->outcome_fd : -1, .events = POLLIN};
     }
-    if (poll(crew->fds, crew->count + 1, timeout_ms) <= 0) {
+    if (poll(workers->fds, workers->count + 1, timeout_ms) <= 0) {
         return false;
     }
-    for (size_t index = 0; index < crew->count; index++) {
-        if (crew->fds[index].revents != 0) {
-            return outcome_take(&crew->workers[index], ret_outcome);
+    for (size_t index = 0; index < workers->count; index++) {
+        if (workers->fds[index].revents != 0) {
+            return read_outcome(&workers->workers[index], ret_outcome);
         }
     }
     return false;

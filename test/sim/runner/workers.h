@@ -29,7 +29,7 @@ enum { SIM_REPEAT_EVERY = 100 };
 
 struct sim_worker {
     pid_t pid;      /* 0: not started. */
-    int order_fd;   /* Pipe that sends seeds to the worker. */
+    int seed_fd;    /* Pipe that sends seeds to the worker. */
     int outcome_fd; /* Pipe that returns struct sim_outcome. */
     int errors_fd;  /* Its stderr, in memory. */
     bool is_busy;
@@ -37,7 +37,7 @@ struct sim_worker {
     uint64_t since_ns; /* When that seed was assigned. */
 };
 
-struct sim_crew {
+struct sim_workers {
     const struct sim_options *options;
     size_t count;
     struct sim_worker *workers;
@@ -45,36 +45,36 @@ struct sim_crew {
 };
 
 /** Return the number of workers to use for @options. */
-size_t sim_crew_jobs(const struct sim_options *options);
+size_t sim_workers_jobs(const struct sim_options *options);
 
 /** Run @seed in this process, once or twice, and fill @ret_outcome. */
-void sim_crew_run(const struct sim_options *options,
-                  uint64_t seed,
-                  struct sim_outcome *ret_outcome);
+void sim_workers_run(const struct sim_options *options,
+                     uint64_t seed,
+                     struct sim_outcome *ret_outcome);
 
-/** Set up @count workers without starting them. @options must outlive @crew. */
-void sim_crew_init(struct sim_crew *crew, const struct sim_options *options, size_t count);
+/** Set up @count workers without starting them. @options must outlive @workers. */
+void sim_workers_init(struct sim_workers *workers, const struct sim_options *options, size_t count);
 
-/** Kill all workers and free the memory owned by @crew. */
-void sim_crew_deinit(struct sim_crew *crew);
+/** Kill all workers and free the memory owned by @workers. */
+void sim_workers_deinit(struct sim_workers *workers);
 
 /** Return an idle worker, or NULL. */
-struct sim_worker *sim_crew_idle(struct sim_crew *crew);
+struct sim_worker *sim_workers_idle(struct sim_workers *workers);
 
 /** Return whether some worker is busy. */
-bool sim_crew_is_busy(const struct sim_crew *crew);
+bool sim_workers_is_busy(const struct sim_workers *workers);
 
 /** Assign @seed to the idle @worker, starting its process if necessary. */
-MUST_CHECK enum pyr_err sim_crew_order(struct sim_crew *crew,
-                                       struct sim_worker *worker,
-                                       uint64_t seed,
-                                       struct pyr_error *reterr);
+MUST_CHECK enum pyr_err sim_workers_assign(struct sim_workers *workers,
+                                           struct sim_worker *worker,
+                                           uint64_t seed,
+                                           struct pyr_error *reterr);
 
 /** Wait until a worker finishes, @signal_fd is readable, or @timeout_ms pass. Return true if
  * @ret_outcome was filled. A worker that dies or times out also produces an outcome. */
-bool sim_crew_wait(struct sim_crew *crew,
-                   int signal_fd,
-                   int timeout_ms,
-                   struct sim_outcome *ret_outcome);
+bool sim_workers_wait(struct sim_workers *workers,
+                      int signal_fd,
+                      int timeout_ms,
+                      struct sim_outcome *ret_outcome);
 
 #endif /* SIM_RUNNER_WORKERS_H */

@@ -13,7 +13,7 @@
 
 enum { INPUT_BYTES = 4096, ROUNDS = 4000 };
 
-typedef uint32_t (*crc_way)(uint32_t seed_crc, struct bytes data);
+typedef uint32_t (*crc_fn)(uint32_t seed_crc, struct bytes data);
 
 /* -- Helpers -- */
 
@@ -43,7 +43,7 @@ static void fill_with_noise(uint8_t *data, size_t count, uint64_t seed)
     }
 }
 
-static void check_against_oracle(crc_way way)
+static void check_against_oracle(crc_fn variant)
 {
     uint8_t data[INPUT_BYTES];
     fill_with_noise(data, sizeof data, 1);
@@ -53,7 +53,7 @@ static void check_against_oracle(crc_way way)
         size_t count = noise_next(&noise) % (round % 4 == 0 ? INPUT_BYTES - 64 : 600);
         uint32_t seed_crc = (uint32_t)(noise_next(&noise) << 1);
         struct bytes input = {.data = data + first, .count = count};
-        CHECK_INT(way(seed_crc, input), crc_oracle(seed_crc, input));
+        CHECK_INT(variant(seed_crc, input), crc_oracle(seed_crc, input));
     }
 }
 
@@ -101,17 +101,17 @@ TEST(checksum_crc32c, gives_the_published_vectors)
         data[3][index] = (uint8_t)(31 - index);
     }
 
-    static const crc_way ways[] = {checksum_crc32c, checksum_crc32c_table, checksum_crc32c_serial,
-                                   checksum_crc32c_fold};
-    size_t way_count = checksum_has_instruction() ? 4 : 2;
-    for (size_t way = 0; way < way_count; way++) {
-        CHECK_INT(ways[way](0, bytes_of_text("123456789")), 0xE3069283U);
-        CHECK_INT(ways[way](0, (struct bytes){data[0], 32}), 0x8A9136AAU);
-        CHECK_INT(ways[way](0, (struct bytes){data[1], 32}), 0x62A8AB43U);
-        CHECK_INT(ways[way](0, (struct bytes){data[2], 32}), 0x46DD794EU);
-        CHECK_INT(ways[way](0, (struct bytes){data[3], 32}), 0x113FDB5CU);
-        CHECK_INT(ways[way](0, (struct bytes){read_command, 48}), 0xD9963A56U);
-        CHECK_INT(ways[way](0x12345678, (struct bytes){NULL, 0}), 0x12345678U);
+    static const crc_fn variants[] = {checksum_crc32c, checksum_crc32c_table,
+                                      checksum_crc32c_serial, checksum_crc32c_isal};
+    size_t variant_count = checksum_has_instruction() ? 4 : 2;
+    for (size_t variant = 0; variant < variant_count; variant++) {
+        CHECK_INT(variants[variant](0, bytes_of_text("123456789")), 0xE3069283U);
+        CHECK_INT(variants[variant](0, (struct bytes){data[0], 32}), 0x8A9136AAU);
+        CHECK_INT(variants[variant](0, (struct bytes){data[1], 32}), 0x62A8AB43U);
+        CHECK_INT(variants[variant](0, (struct bytes){data[2], 32}), 0x46DD794EU);
+        CHECK_INT(variants[variant](0, (struct bytes){data[3], 32}), 0x113FDB5CU);
+        CHECK_INT(variants[variant](0, (struct bytes){read_command, 48}), 0xD9963A56U);
+        CHECK_INT(variants[variant](0x12345678, (struct bytes){NULL, 0}), 0x12345678U);
     }
 }
 
@@ -130,11 +130,11 @@ TEST(checksum_crc32c, serial_agrees_with_the_oracle)
 }
 
 /* SUM-1 */
-TEST(checksum_crc32c, fold_agrees_with_the_oracle)
+TEST(checksum_crc32c, isal_agrees_with_the_oracle)
 {
     skip_without_instruction();
 
-    check_against_oracle(checksum_crc32c_fold);
+    check_against_oracle(checksum_crc32c_isal);
 }
 
 /* SUM-4: dirty upper AVX halves make later SSE code six times slower. */
@@ -144,28 +144,28 @@ TEST(checksum_crc32c, leaves_the_vector_registers_clean)
     uint8_t data[INPUT_BYTES];
     fill_with_noise(data, sizeof data, 2);
 
-    (void)checksum_crc32c_fold(0, (struct bytes){data, sizeof data});
+    (void)checksum_crc32c_isal(0, (struct bytes){data, sizeof data});
     bool is_in_use = upper_halves_are_in_use();
 
     CHECK(!is_in_use);
 }
 
 /* SUM-1: sizes on both sides of the dispatch threshold. */
-TEST(checksum_crc32c, chosen_way_agrees_with_the_oracle)
+TEST(checksum_crc32c, dispatch_agrees_with_the_oracle)
 {
     check_against_oracle(checksum_crc32c);
 }
 
 /* SUM-2. */
-TEST(checksum_crc32c, extends_across_any_border)
+TEST(checksum_crc32c, is_incremental_at_any_split)
 {
     uint8_t data[700];
     fill_with_noise(data, sizeof data, 3);
     uint32_t whole = checksum_crc32c(0, (struct bytes){data, sizeof data});
 
-    for (size_t border = 0; border <= sizeof data; border++) {
-        uint32_t crc = checksum_crc32c(0, (struct bytes){data, border});
-        crc = checksum_crc32c(crc, (struct bytes){data + border, sizeof data - border});
+    for (size_t split = 0; split <= sizeof data; split++) {
+        uint32_t crc = checksum_crc32c(0, (struct bytes){data, split});
+        crc = checksum_crc32c(crc, (struct bytes){data + split, sizeof data - split});
         CHECK_INT(crc, whole);
     }
 }
@@ -181,7 +181,7 @@ TEST(checksum_hash64, gives_the_values_of_xxh3)
 }
 
 /* SUM-3. */
-TEST(checksum_digest64, depends_on_steps_order_and_borders)
+TEST(checksum_digest64, depends_on_input_order_and_boundaries)
 {
     uint64_t a_then_b =
         checksum_digest64(checksum_digest64(0, bytes_of_text("a")), bytes_of_text("b"));

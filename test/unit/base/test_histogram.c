@@ -81,7 +81,7 @@ TEST(histogram_percentile, is_zero_without_values)
 }
 
 /* Bucket boundaries are prone to off-by-one errors. */
-TEST(histogram_record, keeps_every_power_of_two_and_its_neighbours)
+TEST(histogram_record, handles_values_around_powers_of_two)
 {
     struct histogram *histogram = histogram_new();
 
@@ -100,7 +100,7 @@ TEST(histogram_record, keeps_every_power_of_two_and_its_neighbours)
     free(histogram);
 }
 
-TEST(histogram_record, counts_too_large_values_apart)
+TEST(histogram_record, counts_overflows_separately)
 {
     struct histogram *histogram = histogram_new();
 
@@ -140,7 +140,7 @@ TEST(histogram_merge, equals_recording_in_one)
     free(empty);
 }
 
-TEST(histogram_next, shows_every_count_in_order)
+TEST(histogram_next, visits_every_bucket_in_order)
 {
     struct histogram *histogram = histogram_new();
     uint64_t values[VALUES];

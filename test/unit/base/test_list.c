@@ -37,13 +37,13 @@ TEST(list, is_empty_at_first)
 }
 
 /* LST-1: an element in two lists corrupts both. */
-TEST(list, aborts_when_a_node_is_pushed_twice_or_removed_from_nowhere)
+TEST(list, aborts_on_double_insert_or_unlinked_remove)
 {
     EXPECT_ABORT(push_twice, NULL);
     EXPECT_ABORT(remove_unlinked, NULL);
 }
 
-TEST(list, lets_a_walk_remove_the_node_it_stands_on)
+TEST(list, allows_removal_during_iteration)
 {
     struct list list;
     list_init(&list);

@@ -36,7 +36,7 @@ TEST(mutant, is_on_when_named)
 /* MUT-2. */
 TEST(mutant, is_off_when_another_is_named)
 {
-    char name[] = "no_folder_sync";
+    char name[] = "no_dir_sync";
 
     CHECK(!case_aborts(abort_if_named_mutant_is_on, name));
 }

@@ -73,7 +73,7 @@ TEST(parse_bytes, reads_amounts_with_and_without_a_unit)
     check_reads(parse_bytes, "2TB", INT64_C(2000000000000));
 }
 
-TEST(parse_bytes, refuses_unclear_units_and_what_wraps_around)
+TEST(parse_bytes, rejects_ambiguous_units_and_overflow)
 {
     check_refuses(parse_bytes, "64M",
                   "'64M' is not an amount of bytes: write a whole number and B, KiB, MiB, GiB, "

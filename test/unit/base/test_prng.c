@@ -22,7 +22,7 @@ TEST(prng_next, gives_the_numbers_of_xoshiro256)
 }
 
 /* RND-1: a seed from an old bug report must still reproduce the run. */
-TEST(prng_of, gives_the_same_numbers_for_ever)
+TEST(prng_of, is_stable_across_versions)
 {
     struct prng prng = prng_of(42, 1);
 

@@ -7,12 +7,12 @@
 #include "lib/case.h"
 
 /* TXT-1. */
-TEST(text, never_leaves_its_buffer)
+TEST(text, never_overflows_its_buffer)
 {
     char buffer[24];
-    for (size_t room = 1; room < sizeof buffer; room++) {
+    for (size_t space = 1; space < sizeof buffer; space++) {
         memset(buffer, '#', sizeof buffer);
-        struct text text = text_of(buffer, room);
+        struct text text = text_of(buffer, space);
         for (int round = 0; round < 5; round++) {
             text_put(&text, "ab");
             CHECK_INT(strlen(buffer), text.count);
@@ -21,12 +21,12 @@ TEST(text, never_leaves_its_buffer)
             text_put_json_string(&text, bytes_of_text("\n\x01"));
             CHECK_INT(strlen(buffer), text.count);
         }
-        CHECK(text.is_cut);
-        CHECK_INT(buffer[room], '#');
+        CHECK(text.is_truncated);
+        CHECK_INT(buffer[space], '#');
     }
 }
 
-TEST(text, adds_nothing_after_it_was_cut)
+TEST(text, appends_nothing_after_truncation)
 {
     char buffer[8];
     struct text text = text_of(buffer, sizeof buffer);
@@ -36,10 +36,10 @@ TEST(text, adds_nothing_after_it_was_cut)
     text_format(&text, "y");
 
     CHECK_TEXT(buffer, "1234567");
-    CHECK(text.is_cut);
+    CHECK(text.is_truncated);
     text_clear(&text);
     CHECK_TEXT(buffer, "");
-    CHECK(!text.is_cut);
+    CHECK(!text.is_truncated);
 }
 
 /* An exact fit is not truncation. */
@@ -52,7 +52,7 @@ TEST(text, fills_its_buffer_to_the_last_byte)
     text_put(&text, "4567");
 
     CHECK_TEXT(buffer, "1234567");
-    CHECK(!text.is_cut);
+    CHECK(!text.is_truncated);
 }
 
 /* TXT-2: required escapes and invalid UTF-8. */
@@ -82,11 +82,11 @@ TEST(text_put_json_string, escapes_what_json_cannot_hold)
         struct text text = text_of(buffer, sizeof buffer);
         text_put_json_string(&text, bytes_of_text(rows[index].value));
         CHECK_TEXT(buffer, rows[index].expected);
-        CHECK(!text.is_cut);
+        CHECK(!text.is_truncated);
     }
 }
 
-TEST(text_put_json_string, takes_zero_bytes)
+TEST(text_put_json_string, escapes_nul_bytes)
 {
     char buffer[32];
     struct text text = text_of(buffer, sizeof buffer);
@@ -105,7 +105,7 @@ TEST(text_put_json_string, leaves_out_a_string_that_does_not_fit)
     text_put_json_string(&text, bytes_of_text("123456789"));
 
     CHECK_TEXT(buffer, "x:");
-    CHECK(text.is_cut);
+    CHECK(text.is_truncated);
 }
 
 TEST(plural, agrees_with_the_count)

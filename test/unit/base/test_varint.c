@@ -66,7 +66,7 @@ TEST(varint_get, reads_the_known_bytes)
 }
 
 /* VAR-2: the input ends its allocation, so AddressSanitizer catches any overread. */
-TEST(varint_get, refuses_a_number_that_is_cut)
+TEST(varint_get, rejects_truncated_input)
 {
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         for (size_t count = 0; count < rows[index].count; count++) {
@@ -84,7 +84,7 @@ TEST(varint_get, refuses_a_number_that_is_cut)
     }
 }
 
-TEST(varint_get, refuses_what_is_longer_than_the_type)
+TEST(varint_get, rejects_overflow)
 {
     static const uint8_t endless[16] = {0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80,
                                         0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01};
@@ -100,7 +100,7 @@ TEST(varint_get, refuses_what_is_longer_than_the_type)
 }
 
 /* Kafka accepts non-minimal encodings, so producers may send them. */
-TEST(varint_get, accepts_zero_groups_within_the_type)
+TEST(varint_get, accepts_non_minimal_encodings)
 {
     static const uint8_t padded[5] = {0x82, 0x80, 0x80, 0x80, 0x00};
     int64_t value = 0;

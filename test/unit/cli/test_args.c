@@ -23,7 +23,7 @@ static const struct args_option table[] = {
     {.name = "loud", .kind = ARGS_FLAG, .field = offsetof(struct values, is_loud), .help = "h"},
     {.name = "count",
      .value = "N",
-     .fallback = "3",
+     .default_value = "3",
      .kind = ARGS_NUMBER,
      .field = offsetof(struct values, count),
      .range = {1, 10},
@@ -42,7 +42,7 @@ static const struct args_option table[] = {
      .help = "h"},
     {.name = "colour",
      .value = "NAME",
-     .fallback = "green",
+     .default_value = "green",
      .kind = ARGS_CHOICE,
      .field = offsetof(struct values, colour),
      .names = colours,
@@ -98,7 +98,7 @@ static void check_refused(const char *const *words, const char *message)
 
 /* -- args_parse -- */
 
-TEST(args_parse, takes_values_behind_an_equals_sign_and_in_the_next_word)
+TEST(args_parse, accepts_attached_and_separate_values)
 {
     struct values values;
     struct pyr_error error;
@@ -128,7 +128,7 @@ TEST(args_parse, sets_defaults_from_the_text_in_the_table)
     CHECK(!values.is_loud);
 }
 
-TEST(args_parse, takes_a_variable_before_the_default_and_behind_what_was_typed)
+TEST(args_parse, prefers_option_then_environment_then_default)
 {
     struct values values;
     struct pyr_error error;
@@ -145,7 +145,7 @@ TEST(args_parse, takes_a_variable_before_the_default_and_behind_what_was_typed)
     CHECK_INT(unsetenv("PYRALOG_TEST_NAME"), 0);
 }
 
-TEST(args_parse, takes_words_behind_two_dashes_as_operands)
+TEST(args_parse, treats_words_after_double_dash_as_operands)
 {
     struct values values;
     struct pyr_error error;
@@ -156,7 +156,7 @@ TEST(args_parse, takes_words_behind_two_dashes_as_operands)
 }
 
 /* ARG-1. The message names the option, the value and what is allowed. */
-TEST(args_parse, refuses_what_the_table_does_not_allow)
+TEST(args_parse, rejects_invalid_arguments)
 {
     check_refused(WORDS("dir", "--count=11"), "--count: '11' is above 10");
     check_refused(WORDS("dir", "--cuont=1"), "unknown option '--cuont', did you mean '--count'?");
@@ -172,7 +172,7 @@ TEST(args_parse, refuses_what_the_table_does_not_allow)
 
 /* -- args_nearest -- */
 
-TEST(args_nearest, finds_a_slip_and_leaves_other_words_alone)
+TEST(args_nearest, suggests_only_close_matches)
 {
     static const char *const names[] = {"verify", "repair", "dump", "stat"};
 

@@ -10,8 +10,8 @@
 enum { NODES = 3 };
 
 /* Return the effect of stopping node 1 on a partition with three in-sync replicas, when node
- * @teller also reports the JSON fields @more. */
-static enum parting parting_with(int32_t teller, const char *more)
+ * @reporter also reports the JSON fields @more. */
+static enum stop_impact impact_with(int32_t reporter, const char *more)
 {
     const struct wire_topic topic = {
         .settings = {.replication_factor = NODES, .write_quorum = 2, .read_quorum = 2}};
@@ -21,7 +21,7 @@ static enum parting parting_with(int32_t teller, const char *more)
                                        .row = &row,
                                        .name = "orders-0",
                                        .replicas = replicas,
-                                       .copy_count = NODES};
+                                       .all_replica_count = NODES};
     uint32_t by_name = 0;
     struct view view = {.partitions = &partition, .by_name = &by_name};
     for (int32_t index = 0; index < NODES; index++) {
@@ -37,21 +37,22 @@ static enum parting parting_with(int32_t teller, const char *more)
         int bytes = snprintf(json, sizeof json,
                              "{\"shards\":1,\"partitions\":[{\"log\":\"orders-0\",\"role\":"
                              "\"follower\",\"end\":9%s}]}",
-                             id == teller ? more : "");
-        CHECK_INT(
-            view_take(&view, node, (struct bytes){(const uint8_t *)json, (size_t)bytes}, next), 1);
+                             id == reporter ? more : "");
+        CHECK_INT(view_merge_status(&view, node,
+                                    (struct bytes){(const uint8_t *)json, (size_t)bytes}, next),
+                  1);
         free(node);
     }
     const struct diagnosis diagnosis = {.before = &view, .now = &view, .count = 1};
-    return parting_of(&diagnosis, &partition, (struct node_id){1});
+    return stop_impact_of(&diagnosis, &partition, (struct node_id){1});
 }
 
 /* During a joint configuration the old voters still need a quorum, so without node 1 no leader
  * could be elected to finish the change. */
-TEST(parting, waits_for_the_end_of_a_change)
+TEST(parting, is_unsafe_during_reconfiguration)
 {
-    CHECK_INT(parting_with(2, ""), PARTING_SAFE);
-    CHECK_INT(parting_with(2, ",\"joins\":1"), PARTING_LEADER);
-    CHECK_INT(parting_with(2, ",\"changes\":1"), PARTING_CHANGE);
-    CHECK_INT(parting_with(3, ",\"changes\":1"), PARTING_CHANGE);
+    CHECK_INT(impact_with(2, ""), IMPACT_NONE);
+    CHECK_INT(impact_with(2, ",\"joins\":1"), IMPACT_NO_LEADER);
+    CHECK_INT(impact_with(2, ",\"changes\":1"), IMPACT_RECONFIGURING);
+    CHECK_INT(impact_with(3, ",\"changes\":1"), IMPACT_RECONFIGURING);
 }

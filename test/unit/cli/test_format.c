@@ -14,7 +14,7 @@ TEST(show_count, puts_a_comma_at_each_thousand)
     CHECK_TEXT(show_count(UINT64_MAX).text, "18,446,744,073,709,551,615");
 }
 
-TEST(show_bytes, picks_the_unit_that_suits)
+TEST(show_bytes, picks_a_suitable_unit)
 {
     CHECK_TEXT(show_bytes(0).text, "0 B");
     CHECK_TEXT(show_bytes(1023).text, "1023 B");
@@ -31,7 +31,7 @@ TEST(show_duration, keeps_about_three_digits)
     CHECK_TEXT(show_duration(UINT64_C(3600000000000)).text, "3600 s");
 }
 
-TEST(show_span, keeps_what_matters)
+TEST(show_span, drops_insignificant_units)
 {
     CHECK_TEXT(show_span(0).text, "0.0 s");
     CHECK_TEXT(show_span(9900).text, "9.9 s");

@@ -11,40 +11,40 @@
 enum { NODES_MAX = 8, PARTITIONS_MAX = 64, COPIES = 3 };
 
 /* A hand-built cluster snapshot. */
-struct scene {
+struct fixture {
     struct wire_node rows[NODES_MAX];
     struct view_node nodes[NODES_MAX];
     struct wire_replica_node replicas[PARTITIONS_MAX][COPIES];
     struct wire_partition partitions[PARTITIONS_MAX];
     struct view_partition views[PARTITIONS_MAX];
-    struct wire_metadata_answer answer;
+    struct wire_metadata_response response;
     struct view view;
 };
 
-static struct scene scene; /* Too large for a stack. */
+static struct fixture fixture; /* Too large for a stack. */
 
 /* Build a cluster of @nodes nodes whose first three host all @partitions partitions. */
-static void scene_init(uint32_t nodes, uint32_t partitions)
+static void fixture_init(uint32_t nodes, uint32_t partitions)
 {
-    memset(&scene, 0, sizeof scene);
-    scene.view.nodes = scene.nodes;
-    scene.view.partitions = scene.views;
-    scene.view.partition_count = partitions;
-    scene.view.answer = &scene.answer;
-    scene.answer.nodes = scene.rows;
-    scene.answer.node_count = nodes;
+    memset(&fixture, 0, sizeof fixture);
+    fixture.view.nodes = fixture.nodes;
+    fixture.view.partitions = fixture.views;
+    fixture.view.partition_count = partitions;
+    fixture.view.response = &fixture.response;
+    fixture.response.nodes = fixture.rows;
+    fixture.response.node_count = nodes;
     for (uint32_t node = 0; node < nodes; node++) {
-        scene.rows[node].node.value = (int32_t)node + 1;
-        scene.nodes[node].row = &scene.rows[node];
-        scene.nodes[node].is_up = true;
+        fixture.rows[node].node.value = (int32_t)node + 1;
+        fixture.nodes[node].row = &fixture.rows[node];
+        fixture.nodes[node].is_up = true;
     }
     for (uint32_t index = 0; index < partitions; index++) {
         for (int32_t copy = 0; copy < COPIES; copy++) {
-            scene.replicas[index][copy].node.value = copy + 1;
+            fixture.replicas[index][copy].node.value = copy + 1;
         }
-        scene.partitions[index] =
-            (struct wire_partition){.replicas = scene.replicas[index], .replica_count = COPIES};
-        scene.views[index].row = &scene.partitions[index];
+        fixture.partitions[index] =
+            (struct wire_partition){.replicas = fixture.replicas[index], .replica_count = COPIES};
+        fixture.views[index].row = &fixture.partitions[index];
     }
 }
 
@@ -55,14 +55,14 @@ static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
     int32_t loads[NODES_MAX + 1] = {0};
     int32_t most = 0;
     int32_t least = INT32_MAX;
-    for (uint32_t index = 0; index < scene.view.partition_count; index++) {
+    for (uint32_t index = 0; index < fixture.view.partition_count; index++) {
         const struct plan_row *row = NULL;
         for (uint32_t move = 0; move < plan->count; move++) {
-            bool is_it = plan->rows[move].partition == &scene.views[index];
+            bool is_it = plan->rows[move].partition == &fixture.views[index];
             row = is_it ? &plan->rows[move] : row;
         }
         for (int32_t copy = 0; copy < (is_led ? 1 : COPIES); copy++) {
-            loads[row ? row->nodes[copy].value : scene.replicas[index][copy].node.value]++;
+            loads[row ? row->nodes[copy].value : fixture.replicas[index][copy].node.value]++;
         }
     }
     for (int32_t node = 1; node <= count; node++) {
@@ -75,8 +75,8 @@ static int32_t spread(const struct plan *plan, int32_t count, bool is_led)
 TEST(cluster_plan, gives_new_nodes_their_share)
 {
     struct plan plan;
-    scene_init(5, 50);
-    plan_make(&scene.view, &plan);
+    fixture_init(5, 50);
+    plan_make(&fixture.view, &plan);
     CHECK(spread(&plan, 5, false) <= 1);
     CHECK(spread(&plan, 5, true) <= 1);
     CHECK(plan.copies <= 50);
@@ -87,25 +87,25 @@ TEST(cluster_plan, gives_new_nodes_their_share)
     }
     plan_free(&plan);
 
-    scene_init(3, 50); /* Replicas are balanced, but one node leads everything. */
-    plan_make(&scene.view, &plan);
+    fixture_init(3, 50); /* Replicas are balanced, but one node leads everything. */
+    plan_make(&fixture.view, &plan);
     CHECK_INT(plan.copies, 0);
     CHECK(spread(&plan, 3, true) <= 1);
     plan_free(&plan);
 }
 
 /* Down and decommissioning nodes get nothing, and no two replicas share a rack. */
-TEST(cluster_plan, gives_nothing_to_who_cannot_take_it)
+TEST(cluster_plan, skips_ineligible_nodes)
 {
     struct plan plan;
-    scene_init(6, 30);
-    scene.nodes[3].is_up = false;
-    scene.rows[4].is_leaving = true;
-    scene.rows[0].rack = bytes_of_text("a");
-    scene.rows[1].rack = bytes_of_text("b");
-    scene.rows[2].rack = bytes_of_text("c");
-    scene.rows[5].rack = bytes_of_text("a");
-    plan_make(&scene.view, &plan);
+    fixture_init(6, 30);
+    fixture.nodes[3].is_up = false;
+    fixture.rows[4].is_leaving = true;
+    fixture.rows[0].rack = bytes_of_text("a");
+    fixture.rows[1].rack = bytes_of_text("b");
+    fixture.rows[2].rack = bytes_of_text("c");
+    fixture.rows[5].rack = bytes_of_text("a");
+    plan_make(&fixture.view, &plan);
     CHECK(plan.copies > 0);
     for (uint32_t move = 0; move < plan.count; move++) {
         uint32_t found = 0;

@@ -8,258 +8,263 @@
 #include "lib/case.h"
 #include "record/batch.h"
 
-enum { ROOM_BYTES = 4096, ANSWER_BYTES = 8192 };
+enum { SPACE_BYTES = 4096, RESPONSE_BYTES = 8192 };
 
-static void send_answer(struct fake *fake, struct connection_id to, struct wire_message *answer)
+static void send_response(struct fake *fake, struct connection_id to, struct wire_message *response)
 {
     struct transport_buffer *frame =
-        transport_buffer_acquire(fake->transport, ANSWER_BYTES + answer->payload.count);
+        transport_buffer_acquire(fake->transport, RESPONSE_BYTES + response->payload.count);
     size_t bytes = 0;
     ASSERT(frame != NULL);
-    answer->version = answer->version > 0 ? answer->version : WIRE_VERSION_LEAST;
+    response->version = response->version > 0 ? response->version : WIRE_VERSION_MIN;
     enum pyr_err err =
-        wire_encode(answer, (struct bytes_mut){frame->data, frame->count}, &bytes, NULL);
+        wire_encode(response, (struct bytes_mut){frame->data, frame->count}, &bytes, NULL);
     ASSERT(err == PYR_OK);
-    if (answer->payload.count > 0) {
-        memcpy(frame->data + bytes, answer->payload.data, answer->payload.count);
+    if (response->payload.count > 0) {
+        memcpy(frame->data + bytes, response->payload.data, response->payload.count);
     }
-    frame->count = (uint32_t)(bytes + answer->payload.count);
-    err = transport_answer(fake->transport, to, TRANSPORT_BULK, frame);
+    frame->count = (uint32_t)(bytes + response->payload.count);
+    err = transport_send_on(fake->transport, to, TRANSPORT_BULK, frame);
     ASSERT(err == PYR_OK || err == PYR_ERR_CLOSED);
     transport_buffer_release(frame);
 }
 
-static void metadata_answer(struct fake *fake,
-                            struct connection_id to,
-                            const struct wire_message *question)
+static void metadata_response(struct fake *fake,
+                              struct connection_id to,
+                              const struct wire_message *request)
 {
-    struct fake_town *town = fake->town;
+    struct fake_cluster *cluster = fake->cluster;
     struct wire_node nodes[FAKE_NODES];
     const struct wire_replica_node replicas[FAKE_NODES] = {{{1}}, {{2}}};
     struct wire_partition partitions[FAKE_PARTITIONS_MAX];
     struct wire_topic topics[4] = {{0}};
-    bool is_unaware = town->unaware > 0;
-    town->unaware -= is_unaware;
-    struct wire_message answer = {.kind = WIRE_METADATA_ANSWER,
-                                  .correlation = question->correlation,
-                                  .as.metadata_answer = {.controller = {is_unaware ? 0 : 1},
-                                                         .nodes = nodes,
-                                                         .node_count = FAKE_NODES,
-                                                         .topics = topics}};
+    bool is_stale = cluster->stale_metadata_count > 0;
+    cluster->stale_metadata_count -= is_stale;
+    struct wire_message response = {.kind = WIRE_METADATA_RESPONSE,
+                                    .correlation = request->correlation,
+                                    .as.metadata_response = {.controller = {is_stale ? 0 : 1},
+                                                             .nodes = nodes,
+                                                             .node_count = FAKE_NODES,
+                                                             .topics = topics}};
     for (int32_t node = 0; node < FAKE_NODES; node++) {
         nodes[node] = (struct wire_node){.node = {node + 1},
-                                         .address = bytes_of_text(town->nodes[node].address)};
+                                         .address = bytes_of_text(cluster->nodes[node].address)};
     }
     for (uint32_t index = 0; index < FAKE_PARTITIONS_MAX; index++) {
         partitions[index] = (struct wire_partition){.number = index,
-                                                    .log = {{town->topic_id}},
-                                                    .leader = {town->leader},
+                                                    .log = {{cluster->topic_id}},
+                                                    .leader = {cluster->leader},
                                                     .replicas = replicas,
                                                     .replica_count = FAKE_NODES};
         partitions[index].log.value[LOG_ID_BYTES - 1] = (uint8_t)index;
     }
-    for (uint32_t index = 0; index < question->as.metadata.topic_count && index < 4; index++) {
-        struct bytes name = question->as.metadata.topics[index].name;
-        bool is_there = !is_unaware && bytes_equal(name, bytes_of_text("orders"));
+    for (uint32_t index = 0; index < request->as.metadata.topic_count && index < 4; index++) {
+        struct bytes name = request->as.metadata.topics[index].name;
+        bool is_there = !is_stale && bytes_equal(name, bytes_of_text("orders"));
         topics[index] =
             (struct wire_topic){.error = is_there ? PYR_OK : PYR_ERR_NOT_FOUND,
                                 .name = name,
                                 .partitions = partitions,
-                                .partition_count = is_there ? town->partition_count : 0};
-        answer.as.metadata_answer.topic_count++;
+                                .partition_count = is_there ? cluster->partition_count : 0};
+        response.as.metadata_response.topic_count++;
     }
-    send_answer(fake, to, &answer);
+    send_response(fake, to, &response);
 }
 
 /* Append @batch with a real log's checks, and return the response code. */
-static enum pyr_err log_append(struct fake_town *town, struct bytes batch, int64_t *ret_offset)
+static enum pyr_err log_append(struct fake_cluster *cluster,
+                               struct bytes batch,
+                               int64_t *ret_offset)
 {
     struct batch_header header;
     if (batch_header_read(batch, &header, NULL) != PYR_OK ||
         batch_verify(batch, &header, NULL) != PYR_OK) {
         return PYR_ERR_CORRUPT;
     }
-    if (header.producer_id >= 0 && header.producer_epoch > town->producer_epoch) {
-        town->producer_epoch = header.producer_epoch;
-        town->sequence_next = 0;
+    if (header.producer_id >= 0 && header.producer_epoch > cluster->producer_epoch) {
+        cluster->producer_epoch = header.producer_epoch;
+        cluster->sequence_next = 0;
     }
-    if (header.producer_id >= 0 && header.base_sequence > town->sequence_next) {
+    if (header.producer_id >= 0 && header.base_sequence > cluster->sequence_next) {
         return PYR_ERR_CONDITION;
     }
-    if (header.producer_id >= 0 && header.base_sequence < town->sequence_next) {
+    if (header.producer_id >= 0 && header.base_sequence < cluster->sequence_next) {
         return PYR_OK; /* A duplicate. */
     }
-    uint8_t *place = town->log + town->log_bytes;
+    uint8_t *place = cluster->log + cluster->log_bytes;
     memcpy(place, batch.data, batch.count);
-    batch_set_offset_and_epoch((struct bytes_mut){place, batch.count}, town->offset_end, 1);
-    town->places[town->batch_count++] = town->log_bytes;
-    town->log_bytes += batch.count;
-    town->sequence_next += header.producer_id >= 0 ? header.record_count : 0;
-    *ret_offset = town->offset_end;
-    town->offset_end += header.record_count;
+    batch_set_offset_and_epoch((struct bytes_mut){place, batch.count}, cluster->offset_end, 1);
+    cluster->batch_positions[cluster->batch_count++] = cluster->log_bytes;
+    cluster->log_bytes += batch.count;
+    cluster->sequence_next += header.producer_id >= 0 ? header.record_count : 0;
+    *ret_offset = cluster->offset_end;
+    cluster->offset_end += header.record_count;
     return PYR_OK;
 }
 
-static void produce_answer(struct fake *fake,
-                           struct connection_id to,
-                           const struct wire_message *question)
+static void produce_response(struct fake *fake,
+                             struct connection_id to,
+                             const struct wire_message *request)
 {
-    struct fake_town *town = fake->town;
-    enum fake_fate fate =
-        town->fate_next < town->fate_count ? town->fates[town->fate_next++] : FAKE_DONE;
-    struct wire_message answer = {.kind = WIRE_PRODUCE_ANSWER,
-                                  .correlation = question->correlation,
-                                  .as.produce_answer = {.epoch = 1,
-                                                        .offset = -1,
-                                                        .offset_end = -1,
-                                                        .copies_memory = 2,
-                                                        .copies_durable = 2}};
-    struct wire_produce_answer *receipt = &answer.as.produce_answer;
-    town->asked++;
-    town->shard = question->shard;
-    if (fate == FAKE_FROZEN) {
-        town->leader = 2;
+    struct fake_cluster *cluster = fake->cluster;
+    enum fake_outcome outcome = cluster->outcome_next < cluster->outcome_count
+                                    ? cluster->outcomes[cluster->outcome_next++]
+                                    : FAKE_DONE;
+    struct wire_message response = {.kind = WIRE_PRODUCE_RESPONSE,
+                                    .correlation = request->correlation,
+                                    .as.produce_response = {.epoch = 1,
+                                                            .offset = -1,
+                                                            .offset_end = -1,
+                                                            .replicas_in_memory = 2,
+                                                            .replicas_durable = 2}};
+    struct wire_produce_response *receipt = &response.as.produce_response;
+    cluster->append_count++;
+    cluster->shard = request->shard;
+    if (outcome == FAKE_FROZEN) {
+        cluster->leader = 2;
         return;
     }
-    if (fate == FAKE_BUSY || fate == FAKE_REFUSED) {
-        receipt->error = fate == FAKE_BUSY ? PYR_ERR_BUSY : PYR_ERR_TOO_LARGE;
-    } else if (fate == FAKE_TOO_LATE) {
+    if (outcome == FAKE_BUSY || outcome == FAKE_REFUSED) {
+        receipt->error = outcome == FAKE_BUSY ? PYR_ERR_BUSY : PYR_ERR_TOO_LARGE;
+    } else if (outcome == FAKE_CONDITION_FAILED) {
         receipt->error = PYR_ERR_CONDITION;
-        receipt->offset_end = town->offset_end;
-        town->sequence_next++;
-    } else if (fate != FAKE_LOST_BEFORE) {
-        receipt->error = log_append(town, question->payload, &receipt->offset);
+        receipt->offset_end = cluster->offset_end;
+        cluster->sequence_next++;
+    } else if (outcome != FAKE_LOST_BEFORE) {
+        receipt->error = log_append(cluster, request->payload, &receipt->offset);
     }
-    if (fate == FAKE_LOST_BEFORE || fate == FAKE_LOST_AFTER) {
+    if (outcome == FAKE_LOST_BEFORE || outcome == FAKE_LOST_AFTER) {
         transport_close(fake->transport, to, "planned");
         return;
     }
-    if (fate == FAKE_UNSURE) {
+    if (outcome == FAKE_TIMED_OUT) {
         receipt->error = PYR_ERR_TIMEOUT;
     }
-    send_answer(fake, to, &answer);
+    send_response(fake, to, &response);
 }
 
-static void fetch_answer(struct fake *fake,
-                         struct connection_id to,
-                         const struct wire_message *question)
+static void fetch_response(struct fake *fake,
+                           struct connection_id to,
+                           const struct wire_message *request)
 {
-    struct fake_town *town = fake->town;
-    int64_t offset = question->as.fetch.offset;
-    town->wait_ms = question->as.fetch.wait_ms;
-    if (!log_id_equal(&question->as.fetch.log, &town->fetch_first.log)) {
-        town->fetch_first = question->as.fetch;
+    struct fake_cluster *cluster = fake->cluster;
+    int64_t offset = request->as.fetch.offset;
+    cluster->wait_ms = request->as.fetch.wait_ms;
+    if (!log_id_equal(&request->as.fetch.log, &cluster->fetch_first.log)) {
+        cluster->fetch_first = request->as.fetch;
     }
-    struct wire_message answer = {.kind = WIRE_FETCH_ANSWER,
-                                  .version = question->version,
-                                  .correlation = question->correlation,
-                                  .as.fetch_answer = {.offset_start = town->offset_start,
-                                                      .offset_committed = town->offset_end,
-                                                      .offset_end = town->offset_end}};
-    if (offset > town->offset_end || offset < town->offset_start) {
-        answer.as.fetch_answer.error = PYR_ERR_OUT_OF_RANGE;
+    struct wire_message response = {.kind = WIRE_FETCH_RESPONSE,
+                                    .version = request->version,
+                                    .correlation = request->correlation,
+                                    .as.fetch_response = {.offset_start = cluster->offset_start,
+                                                          .offset_committed = cluster->offset_end,
+                                                          .offset_end = cluster->offset_end}};
+    if (offset > cluster->offset_end || offset < cluster->offset_start) {
+        response.as.fetch_response.error = PYR_ERR_OUT_OF_RANGE;
     }
-    if (town->parted > 0 && offset > town->parted && question->as.fetch.epoch == 1) {
-        answer.as.fetch_answer.error = PYR_ERR_OUT_OF_RANGE;
-        answer.as.fetch_answer.is_parted = true;
-        answer.as.fetch_answer.fork = (struct wire_position){.epoch = 1, .end = town->parted};
+    if (cluster->diverged_at > 0 && offset > cluster->diverged_at && request->as.fetch.epoch == 1) {
+        response.as.fetch_response.error = PYR_ERR_OUT_OF_RANGE;
+        response.as.fetch_response.has_diverged = true;
+        response.as.fetch_response.divergence =
+            (struct wire_position){.epoch = 1, .end = cluster->diverged_at};
     }
-    bool is_there = answer.as.fetch_answer.error == PYR_OK;
-    for (uint32_t index = 0; is_there && index < town->batch_count; index++) {
-        struct bytes rest = {town->log + town->places[index],
-                             town->log_bytes - town->places[index]};
+    bool is_there = response.as.fetch_response.error == PYR_OK;
+    for (uint32_t index = 0; is_there && index < cluster->batch_count; index++) {
+        struct bytes rest = {cluster->log + cluster->batch_positions[index],
+                             cluster->log_bytes - cluster->batch_positions[index]};
         struct batch_header header;
         enum pyr_err err = batch_header_read(rest, &header, NULL);
         ASSERT(err == PYR_OK);
         if (offset < header.base_offset + header.record_count) {
-            answer.payload = (struct bytes){rest.data, header.bytes};
+            response.payload = (struct bytes){rest.data, header.bytes};
             break;
         }
     }
-    send_answer(fake, to, &answer);
+    send_response(fake, to, &response);
 }
 
 /* Respond NOT_LEADER and return true, unless @fake is the leader. */
-static bool refuse_follower(struct fake *fake,
-                            struct connection_id to,
-                            const struct wire_message *question)
+static bool reject_if_follower(struct fake *fake,
+                               struct connection_id to,
+                               const struct wire_message *request)
 {
-    const struct fake_town *town = fake->town;
-    struct node_id leader = {town->hides_leader ? 0 : town->leader};
-    struct wire_message answer = {.kind = (enum wire_kind)((int)question->kind + 1),
-                                  .correlation = question->correlation};
-    if (town->leader == fake->node) {
+    const struct fake_cluster *cluster = fake->cluster;
+    struct node_id leader = {cluster->hides_leader ? 0 : cluster->leader};
+    struct wire_message response = {.kind = (enum wire_kind)((int)request->kind + 1),
+                                    .correlation = request->correlation};
+    if (cluster->leader == fake->node) {
         return false;
     }
-    if (question->kind == WIRE_PRODUCE) {
-        answer.as.produce_answer =
-            (struct wire_produce_answer){.error = PYR_ERR_NOT_LEADER, .leader = leader};
+    if (request->kind == WIRE_PRODUCE) {
+        response.as.produce_response =
+            (struct wire_produce_response){.error = PYR_ERR_NOT_LEADER, .leader = leader};
     } else {
-        answer.as.fetch_answer =
-            (struct wire_fetch_answer){.error = PYR_ERR_NOT_LEADER, .leader = leader};
+        response.as.fetch_response =
+            (struct wire_fetch_response){.error = PYR_ERR_NOT_LEADER, .leader = leader};
     }
-    send_answer(fake, to, &answer);
+    send_response(fake, to, &response);
     return true;
 }
 
 static void on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
 {
     struct fake *fake = ctx;
-    alignas(max_align_t) uint8_t memory[ROOM_BYTES];
-    struct wire_room room = {.data = memory, .bytes = sizeof memory};
-    struct wire_message question;
-    struct fake_town *town = fake->town;
+    alignas(max_align_t) uint8_t memory[SPACE_BYTES];
+    struct wire_arena space = {.data = memory, .bytes = sizeof memory};
+    struct wire_message request;
+    struct fake_cluster *cluster = fake->cluster;
 
     enum pyr_err err =
-        wire_decode((struct bytes){frame->data, frame->count}, &room, &question, NULL);
+        wire_decode((struct bytes){frame->data, frame->count}, &space, &request, NULL);
     ASSERT(err == PYR_OK);
-    (void)pthread_mutex_lock(&town->lock);
-    if (question.kind == WIRE_CLIENT_HELLO) {
-        struct wire_message answer = {
-            .kind = WIRE_CLIENT_HELLO_ANSWER,
-            .as.client_hello_answer = {.node = {fake->node}, .version = WIRE_VERSION}};
-        send_answer(fake, from->connection, &answer);
-    } else if (question.kind == WIRE_METADATA) {
-        metadata_answer(fake, from->connection, &question);
-    } else if (question.kind == WIRE_PRODUCER_ID) {
-        struct wire_message answer = {.kind = WIRE_PRODUCER_ID_ANSWER,
-                                      .correlation = question.correlation,
-                                      .as.producer_id_answer = {.producer = ++town->producers}};
-        send_answer(fake, from->connection, &answer);
-    } else if (question.kind == WIRE_TOPIC_DELETE) { /* Node 1 is the controller. */
-        struct wire_message answer = {.kind = WIRE_TOPIC_DELETE_ANSWER,
-                                      .correlation = question.correlation};
+    (void)pthread_mutex_lock(&cluster->lock);
+    if (request.kind == WIRE_CLIENT_HELLO) {
+        struct wire_message response = {
+            .kind = WIRE_CLIENT_HELLO_RESPONSE,
+            .as.client_hello_response = {.node = {fake->node}, .version = WIRE_VERSION}};
+        send_response(fake, from->connection, &response);
+    } else if (request.kind == WIRE_METADATA) {
+        metadata_response(fake, from->connection, &request);
+    } else if (request.kind == WIRE_PRODUCER_ID) {
+        struct wire_message response = {
+            .kind = WIRE_PRODUCER_ID_RESPONSE,
+            .correlation = request.correlation,
+            .as.producer_id_response = {.producer = ++cluster->producers}};
+        send_response(fake, from->connection, &response);
+    } else if (request.kind == WIRE_TOPIC_DELETE) { /* Node 1 is the controller. */
+        struct wire_message response = {.kind = WIRE_TOPIC_DELETE_RESPONSE,
+                                        .correlation = request.correlation};
         if (fake->node != 1) {
-            answer.as.topic_answer =
-                (struct wire_topic_answer){.error = PYR_ERR_NOT_LEADER,
-                                           .controller = {town->hides_leader ? 0 : 1}};
+            response.as.topic_response =
+                (struct wire_topic_response){.error = PYR_ERR_NOT_LEADER,
+                                             .controller = {cluster->hides_leader ? 0 : 1}};
         }
-        send_answer(fake, from->connection, &answer);
-    } else if (!refuse_follower(fake, from->connection, &question)) {
-        if (question.kind == WIRE_PRODUCE) {
-            produce_answer(fake, from->connection, &question);
+        send_response(fake, from->connection, &response);
+    } else if (!reject_if_follower(fake, from->connection, &request)) {
+        if (request.kind == WIRE_PRODUCE) {
+            produce_response(fake, from->connection, &request);
         } else {
-            fetch_answer(fake, from->connection, &question);
+            fetch_response(fake, from->connection, &request);
         }
     }
-    (void)pthread_mutex_unlock(&town->lock);
+    (void)pthread_mutex_unlock(&cluster->lock);
     transport_buffer_release(frame);
 }
 
-void fake_start(struct fake_town *town)
+void fake_start(struct fake_cluster *cluster)
 {
     struct pyr_error error;
-    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &town->io, &error),
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &cluster->io, &error),
               PYR_OK);
-    (void)pthread_mutex_init(&town->lock, NULL);
-    town->leader = 1;
-    town->partition_count = 1;
-    town->topic_id = 7;
+    (void)pthread_mutex_init(&cluster->lock, NULL);
+    cluster->leader = 1;
+    cluster->partition_count = 1;
+    cluster->topic_id = 7;
     for (int32_t node = 0; node < FAKE_NODES; node++) {
-        struct fake *fake = &town->nodes[node];
-        const struct transport_options options = {.io = town->io,
+        struct fake *fake = &cluster->nodes[node];
+        const struct transport_options options = {.io = cluster->io,
                                                   .callbacks = {.ctx = fake, .on_frame = on_frame}};
-        fake->town = town;
+        fake->cluster = cluster;
         fake->node = node + 1;
         CHECK_INT(transport_create(&options, &fake->transport, &error), PYR_OK);
         CHECK_INT(transport_listen(fake->transport, TRANSPORT_CLIENT, "127.0.0.1:0", &error),
@@ -269,35 +274,37 @@ void fake_start(struct fake_town *town)
     }
 }
 
-void fake_kill(struct fake_town *town, int32_t node)
+void fake_kill(struct fake_cluster *cluster, int32_t node)
 {
-    transport_destroy(town->nodes[node - 1].transport);
-    town->nodes[node - 1].transport = NULL;
+    transport_destroy(cluster->nodes[node - 1].transport);
+    cluster->nodes[node - 1].transport = NULL;
 }
 
-void fake_stop(struct fake_town *town)
+void fake_stop(struct fake_cluster *cluster)
 {
     for (int32_t node = 1; node <= FAKE_NODES; node++) {
-        fake_kill(town, node);
+        fake_kill(cluster, node);
     }
-    (void)pthread_mutex_destroy(&town->lock);
-    io_destroy(town->io);
+    (void)pthread_mutex_destroy(&cluster->lock);
+    io_destroy(cluster->io);
 }
 
-void fake_plan(struct fake_town *town, const enum fake_fate *fates, uint32_t count)
+void fake_set_outcomes(struct fake_cluster *cluster,
+                       const enum fake_outcome *outcomes,
+                       uint32_t count)
 {
-    CHECK(count <= FAKE_FATES_MAX);
-    (void)pthread_mutex_lock(&town->lock);
-    memcpy(town->fates, fates, count * sizeof *fates);
-    town->fate_count = count;
-    town->fate_next = 0;
-    (void)pthread_mutex_unlock(&town->lock);
+    CHECK(count <= FAKE_OUTCOMES_MAX);
+    (void)pthread_mutex_lock(&cluster->lock);
+    memcpy(cluster->outcomes, outcomes, count * sizeof *outcomes);
+    cluster->outcome_count = count;
+    cluster->outcome_next = 0;
+    (void)pthread_mutex_unlock(&cluster->lock);
 }
 
-void fake_lead(struct fake_town *town, int32_t node, bool hides_leader)
+void fake_set_leader(struct fake_cluster *cluster, int32_t node, bool hides_leader)
 {
-    (void)pthread_mutex_lock(&town->lock);
-    town->leader = node;
-    town->hides_leader = hides_leader;
-    (void)pthread_mutex_unlock(&town->lock);
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->leader = node;
+    cluster->hides_leader = hides_leader;
+    (void)pthread_mutex_unlock(&cluster->lock);
 }

@@ -16,32 +16,32 @@
 
 enum {
     FAKE_NODES = 2,
-    FAKE_FATES_MAX = 256,
+    FAKE_OUTCOMES_MAX = 256,
     FAKE_LOG_BYTES = 1 << 20,
     FAKE_BATCHES_MAX = 4096,
     FAKE_PARTITIONS_MAX = 4
 };
 
 /* The injected outcome of an append. */
-enum fake_fate {
-    FAKE_DONE,        /* Appended and acknowledged. */
-    FAKE_BUSY,        /* Rejected with a retriable error. */
-    FAKE_REFUSED,     /* Rejected permanently. */
-    FAKE_TOO_LATE,    /* Fails its expected-end check, but consumes its sequence number. */
-    FAKE_LOST_AFTER,  /* Appended, then disconnected without a response. */
-    FAKE_LOST_BEFORE, /* Disconnected before the append. */
-    FAKE_UNSURE,      /* Appended, but reported as PYR_ERR_TIMEOUT. */
-    FAKE_FROZEN,      /* No response, and node 2 becomes the leader. */
+enum fake_outcome {
+    FAKE_DONE,             /* Appended and acknowledged. */
+    FAKE_BUSY,             /* Rejected with a retriable error. */
+    FAKE_REFUSED,          /* Rejected permanently. */
+    FAKE_CONDITION_FAILED, /* Fails its expected-end check, but consumes its sequence number. */
+    FAKE_LOST_AFTER,       /* Appended, then disconnected without a response. */
+    FAKE_LOST_BEFORE,      /* Disconnected before the append. */
+    FAKE_TIMED_OUT,        /* Appended, but reported as PYR_ERR_TIMEOUT. */
+    FAKE_FROZEN,           /* No response, and node 2 becomes the leader. */
 };
 
 struct fake {
-    struct fake_town *town;
+    struct fake_cluster *cluster;
     int32_t node;
     struct transport *transport; /* NULL: the node is down. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
 };
 
-struct fake_town {
+struct fake_cluster {
     struct io *io;
     struct fake nodes[FAKE_NODES];
 
@@ -50,39 +50,43 @@ struct fake_town {
     uint8_t topic_id;         /* Change it to simulate a recreated topic. */
     int32_t leader;           /* 0: none. */
     bool hides_leader;        /* Followers give no leader hint. */
-    uint32_t unaware;         /* This many metadata responses list no topics and no controller. */
-    enum fake_fate fates[FAKE_FATES_MAX]; /* Outcomes of the next appends; later ones succeed. */
-    uint32_t fate_count;
-    uint32_t fate_next;
-    uint32_t asked;                /* Append requests received. */
+    uint32_t
+        stale_metadata_count; /* This many metadata responses list no topics and no controller. */
+    enum fake_outcome
+        outcomes[FAKE_OUTCOMES_MAX]; /* Outcomes of the next appends; later ones succeed. */
+    uint32_t outcome_count;
+    uint32_t outcome_next;
+    uint32_t append_count;         /* Append requests received. */
     uint32_t shard;                /* Shard key of the last append. */
     uint32_t wait_ms;              /* Long-poll time of the last fetch. */
     struct wire_fetch fetch_first; /* First fetch for the most recently fetched log. */
 
     uint8_t log[FAKE_LOG_BYTES];
-    size_t places[FAKE_BATCHES_MAX]; /* Position of each batch in `log`. */
+    size_t batch_positions[FAKE_BATCHES_MAX]; /* Position of each batch in `log`. */
     size_t log_bytes;
     uint32_t batch_count;
     int64_t offset_start; /* Log start offset. */
     int64_t offset_end;
-    int64_t parted; /* Fetches past this offset are told that the log diverged; 0: never. */
+    int64_t diverged_at; /* Fetches past this offset are told that the log diverged; 0: never. */
     int32_t sequence_next;
     int32_t producer_epoch;
     int64_t producers;
 };
 
 /** Start both nodes, with node 1 as the leader. Stop them with fake_stop. */
-void fake_start(struct fake_town *town);
+void fake_start(struct fake_cluster *cluster);
 
-void fake_stop(struct fake_town *town);
+void fake_stop(struct fake_cluster *cluster);
 
 /** Stop node @node (numbered from 1). */
-void fake_kill(struct fake_town *town, int32_t node);
+void fake_kill(struct fake_cluster *cluster, int32_t node);
 
 /** Set the outcomes of the next @count appends. */
-void fake_plan(struct fake_town *town, const enum fake_fate *fates, uint32_t count);
+void fake_set_outcomes(struct fake_cluster *cluster,
+                       const enum fake_outcome *outcomes,
+                       uint32_t count);
 
 /** Make @node the leader; 0 means no leader. */
-void fake_lead(struct fake_town *town, int32_t node, bool hides_leader);
+void fake_set_leader(struct fake_cluster *cluster, int32_t node, bool hides_leader);
 
 #endif /* CLIENT_FAKE_NODE_H */

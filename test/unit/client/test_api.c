@@ -26,48 +26,48 @@ enum {
 
 /* -- Fixture -- */
 
-struct desk {
-    struct fake_town *town;
+struct fixture {
+    struct fake_cluster *cluster;
     struct pyr_client *client;
     char addresses[2 * TRANSPORT_ADDRESS_BYTES_MAX];
 };
 
-static struct desk desk_open(void)
+static struct fixture fixture_open(void)
 {
-    struct desk desk = {.town = calloc(1, sizeof *desk.town)};
+    struct fixture fixture = {.cluster = calloc(1, sizeof *fixture.cluster)};
     struct pyr_client_options options;
     struct pyr_error error;
-    CHECK(desk.town != NULL);
-    fake_start(desk.town);
-    (void)snprintf(desk.addresses, sizeof desk.addresses, "%s,%s", desk.town->nodes[0].address,
-                   desk.town->nodes[1].address);
+    CHECK(fixture.cluster != NULL);
+    fake_start(fixture.cluster);
+    (void)snprintf(fixture.addresses, sizeof fixture.addresses, "%s,%s",
+                   fixture.cluster->nodes[0].address, fixture.cluster->nodes[1].address);
     pyr_client_options_init(&options);
     options.timeout_ms = WAIT_MS;
-    CHECK_INT(pyr_client_open(desk.addresses, &options, &desk.client, &error), PYR_OK);
-    return desk;
+    CHECK_INT(pyr_client_open(fixture.addresses, &options, &fixture.client, &error), PYR_OK);
+    return fixture;
 }
 
-static void desk_close(struct desk *desk)
+static void fixture_close(struct fixture *fixture)
 {
-    pyr_client_close(desk->client);
-    fake_stop(desk->town);
-    free(desk->town);
+    pyr_client_close(fixture->client);
+    fake_stop(fixture->cluster);
+    free(fixture->cluster);
 }
 
-static struct pyr_producer *producer_open(struct desk *desk,
+static struct pyr_producer *producer_open(struct fixture *fixture,
                                           const struct pyr_producer_options *options)
 {
     struct pyr_producer *producer = NULL;
     struct pyr_error error;
-    CHECK_INT(pyr_producer_open(desk->client, "orders", options, &producer, &error), PYR_OK);
+    CHECK_INT(pyr_producer_open(fixture->client, "orders", options, &producer, &error), PYR_OK);
     return producer;
 }
 
-static struct pyr_consumer *consumer_open(struct desk *desk, int64_t offset)
+static struct pyr_consumer *consumer_open(struct fixture *fixture, int64_t offset)
 {
     struct pyr_consumer *consumer = NULL;
     struct pyr_error error;
-    CHECK_INT(pyr_consumer_open(desk->client, NULL, &consumer, &error), PYR_OK);
+    CHECK_INT(pyr_consumer_open(fixture->client, NULL, &consumer, &error), PYR_OK);
     CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, offset, &error), PYR_OK);
     return consumer;
 }
@@ -86,12 +86,12 @@ static enum pyr_err start(struct pyr_producer *producer,
 }
 
 /* Check that the log has @count numbered records from each of @writers, once each and in order. */
-static void check_log(struct desk *desk, int writers, int count)
+static void check_log(struct fixture *fixture, int writers, int count)
 {
     int next[THREADS] = {0};
     int seen = 0;
     struct pyr_batch batch = {0};
-    struct pyr_consumer *consumer = consumer_open(desk, 0);
+    struct pyr_consumer *consumer = consumer_open(fixture, 0);
     while (seen < writers * count) {
         CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
         for (size_t index = 0; index < batch.record_count; index++, seen++) {
@@ -114,23 +114,26 @@ static void check_log(struct desk *desk, int writers, int count)
 struct writer {
     struct pyr_producer *producer;
     int number;
-    atomic_int told; /* Delivery callbacks received. */
-    atomic_int done; /* Successful deliveries. */
+    atomic_int callbacks; /* Delivery callbacks received. */
+    atomic_int done;      /* Successful deliveries. */
 };
 
-static void writer_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+static void writer_on_delivered(void *ctx,
+                                const struct pyr_receipt *receipt,
+                                const struct pyr_error *error)
 {
     struct writer *writer = ctx;
-    atomic_fetch_add(&writer->told, 1);
+    atomic_fetch_add(&writer->callbacks, 1);
     atomic_fetch_add(&writer->done, error->code == PYR_OK);
-    CHECK(error->code != PYR_OK || receipt->copies_durable == 2);
+    CHECK(error->code != PYR_OK || receipt->replicas_durable == 2);
 }
 
 static void *writer_run(void *arg)
 {
     struct writer *writer = arg;
     for (int number = 0; number < RECORDS_EACH; number++) {
-        CHECK_INT(start(writer->producer, writer->number, number, writer_hear, writer), PYR_OK);
+        CHECK_INT(start(writer->producer, writer->number, number, writer_on_delivered, writer),
+                  PYR_OK);
     }
     return NULL;
 }
@@ -139,17 +142,17 @@ static void *writer_run(void *arg)
  * gets exactly one callback (PRO-1). */
 TEST(producer, many_threads_lose_and_repeat_nothing)
 {
-    static const enum fake_fate fates[] = {
-        FAKE_DONE, FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE,        FAKE_UNSURE, FAKE_LOST_BEFORE,
-        FAKE_DONE, FAKE_BUSY,       FAKE_BUSY, FAKE_LOST_BEFORE, FAKE_DONE,   FAKE_LOST_AFTER};
-    struct desk desk = desk_open();
+    static const enum fake_outcome outcomes[] = {
+        FAKE_DONE, FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE,        FAKE_TIMED_OUT, FAKE_LOST_BEFORE,
+        FAKE_DONE, FAKE_BUSY,       FAKE_BUSY, FAKE_LOST_BEFORE, FAKE_DONE,      FAKE_LOST_AFTER};
+    struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.batch_records = 16;
-    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writers[THREADS] = {{0}};
     pthread_t threads[THREADS];
-    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
     for (int index = 0; index < THREADS; index++) {
         writers[index].producer = producer;
@@ -162,22 +165,22 @@ TEST(producer, many_threads_lose_and_repeat_nothing)
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
 
     for (int index = 0; index < THREADS; index++) {
-        CHECK_INT(writers[index].told, RECORDS_EACH);
+        CHECK_INT(writers[index].callbacks, RECORDS_EACH);
         CHECK_INT(writers[index].done, RECORDS_EACH);
     }
-    check_log(&desk, THREADS, RECORDS_EACH);
+    check_log(&fixture, THREADS, RECORDS_EACH);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(producer, packs_with_lz4)
+TEST(producer, lz4_batches_round_trip)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.compression = PYR_COMPRESSION_LZ4;
     options.linger_ms = WAIT_MS; /* Keep everything in one batch. */
-    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct pyr_producer *producer = producer_open(&fixture, &options);
     struct batch_header header;
 
     for (int number = 0; number < RECORDS_EACH; number++) {
@@ -188,23 +191,23 @@ TEST(producer, packs_with_lz4)
     }
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
 
-    check_log(&desk, 1, RECORDS_EACH);
-    const struct bytes log = {desk.town->log, desk.town->log_bytes};
+    check_log(&fixture, 1, RECORDS_EACH);
+    const struct bytes log = {fixture.cluster->log, fixture.cluster->log_bytes};
     CHECK_INT(batch_header_read(log, &header, NULL), PYR_OK);
     CHECK_INT(header.record_count, RECORDS_EACH);
     CHECK_INT(batch_codec(&header), BATCH_CODEC_LZ4);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* A flush reports a failure once, and later appends succeed. */
-TEST(producer, flush_tells_of_what_failed)
+TEST(producer, flush_reports_first_error)
 {
-    static const enum fake_fate fates[] = {FAKE_REFUSED};
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    static const enum fake_outcome outcomes[] = {FAKE_REFUSED};
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     struct pyr_error error;
-    fake_plan(desk.town, fates, 1);
+    fake_set_outcomes(fixture.cluster, outcomes, 1);
 
     CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
     CHECK_INT(pyr_producer_flush(producer, &error), PYR_ERR_TOO_LARGE);
@@ -212,44 +215,48 @@ TEST(producer, flush_tells_of_what_failed)
     CHECK_INT(start(producer, 0, 0, NULL, NULL), PYR_OK);
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
 
-    check_log(&desk, 1, 1);
+    check_log(&fixture, 1, 1);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Start the next append from the delivery callback. */
-static void chain_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+static void chain_on_delivered(void *ctx,
+                               const struct pyr_receipt *receipt,
+                               const struct pyr_error *error)
 {
     struct writer *writer = ctx;
-    int told = atomic_fetch_add(&writer->told, 1) + 1;
+    int callbacks = atomic_fetch_add(&writer->callbacks, 1) + 1;
     CHECK_INT(error->code, PYR_OK);
-    CHECK_INT(receipt->offset, told - 1);
-    if (told < RECORDS_EACH) {
-        CHECK_INT(start(writer->producer, 0, told, chain_hear, writer), PYR_OK);
+    CHECK_INT(receipt->offset, callbacks - 1);
+    if (callbacks < RECORDS_EACH) {
+        CHECK_INT(start(writer->producer, 0, callbacks, chain_on_delivered, writer), PYR_OK);
     }
     /* Blocking here would stall the I/O thread. */
     CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
 }
 
 /* A callback may start appends. A blocking call fails instead of hanging. */
-TEST(producer, who_is_told_may_start_more)
+TEST(producer, callback_may_start_appends)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     struct writer writer = {.producer = producer};
 
-    CHECK_INT(start(producer, 0, 0, chain_hear, &writer), PYR_OK);
-    while (atomic_load(&writer.told) < RECORDS_EACH) {
+    CHECK_INT(start(producer, 0, 0, chain_on_delivered, &writer), PYR_OK);
+    while (atomic_load(&writer.callbacks) < RECORDS_EACH) {
         CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
     }
 
-    check_log(&desk, 1, RECORDS_EACH);
+    check_log(&fixture, 1, RECORDS_EACH);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Check that blocking calls on another producer are rejected. */
-static void other_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+static void other_on_delivered(void *ctx,
+                               const struct pyr_receipt *receipt,
+                               const struct pyr_error *error)
 {
     struct writer *writer = ctx;
     const struct pyr_record record = {.value = "0 0", .value_bytes = 3};
@@ -257,118 +264,121 @@ static void other_hear(void *ctx, const struct pyr_receipt *receipt, const struc
     CHECK_INT(error->code, PYR_OK);
     CHECK_INT(pyr_producer_append(writer->producer, 0, &record, NULL, NULL), PYR_ERR_INVALID);
     CHECK_INT(pyr_producer_flush(writer->producer, NULL), PYR_ERR_INVALID);
-    atomic_fetch_add(&writer->told, 1);
+    atomic_fetch_add(&writer->callbacks, 1);
 }
 
 /* The callback thread serves all producers of a client. */
-TEST(producer, who_is_told_waits_for_no_other_producer)
+TEST(producer, callback_cannot_block_on_another_producer)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
-    struct writer other = {.producer = producer_open(&desk, NULL)};
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct writer other = {.producer = producer_open(&fixture, NULL)};
 
-    CHECK_INT(start(producer, 0, 0, other_hear, &other), PYR_OK);
+    CHECK_INT(start(producer, 0, 0, other_on_delivered, &other), PYR_OK);
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
 
-    CHECK_INT(atomic_load(&other.told), 1);
-    check_log(&desk, 1, 1);
+    CHECK_INT(atomic_load(&other.callbacks), 1);
+    check_log(&fixture, 1, 1);
     pyr_producer_close(other.producer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* A slow delivery callback, which keeps its batch counted as in flight. */
-static void slow_hear(void *ctx, const struct pyr_receipt *receipt, const struct pyr_error *error)
+static void slow_on_delivered(void *ctx,
+                              const struct pyr_receipt *receipt,
+                              const struct pyr_error *error)
 {
     (void)usleep(5 * LINGER_MS * 1000 / 4);
-    writer_hear(ctx, receipt, error);
+    writer_on_delivered(ctx, receipt, error);
 }
 
 /* A lingering batch is sent without a further append or flush, even if the previous batch was in
  * flight when the timer last ran. */
-TEST(producer, what_lingers_is_never_forgotten)
+TEST(producer, lingering_batch_is_sent_without_flush)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.linger_ms = LINGER_MS;
     options.batch_records = 2;
     options.batches_max = 1;
-    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
 
-    CHECK_INT(start(producer, 0, 0, slow_hear, &writer), PYR_OK);
+    CHECK_INT(start(producer, 0, 0, slow_on_delivered, &writer), PYR_OK);
     CHECK_INT(start(producer, 0, 1, NULL, NULL), PYR_OK); /* Fills the batch, which is sent. */
     (void)usleep(LINGER_MS * 1000 / 2);
-    CHECK_INT(start(producer, 0, 2, writer_hear, &writer), PYR_OK);
-    for (int look = 0; look < WAIT_MS / 10 && atomic_load(&writer.told) < 2; look++) {
+    CHECK_INT(start(producer, 0, 2, writer_on_delivered, &writer), PYR_OK);
+    for (int attempt = 0; attempt < WAIT_MS / 10 && atomic_load(&writer.callbacks) < 2; attempt++) {
         (void)usleep(10000);
     }
 
     CHECK_INT(atomic_load(&writer.done), 2);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(producer, lingers_no_longer_than_it_can)
+TEST(producer, linger_leaves_time_for_delivery)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.timeout_ms = 2000;
     options.linger_ms = 2000;
-    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
 
-    CHECK_INT(start(producer, 0, 0, writer_hear, &writer), PYR_OK);
-    for (int look = 0; look < WAIT_MS / 10 && atomic_load(&writer.told) < 1; look++) {
+    CHECK_INT(start(producer, 0, 0, writer_on_delivered, &writer), PYR_OK);
+    for (int attempt = 0; attempt < WAIT_MS / 10 && atomic_load(&writer.callbacks) < 1; attempt++) {
         (void)usleep(10000);
     }
 
     CHECK_INT(atomic_load(&writer.done), 1);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Without a leader the buffer fills up. Appends fail by their deadline, and every accepted record
  * gets its callback. */
 TEST(producer, is_bounded_and_never_hangs)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.memory_bytes_max = 4096;
     options.batch_bytes = 1024;
     options.timeout_ms = 300;
-    struct pyr_producer *producer = producer_open(&desk, &options);
+    struct pyr_producer *producer = producer_open(&fixture, &options);
     struct writer writer = {.producer = producer};
     int taken = 0;
-    fake_lead(desk.town, 0, true);
+    fake_set_leader(fixture.cluster, 0, true);
 
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && taken < 100 * RECORDS_EACH) {
-        err = start(producer, 0, taken, writer_hear, &writer);
+        err = start(producer, 0, taken, writer_on_delivered, &writer);
         taken += err == PYR_OK;
     }
     CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK); /* Errors went to the callbacks. */
 
     CHECK(err == PYR_ERR_BUSY || taken == 100 * RECORDS_EACH);
-    CHECK_INT(atomic_load(&writer.told), taken);
+    CHECK_INT(atomic_load(&writer.callbacks), taken);
     CHECK_INT(atomic_load(&writer.done), 0);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(producer, names_what_is_wrong)
+TEST(producer, reports_invalid_arguments)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     struct pyr_producer *missing = NULL;
     struct pyr_error error;
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     const struct pyr_record large = {.value = "a", .value_bytes = BATCH_BYTES_MAX};
 
-    CHECK_INT(pyr_producer_open(desk.client, "fruit", NULL, &missing, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_producer_open(fixture.client, "fruit", NULL, &missing, &error),
+              PYR_ERR_NOT_FOUND);
     CHECK_TEXT(error.message, "there is no topic 'fruit'");
     CHECK_INT(pyr_producer_append(producer, 3, &record, NULL, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "topic 'orders' has partitions 0 to 0, not 3");
@@ -378,39 +388,39 @@ TEST(producer, names_what_is_wrong)
     CHECK_TEXT(error.message, "cannot fence: this producer has no token");
 
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* A failed condition keeps the producer's epoch, but a sequence gap must start a new one. Otherwise
  * a producer that only appends conditionally would be rejected forever. */
-TEST(producer, tells_a_hole_from_a_refusal)
+TEST(producer, distinguishes_sequence_gap_from_failed_condition)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     const struct pyr_append append = {.records = &record, .record_count = 1, .expected_end = 0};
-    fake_plan(desk.town, &(enum fake_fate){FAKE_TOO_LATE}, 1);
+    fake_set_outcomes(fixture.cluster, &(enum fake_outcome){FAKE_CONDITION_FAILED}, 1);
     CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
     CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
 
-    (void)pthread_mutex_lock(&desk.town->lock);
-    int32_t epoch = desk.town->producer_epoch;
-    desk.town->sequence_next--;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    int32_t epoch = fixture.cluster->producer_epoch;
+    fixture.cluster->sequence_next--;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(epoch, 0);
     CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_ERR_CONDITION);
     CHECK_INT(pyr_producer_append_if(producer, &append, NULL, NULL), PYR_OK);
 
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* -- Consumers -- */
 
-TEST(consumer, shows_headers)
+TEST(consumer, returns_record_headers)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     const struct pyr_header headers[] = {
         {.key = "a", .key_bytes = 1, .value = "one", .value_bytes = 3},
         {.key = "b", .key_bytes = 1}};
@@ -427,7 +437,7 @@ TEST(consumer, shows_headers)
     CHECK_INT(pyr_producer_append_if(producer, &append, &receipt, NULL), PYR_OK);
     CHECK_INT(receipt.offset_end, 100);
 
-    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct pyr_consumer *consumer = consumer_open(&fixture, 0);
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
 
     CHECK_INT(batch.record_count, 100);
@@ -441,22 +451,22 @@ TEST(consumer, shows_headers)
     }
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Both deleted records and an offset past the log end are reported as gaps. */
 TEST(consumer, reports_gaps)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
     struct pyr_batch batch;
     for (int number = 0; number < 10; number++) {
         CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
     }
-    desk.town->offset_start = 7;
+    fixture.cluster->offset_start = 7;
 
-    struct pyr_consumer *consumer = consumer_open(&desk, 2);
+    struct pyr_consumer *consumer = consumer_open(&fixture, 2);
     CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
     CHECK_INT(batch.gap, PYR_GAP_DELETED);
     CHECK_INT(batch.gap_first, 2);
@@ -471,13 +481,13 @@ TEST(consumer, reports_gaps)
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 static const struct pyr_record one = {.value = "a", .value_bytes = 1};
 
 /* Have @producer append ten records, and @consumer read them. */
-static void pass_ten(struct pyr_producer *producer, struct pyr_consumer *consumer)
+static void produce_and_consume_ten(struct pyr_producer *producer, struct pyr_consumer *consumer)
 {
     struct pyr_batch batch = {0};
     for (int number = 0; number < 10; number++) {
@@ -489,17 +499,17 @@ static void pass_ten(struct pyr_producer *producer, struct pyr_consumer *consume
 }
 
 /* The log has the same length as before, but different records from offset 4. */
-TEST(consumer, goes_back_to_where_a_log_has_parted)
+TEST(consumer, rewinds_to_divergence_point)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
-    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_consumer *consumer = consumer_open(&fixture, 0);
     struct pyr_batch batch = {0};
-    pass_ten(producer, consumer);
+    produce_and_consume_ten(producer, consumer);
 
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->parted = 4;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->diverged_at = 4;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     while (batch.gap == PYR_GAP_NONE) {
         CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
     }
@@ -510,23 +520,23 @@ TEST(consumer, goes_back_to_where_a_log_has_parted)
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* After the log loses records that were already read, as in an unclean election, reading resumes at
  * its new end. */
-TEST(consumer, goes_on_where_a_log_was_cut_off)
+TEST(consumer, resumes_after_log_truncation)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
-    struct pyr_consumer *consumer = consumer_open(&desk, 0);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
+    struct pyr_consumer *consumer = consumer_open(&fixture, 0);
     struct pyr_batch batch = {0};
-    pass_ten(producer, consumer);
+    produce_and_consume_ten(producer, consumer);
 
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->offset_end = 7;
-    desk.town->batch_count = 7;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->offset_end = 7;
+    fixture.cluster->batch_count = 7;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     while (batch.gap == PYR_GAP_NONE) {
         CHECK_INT(pyr_consumer_poll(consumer, WAIT_MS, &batch, NULL), PYR_OK);
     }
@@ -540,7 +550,7 @@ TEST(consumer, goes_on_where_a_log_was_cut_off)
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 static void *wake_run(void *arg)
@@ -551,10 +561,10 @@ static void *wake_run(void *arg)
 
 TEST(consumer, can_be_paused_and_woken)
 {
-    struct desk desk = desk_open();
-    struct pyr_producer *producer = producer_open(&desk, NULL);
+    struct fixture fixture = fixture_open();
+    struct pyr_producer *producer = producer_open(&fixture, NULL);
     const struct pyr_record record = {.value = "a", .value_bytes = 1};
-    struct pyr_consumer *consumer = consumer_open(&desk, PYR_READ_END);
+    struct pyr_consumer *consumer = consumer_open(&fixture, PYR_READ_END);
     struct pyr_batch batch;
     pthread_t thread;
     CHECK_INT(pyr_producer_append(producer, 0, &record, NULL, NULL), PYR_OK);
@@ -572,44 +582,44 @@ TEST(consumer, can_be_paused_and_woken)
 
     pyr_consumer_close(consumer);
     pyr_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* -- Clients -- */
 
 /* After an election, a node's metadata may not include a topic that was just created. */
-TEST(program, finds_a_topic_that_was_made_just_now)
+TEST(program, finds_newly_created_topic)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_cluster *cluster = NULL;
     struct pyr_error error;
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->unaware = 3;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->stale_metadata_count = 3;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK_INT(pyr_cluster_read(desk.client, "orders", &cluster, &error), PYR_OK);
+    CHECK_INT(pyr_cluster_read(fixture.client, "orders", &cluster, &error), PYR_OK);
 
     CHECK_INT(cluster->topic_count, 1);
     pyr_cluster_free(cluster);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(program, reads_the_cluster)
+TEST(program, reads_cluster_metadata)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct pyr_cluster *cluster = NULL;
     struct pyr_error error;
 
-    CHECK_INT(pyr_cluster_read(desk.client, "orders", &cluster, &error), PYR_OK);
+    CHECK_INT(pyr_cluster_read(fixture.client, "orders", &cluster, &error), PYR_OK);
 
     CHECK_INT(cluster->node_count, FAKE_NODES);
-    CHECK_TEXT(cluster->nodes[1].address, desk.town->nodes[1].address);
+    CHECK_TEXT(cluster->nodes[1].address, fixture.cluster->nodes[1].address);
     CHECK_TEXT(cluster->topics[0].name, "orders");
     CHECK_INT(cluster->topics[0].options.partitions, 1);
     CHECK_INT(cluster->topics[0].partitions[0].replicas[1], 2);
     pyr_cluster_free(cluster);
-    CHECK_INT(pyr_cluster_read(desk.client, "fruit", &cluster, &error), PYR_ERR_NOT_FOUND);
-    CHECK_INT(pyr_topic_delete(desk.client, "orders", &error), PYR_OK);
-    CHECK_INT(pyr_topic_delete(desk.client, "", &error), PYR_ERR_INVALID);
-    desk_close(&desk);
+    CHECK_INT(pyr_cluster_read(fixture.client, "fruit", &cluster, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_topic_delete(fixture.client, "orders", &error), PYR_OK);
+    CHECK_INT(pyr_topic_delete(fixture.client, "", &error), PYR_ERR_INVALID);
+    fixture_close(&fixture);
 }

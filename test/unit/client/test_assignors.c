@@ -16,7 +16,7 @@ struct table {
     struct assign assign;
     struct assign_topic topics[TOPICS];
     struct assign_member members[MEMBERS];
-    bool reads[MEMBERS][TOPICS];
+    bool subscribes[MEMBERS][TOPICS];
     uint32_t owners[PARTITIONS];
 };
 
@@ -35,21 +35,21 @@ static void table_of(struct table *table, const uint32_t *counts, uint32_t topic
     }
     CHECK(table->assign.partition_count <= PARTITIONS);
     for (uint32_t member = 0; member < members; member++) {
-        table->members[member].reads = table->reads[member];
-        memset(table->reads[member], 1, topics);
+        table->members[member].subscribes = table->subscribes[member];
+        memset(table->subscribes[member], 1, topics);
     }
     memset(table->owners, 0xff, sizeof table->owners);
 }
 
 /* Format the assignment: one character per partition for its owner, with a space between topics. */
-static const char *told(const struct table *table, char *ret_text)
+static const char *format_owners(const struct table *table, char *ret_text)
 {
     size_t count = 0;
     for (uint32_t topic = 0; topic < table->assign.topic_count; topic++) {
         const struct assign_topic *one = &table->topics[topic];
         for (uint32_t index = one->first; index < one->first + one->count; index++) {
             uint32_t owner = table->owners[index];
-            ret_text[count++] = (char)(owner == ASSIGN_NOBODY ? '-' : "ABCDE"[owner]);
+            ret_text[count++] = (char)(owner == ASSIGN_UNOWNED ? '-' : "ABCDE"[owner]);
         }
         ret_text[count++] = topic + 1 < table->assign.topic_count ? ' ' : '\0';
     }
@@ -57,7 +57,7 @@ static const char *told(const struct table *table, char *ret_text)
 }
 
 /* The expected values come from Kafka's documentation. A group may mix both kinds of client. */
-TEST(assign, shares_out_as_kafkas_clients_do)
+TEST(assign, matches_kafka_assignors)
 {
     static const uint32_t counts[] = {3, 3};
     static const uint32_t seven[] = {7};
@@ -66,21 +66,21 @@ TEST(assign, shares_out_as_kafkas_clients_do)
 
     table_of(&table, counts, 2, 2);
     assign_range(&table.assign);
-    CHECK_TEXT(told(&table, text), "AAB AAB");
+    CHECK_TEXT(format_owners(&table, text), "AAB AAB");
     assign_round_robin(&table.assign);
-    CHECK_TEXT(told(&table, text), "ABA BAB");
+    CHECK_TEXT(format_owners(&table, text), "ABA BAB");
     table_of(&table, seven, 1, 3);
     assign_range(&table.assign);
-    CHECK_TEXT(told(&table, text), "AAABBCC");
+    CHECK_TEXT(format_owners(&table, text), "AAABBCC");
     table_of(&table, counts, 2, 3);
-    table.reads[1][0] = false;
-    table.reads[2][1] = false;
+    table.subscribes[1][0] = false;
+    table.subscribes[2][1] = false;
     assign_round_robin(&table.assign);
-    CHECK_TEXT(told(&table, text), "ACA BAB");
+    CHECK_TEXT(format_owners(&table, text), "ACA BAB");
 }
 
 /* A new member gets its share, an unsubscribed member is replaced, and nothing else moves. */
-TEST(assign, moves_no_more_than_it_must)
+TEST(assign, sticky_minimizes_movement)
 {
     static const uint32_t counts[] = {6};
     static struct table table;
@@ -88,18 +88,18 @@ TEST(assign, moves_no_more_than_it_must)
 
     table_of(&table, counts, 1, 2);
     assign_sticky(&table.assign);
-    CHECK_TEXT(told(&table, text), "ABABAB");
+    CHECK_TEXT(format_owners(&table, text), "ABABAB");
     table.assign.member_count = 3;
-    table.members[2].reads = table.reads[0];
+    table.members[2].subscribes = table.subscribes[0];
     assign_sticky(&table.assign);
-    CHECK_TEXT(told(&table, text), "CCABAB");
-    table.reads[1][0] = false;
+    CHECK_TEXT(format_owners(&table, text), "CCABAB");
+    table.subscribes[1][0] = false;
     assign_sticky(&table.assign);
-    CHECK_TEXT(told(&table, text), "CCAAAC");
+    CHECK_TEXT(format_owners(&table, text), "CCAAAC");
 }
 
 /* Check ASG-1 and, if @is_even, that loads differ by at most one. */
-static void check_shares(const struct table *table, bool is_even)
+static void check_assignment(const struct table *table, bool is_even)
 {
     uint32_t loads[MEMBERS] = {0};
     uint32_t least = PARTITIONS;
@@ -108,13 +108,13 @@ static void check_shares(const struct table *table, bool is_even)
         const struct assign_topic *one = &table->topics[topic];
         uint32_t readers = 0;
         for (uint32_t member = 0; member < table->assign.member_count; member++) {
-            readers += table->reads[member][topic];
+            readers += table->subscribes[member][topic];
         }
         for (uint32_t index = one->first; index < one->first + one->count; index++) {
             uint32_t owner = table->owners[index];
-            CHECK((owner == ASSIGN_NOBODY) == (readers == 0));
-            CHECK(owner == ASSIGN_NOBODY || table->reads[owner][topic]);
-            loads[owner % MEMBERS] += owner != ASSIGN_NOBODY;
+            CHECK((owner == ASSIGN_UNOWNED) == (readers == 0));
+            CHECK(owner == ASSIGN_UNOWNED || table->subscribes[owner][topic]);
+            loads[owner % MEMBERS] += owner != ASSIGN_UNOWNED;
         }
     }
     for (uint32_t member = 0; member < table->assign.member_count; member++) {
@@ -125,10 +125,10 @@ static void check_shares(const struct table *table, bool is_even)
 }
 
 /* Random subscriptions and previous owners. */
-TEST(assign, gives_each_partition_to_one)
+TEST(assign, gives_each_partition_one_owner)
 {
-    static void (*const ways[])(struct assign * assign) = {assign_range, assign_round_robin,
-                                                           assign_sticky};
+    static void (*const assignors[])(struct assign * assign) = {assign_range, assign_round_robin,
+                                                                assign_sticky};
     static struct table table;
     for (uint64_t seed = 0; seed < case_scale(2000); seed++) {
         struct prng prng = prng_of(seed, 0);
@@ -139,14 +139,14 @@ TEST(assign, gives_each_partition_to_one)
         table_of(&table, counts, TOPICS, (uint32_t)prng_between(&prng, 1, MEMBERS));
         bool is_alike = prng_below(&prng, 2) == 0;
         for (uint32_t cell = 0; cell < MEMBERS * TOPICS && !is_alike; cell++) {
-            table.reads[cell / TOPICS][cell % TOPICS] = prng_below(&prng, 3) > 0;
+            table.subscribes[cell / TOPICS][cell % TOPICS] = prng_below(&prng, 3) > 0;
         }
         for (uint32_t index = 0; index < table.assign.partition_count; index++) {
             table.owners[index] = (uint32_t)prng_below(&prng, table.assign.member_count);
         }
         for (size_t way = 0; way < 3; way++) {
-            ways[way](&table.assign);
-            check_shares(&table, is_alike && way > 0);
+            assignors[way](&table.assign);
+            check_assignment(&table, is_alike && way > 0);
         }
     }
 }

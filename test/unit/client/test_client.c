@@ -20,61 +20,61 @@ enum { WAIT_MS = 60000 };
 
 /* -- Fixture -- */
 
-struct desk {
-    struct fake_town *town;
+struct fixture {
+    struct fake_cluster *cluster;
     struct client *client;
     struct client_topic *topic;
     struct client_partition *partition;
 };
 
 /* Start two nodes and a client that bootstraps from node 2, and open the topic. */
-static struct desk desk_open(void)
+static struct fixture fixture_open(void)
 {
-    struct desk desk = {.town = calloc(1, sizeof *desk.town)};
+    struct fixture fixture = {.cluster = calloc(1, sizeof *fixture.cluster)};
     struct pyr_error error;
-    CHECK(desk.town != NULL);
-    fake_start(desk.town);
-    const struct client_options options = {.io = desk.town->io,
-                                           .addresses = desk.town->nodes[1].address,
+    CHECK(fixture.cluster != NULL);
+    fake_start(fixture.cluster);
+    const struct client_options options = {.io = fixture.cluster->io,
+                                           .addresses = fixture.cluster->nodes[1].address,
                                            .timeout_ms = WAIT_MS};
-    CHECK_INT(client_open(&options, &desk.client, &error), PYR_OK);
-    CHECK_INT(client_topic_open(desk.client, "orders", 0, &desk.topic, &error), PYR_OK);
-    desk.partition = client_topic_partition(desk.client, desk.topic, 0);
-    return desk;
+    CHECK_INT(client_open(&options, &fixture.client, &error), PYR_OK);
+    CHECK_INT(client_topic_open(fixture.client, "orders", 0, &fixture.topic, &error), PYR_OK);
+    fixture.partition = client_topic_partition(fixture.client, fixture.topic, 0);
+    return fixture;
 }
 
-static void desk_close(struct desk *desk)
+static void fixture_close(struct fixture *fixture)
 {
-    client_topic_close(desk->client, desk->topic);
-    client_close(desk->client);
-    fake_stop(desk->town);
-    free(desk->town);
+    client_topic_close(fixture->client, fixture->topic);
+    client_close(fixture->client);
+    fake_stop(fixture->cluster);
+    free(fixture->cluster);
 }
 
-static struct client_producer *producer_open(struct desk *desk, bool is_plain)
+static struct client_producer *producer_open(struct fixture *fixture, bool is_plain)
 {
-    const struct client_producer_options options = {.partition = desk->partition,
+    const struct client_producer_options options = {.partition = fixture->partition,
                                                     .is_plain = is_plain};
     struct client_producer *producer = NULL;
-    CHECK_INT(client_producer_open(desk->client, &options, &producer, NULL), PYR_OK);
+    CHECK_INT(client_producer_open(fixture->client, &options, &producer, NULL), PYR_OK);
     return producer;
 }
 
 /* Return a batch with one record whose value is @number as text. */
-static struct client_batch batch_of(struct desk *desk, int number)
+static struct client_batch batch_of(struct fixture *fixture, int number)
 {
     struct client_batch batch;
     char text[16];
     (void)snprintf(text, sizeof text, "%d", number);
     const struct record record = {.timestamp = 1, .value = bytes_of_text(text)};
-    CHECK_INT(client_batch_begin(desk->client, 200, &batch, NULL), PYR_OK);
+    CHECK_INT(client_batch_begin(fixture->client, 200, &batch, NULL), PYR_OK);
     CHECK_INT(builder_add(&batch.builder, &record, NULL), PYR_OK);
     return batch;
 }
 
-static enum pyr_err produce(struct desk *desk, struct client_producer *producer, int number)
+static enum pyr_err produce(struct fixture *fixture, struct client_producer *producer, int number)
 {
-    struct client_batch batch = batch_of(desk, number);
+    struct client_batch batch = batch_of(fixture, number);
     struct client_receipt receipt;
     enum pyr_err err = client_produce(producer, &batch, &receipt, NULL);
     CHECK(err != PYR_OK || receipt.copies_durable == 2);
@@ -82,12 +82,12 @@ static enum pyr_err produce(struct desk *desk, struct client_producer *producer,
 }
 
 /* Check that the log holds the numbers @first to @last, once each and in order. */
-static void check_log(struct desk *desk, int first, int last)
+static void check_log(struct fixture *fixture, int first, int last)
 {
-    const struct client_reader_options options = {.partition = desk->partition};
+    const struct client_reader_options options = {.partition = fixture->partition};
     struct client_reader *reader = NULL;
     struct record_view record;
-    CHECK_INT(client_reader_open(desk->client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture->client, &options, &reader, NULL), PYR_OK);
     for (int number = first; number <= last; number++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", number);
@@ -104,81 +104,81 @@ static void check_log(struct desk *desk, int first, int last)
 
 TEST(client, follows_the_leader)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
 
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    fake_lead(desk.town, 2, false);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
-    fake_lead(desk.town, 1, true);
-    CHECK_INT(produce(&desk, producer, 2), PYR_OK);
-    check_log(&desk, 0, 2);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    fake_set_leader(fixture.cluster, 2, false);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
+    fake_set_leader(fixture.cluster, 1, true);
+    CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
+    check_log(&fixture, 0, 2);
 
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Nodes route a request by the frame's shard key, so the client must compute the same key. */
-TEST(client, names_the_shard_as_nodes_do)
+TEST(client, computes_same_shard_key_as_nodes)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
 
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    CHECK_INT(desk.town->shard, folder_shard_key("orders-0"));
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(fixture.cluster->shard, dir_shard_key("orders-0"));
 
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(client, passes_by_a_fallen_leader)
+TEST(client, fails_over_from_dead_leader)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
 
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    fake_kill(desk.town, 1);
-    fake_lead(desk.town, 2, false);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
-    check_log(&desk, 0, 1);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    fake_kill(fixture.cluster, 1);
+    fake_set_leader(fixture.cluster, 2, false);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
+    check_log(&fixture, 0, 1);
 
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* A frozen node keeps its connections open. The client must find the new leader long before they
  * time out. */
-TEST(client, leaves_a_frozen_leader)
+TEST(client, fails_over_from_frozen_leader)
 {
-    static const enum fake_fate fates[] = {FAKE_DONE, FAKE_FROZEN};
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
+    static const enum fake_outcome outcomes[] = {FAKE_DONE, FAKE_FROZEN};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
 
-    uint64_t begin_ns = io_now_mono_ns(desk.town->io);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
+    uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
 
-    CHECK(io_now_mono_ns(desk.town->io) - begin_ns < CLIENT_PATIENCE_NS);
-    check_log(&desk, 0, 1);
+    CHECK(io_now_mono_ns(fixture.cluster->io) - begin_ns < CLIENT_RESEND_NS);
+    check_log(&fixture, 0, 1);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Check that a client that bootstraps from @addresses, starting with node 2, can delete a topic. */
-static void check_controller(struct desk *desk, const char *addresses)
+static void check_controller(struct fixture *fixture, const char *addresses)
 {
     struct client *client = NULL;
-    const struct client_options options = {.io = desk->town->io,
+    const struct client_options options = {.io = fixture->cluster->io,
                                            .addresses = addresses,
                                            .timeout_ms = WAIT_MS};
-    struct wire_message greeting = {.kind = WIRE_PRODUCER_ID};
+    struct wire_message handshake = {.kind = WIRE_PRODUCER_ID};
     struct wire_message message = {.kind = WIRE_TOPIC_DELETE};
     struct client_call any = {.target = CLIENT_ANY};
     struct client_call call = {.target = CLIENT_CONTROLLER};
     CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
-    CHECK_INT(client_ask(client, &any, &greeting, NULL, NULL), PYR_OK);
-    CHECK_INT(client_ask(client, &call, &message, NULL, NULL), PYR_OK);
+    CHECK_INT(client_call_sync(client, &any, &handshake, NULL, NULL), PYR_OK);
+    CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
     client_call_release(client, &any);
     client_call_release(client, &call);
     client_close(client);
@@ -187,16 +187,16 @@ static void check_controller(struct desk *desk, const char *addresses)
 /* The controller may be unknown to the client, or not named by any hint. */
 TEST(client, finds_the_controller)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     char both[2 * TRANSPORT_ADDRESS_BYTES_MAX];
-    (void)snprintf(both, sizeof both, "%s,%s", desk.town->nodes[1].address,
-                   desk.town->nodes[0].address);
+    (void)snprintf(both, sizeof both, "%s,%s", fixture.cluster->nodes[1].address,
+                   fixture.cluster->nodes[0].address);
 
-    check_controller(&desk, desk.town->nodes[1].address);
-    fake_lead(desk.town, 1, true);
-    check_controller(&desk, both);
+    check_controller(&fixture, fixture.cluster->nodes[1].address);
+    fake_set_leader(fixture.cluster, 1, true);
+    check_controller(&fixture, both);
 
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* With no reachable node, a call fails by its deadline and gives the reason (CLI-1). */
@@ -234,175 +234,181 @@ TEST(client, refuses_bad_addresses)
 
 /* Give the fake topic @count partitions and the ID @topic_id. Return the client's partition count
  * after a refresh. */
-static uint32_t partitions_change(struct desk *desk, uint32_t count, uint8_t topic_id)
+static uint32_t partitions_change(struct fixture *fixture, uint32_t count, uint8_t topic_id)
 {
     struct client_topic *none = NULL;
-    (void)pthread_mutex_lock(&desk->town->lock);
-    desk->town->partition_count = count;
-    desk->town->topic_id = topic_id;
-    (void)pthread_mutex_unlock(&desk->town->lock);
+    (void)pthread_mutex_lock(&fixture->cluster->lock);
+    fixture->cluster->partition_count = count;
+    fixture->cluster->topic_id = topic_id;
+    (void)pthread_mutex_unlock(&fixture->cluster->lock);
     /* Opening an unknown topic refreshes all open topics. */
-    CHECK_INT(client_topic_open(desk->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
-    return client_topic_partitions(desk->client, desk->topic);
+    CHECK_INT(client_topic_open(fixture->client, "nothing", 0, &none, NULL), PYR_ERR_NOT_FOUND);
+    return client_topic_partitions(fixture->client, fixture->topic);
 }
 
 /* A lower partition count is stale unless the topic was recreated. In that case the old count would
  * send records to partitions that do not exist. */
-TEST(client, counts_partitions_anew_with_a_new_topic)
+TEST(client, partition_count_shrinks_only_for_recreated_topic)
 {
-    struct desk desk = desk_open();
-    uint8_t topic_id = desk.town->topic_id;
+    struct fixture fixture = fixture_open();
+    uint8_t topic_id = fixture.cluster->topic_id;
 
-    CHECK_INT(partitions_change(&desk, 4, topic_id), 4);
-    CHECK_INT(partitions_change(&desk, 3, topic_id), 4);
-    CHECK_INT(partitions_change(&desk, 2, topic_id + 1), 2);
+    CHECK_INT(partitions_change(&fixture, 4, topic_id), 4);
+    CHECK_INT(partitions_change(&fixture, 3, topic_id), 4);
+    CHECK_INT(partitions_change(&fixture, 2, topic_id + 1), 2);
 
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(client, knows_that_a_topic_is_missing)
+TEST(client, reports_missing_topic_without_waiting)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct client_topic *topic = NULL;
 
-    CHECK_INT(client_topic_open(desk.client, "nothing", WAIT_MS, &topic, NULL), PYR_ERR_NOT_FOUND);
+    CHECK_INT(client_topic_open(fixture.client, "nothing", WAIT_MS, &topic, NULL),
+              PYR_ERR_NOT_FOUND);
 
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* -- Outcomes -- */
 
 /* A retried append must be stored only once (PDC-1). */
-TEST(produce, appends_once_whatever_is_lost)
+TEST(produce, retries_do_not_duplicate)
 {
-    static const enum fake_fate fates[] = {FAKE_LOST_AFTER, FAKE_LOST_BEFORE, FAKE_UNSURE,
-                                           FAKE_BUSY, FAKE_LOST_AFTER};
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
+    static const enum fake_outcome outcomes[] = {FAKE_LOST_AFTER, FAKE_LOST_BEFORE, FAKE_TIMED_OUT,
+                                                 FAKE_BUSY, FAKE_LOST_AFTER};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
 
-    CHECK_INT(desk.town->asked, 7);
-    check_log(&desk, 0, 1);
+    CHECK_INT(fixture.cluster->append_count, 7);
+    check_log(&fixture, 0, 1);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Without sequence numbers, a lost response must not be retried and is reported as unknown (CLI-2).
  * BUSY is still retried. */
-TEST(produce, says_that_it_does_not_know)
+TEST(produce, reports_unknown_outcome_without_idempotence)
 {
-    static const enum fake_fate fates[] = {FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE, FAKE_REFUSED};
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, true);
-    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
+    static const enum fake_outcome outcomes[] = {FAKE_LOST_AFTER, FAKE_BUSY, FAKE_DONE,
+                                                 FAKE_REFUSED};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, true);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
-    CHECK_INT(produce(&desk, producer, 0), PYR_ERR_TIMEOUT);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
-    CHECK_INT(produce(&desk, producer, 2), PYR_ERR_TOO_LARGE);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_ERR_TIMEOUT);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 2), PYR_ERR_TOO_LARGE);
 
-    CHECK_INT(desk.town->asked, 4);
-    check_log(&desk, 0, 1);
+    CHECK_INT(fixture.cluster->append_count, 4);
+    check_log(&fixture, 0, 1);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* -- Pipelining -- */
 
 enum { APPENDS = 200 };
 
-struct crowd {
+struct pipeline {
     struct client_append appends[APPENDS];
     sem_t ended;
 };
 
-static void crowd_done(struct client_append *append)
+static void pipeline_done(struct client_append *append)
 {
-    struct crowd *crowd = append->ctx;
-    (void)sem_post(&crowd->ended);
+    struct pipeline *pipeline = append->ctx;
+    (void)sem_post(&pipeline->ended);
 }
 
-/* Start all appends of @crowd, then wait for them. */
-static void crowd_run(struct desk *desk, struct client_producer *producer, struct crowd *crowd)
+/* Start all appends of @pipeline, then wait for them. */
+static void pipeline_run(struct fixture *fixture,
+                         struct client_producer *producer,
+                         struct pipeline *pipeline)
 {
-    (void)sem_init(&crowd->ended, 0, 0);
+    (void)sem_init(&pipeline->ended, 0, 0);
     for (int number = 0; number < APPENDS; number++) {
-        struct client_batch batch = batch_of(desk, number);
-        crowd->appends[number].done = crowd_done;
-        crowd->appends[number].ctx = crowd;
-        CHECK_INT(client_produce_start(producer, &batch, &crowd->appends[number], NULL), PYR_OK);
+        struct client_batch batch = batch_of(fixture, number);
+        pipeline->appends[number].done = pipeline_done;
+        pipeline->appends[number].ctx = pipeline;
+        CHECK_INT(client_produce_start(producer, &batch, &pipeline->appends[number], NULL), PYR_OK);
     }
     for (int number = 0; number < APPENDS; number++) {
-        (void)sem_wait(&crowd->ended);
+        (void)sem_wait(&pipeline->ended);
     }
-    (void)sem_destroy(&crowd->ended);
+    (void)sem_destroy(&pipeline->ended);
 }
 
 /* Pipelined batches are stored in order and once each, despite faults (CLI-3, PDC-1). */
-TEST(produce, keeps_the_order_of_many)
+TEST(produce, keeps_pipelined_batches_in_order)
 {
-    enum fake_fate fates[FAKE_FATES_MAX];
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    struct crowd *crowd = calloc(1, sizeof *crowd);
-    CHECK(crowd != NULL);
-    for (int index = 0; index < FAKE_FATES_MAX; index++) {
-        fates[index] = index % 17 == 3    ? FAKE_BUSY
-                       : index % 41 == 11 ? FAKE_LOST_AFTER
-                       : index % 53 == 20 ? FAKE_LOST_BEFORE
-                       : index % 29 == 8  ? FAKE_UNSURE
-                                          : FAKE_DONE;
+    enum fake_outcome outcomes[FAKE_OUTCOMES_MAX];
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    struct pipeline *pipeline = calloc(1, sizeof *pipeline);
+    CHECK(pipeline != NULL);
+    for (int index = 0; index < FAKE_OUTCOMES_MAX; index++) {
+        outcomes[index] = index % 17 == 3    ? FAKE_BUSY
+                          : index % 41 == 11 ? FAKE_LOST_AFTER
+                          : index % 53 == 20 ? FAKE_LOST_BEFORE
+                          : index % 29 == 8  ? FAKE_TIMED_OUT
+                                             : FAKE_DONE;
     }
-    fake_plan(desk.town, fates, FAKE_FATES_MAX);
+    fake_set_outcomes(fixture.cluster, outcomes, FAKE_OUTCOMES_MAX);
 
-    crowd_run(&desk, producer, crowd);
+    pipeline_run(&fixture, producer, pipeline);
 
     for (int number = 0; number < APPENDS; number++) {
-        CHECK_INT(crowd->appends[number].error.code, PYR_OK);
+        CHECK_INT(pipeline->appends[number].error.code, PYR_OK);
     }
-    check_log(&desk, 0, APPENDS - 1);
-    free(crowd);
+    check_log(&fixture, 0, APPENDS - 1);
+    free(pipeline);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Batches after a failed one must fail too, to preserve order. The producer stays usable. */
-TEST(produce, fails_what_is_behind_a_failure)
+TEST(produce, fails_batches_after_a_failure)
 {
-    static const enum fake_fate fates[] = {FAKE_DONE, FAKE_DONE, FAKE_REFUSED};
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    struct crowd *crowd = calloc(1, sizeof *crowd);
-    CHECK(crowd != NULL);
-    fake_plan(desk.town, fates, sizeof fates / sizeof *fates);
+    static const enum fake_outcome outcomes[] = {FAKE_DONE, FAKE_DONE, FAKE_REFUSED};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    struct pipeline *pipeline = calloc(1, sizeof *pipeline);
+    CHECK(pipeline != NULL);
+    fake_set_outcomes(fixture.cluster, outcomes, sizeof outcomes / sizeof *outcomes);
 
     struct client_batch batches[5];
-    (void)sem_init(&crowd->ended, 0, 0);
-    (void)pthread_mutex_lock(&desk.town->lock); /* Hold back responses until all are in flight. */
+    (void)sem_init(&pipeline->ended, 0, 0);
+    (void)pthread_mutex_lock(
+        &fixture.cluster->lock); /* Hold back responses until all are in flight. */
     for (int number = 0; number < 5; number++) {
-        batches[number] = batch_of(&desk, number);
-        crowd->appends[number].done = crowd_done;
-        crowd->appends[number].ctx = crowd;
-        CHECK_INT(client_produce_start(producer, &batches[number], &crowd->appends[number], NULL),
-                  PYR_OK);
+        batches[number] = batch_of(&fixture, number);
+        pipeline->appends[number].done = pipeline_done;
+        pipeline->appends[number].ctx = pipeline;
+        CHECK_INT(
+            client_produce_start(producer, &batches[number], &pipeline->appends[number], NULL),
+            PYR_OK);
     }
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     for (int number = 0; number < 5; number++) {
-        (void)sem_wait(&crowd->ended);
+        (void)sem_wait(&pipeline->ended);
     }
 
-    CHECK_INT(crowd->appends[1].error.code, PYR_OK);
-    CHECK_INT(crowd->appends[2].error.code, PYR_ERR_TOO_LARGE);
-    CHECK_INT(crowd->appends[3].error.code, PYR_ERR_CONDITION);
-    CHECK_INT(crowd->appends[4].error.code, PYR_ERR_CONDITION);
-    CHECK_INT(produce(&desk, producer, 2), PYR_OK);
-    check_log(&desk, 0, 2);
-    (void)sem_destroy(&crowd->ended);
-    free(crowd);
+    CHECK_INT(pipeline->appends[1].error.code, PYR_OK);
+    CHECK_INT(pipeline->appends[2].error.code, PYR_ERR_TOO_LARGE);
+    CHECK_INT(pipeline->appends[3].error.code, PYR_ERR_CONDITION);
+    CHECK_INT(pipeline->appends[4].error.code, PYR_ERR_CONDITION);
+    CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
+    check_log(&fixture, 0, 2);
+    (void)sem_destroy(&pipeline->ended);
+    free(pipeline);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* -- Reading -- */
@@ -411,90 +417,90 @@ TEST(produce, fails_what_is_behind_a_failure)
  * range. */
 TEST(reader, waits_at_the_end)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    const struct client_reader_options options = {.partition = desk.partition, .offset = 1};
-    const struct client_reader_options beyond = {.partition = desk.partition, .offset = 9};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    const struct client_reader_options options = {.partition = fixture.partition, .offset = 1};
+    const struct client_reader_options beyond = {.partition = fixture.partition, .offset = 9};
     struct client_reader *reader = NULL;
     struct record_view record;
     struct pyr_error error;
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
 
-    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, 1, &record, NULL), PYR_ERR_TIMEOUT);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     CHECK_INT(record.offset, 1);
     CHECK_INT(client_reader_offset(reader), 2);
     client_reader_close(reader);
 
-    CHECK_INT(client_reader_open(desk.client, &beyond, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &beyond, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_OUT_OF_RANGE);
     CHECK(strstr(error.message, "0 to 1") != NULL);
     client_reader_close(reader);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Append four records with node 2 as the leader, and return a reader that has read the first. */
-static struct client_reader *reader_under_way(struct desk *desk)
+static struct client_reader *reader_after_first_record(struct fixture *fixture)
 {
-    const struct client_reader_options options = {.partition = desk->partition};
+    const struct client_reader_options options = {.partition = fixture->partition};
     struct client_reader *reader = NULL;
     struct record_view record;
-    fake_lead(desk->town, 2, false);
-    CHECK_INT(partitions_change(desk, 1, desk->town->topic_id), 1);
-    struct client_producer *producer = producer_open(desk, false);
+    fake_set_leader(fixture->cluster, 2, false);
+    CHECK_INT(partitions_change(fixture, 1, fixture->cluster->topic_id), 1);
+    struct client_producer *producer = producer_open(fixture, false);
     for (int number = 0; number < 4; number++) {
-        CHECK_INT(produce(desk, producer, number), PYR_OK);
+        CHECK_INT(produce(fixture, producer, number), PYR_OK);
     }
     client_producer_close(producer);
-    CHECK_INT(client_reader_open(desk->client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture->client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     return reader;
 }
 
 /* Check that @reader gets the other three records well within the client's timeout. */
-static void check_rest(struct desk *desk, struct client_reader *reader)
+static void check_rest(struct fixture *fixture, struct client_reader *reader)
 {
     struct record_view record = {.offset = 0};
-    uint64_t end_ns = io_now_mono_ns(desk->town->io) + (WAIT_MS / 2 * NS_PER_MS);
+    uint64_t end_ns = io_now_mono_ns(fixture->cluster->io) + (WAIT_MS / 2 * NS_PER_MS);
     while (record.offset < 3) {
         enum pyr_err err = client_reader_next(reader, 100, &record, NULL);
         CHECK(err == PYR_OK || err == PYR_ERR_TIMEOUT);
-        CHECK(io_now_mono_ns(desk->town->io) < end_ns);
+        CHECK(io_now_mono_ns(fixture->cluster->io) < end_ns);
     }
     client_reader_close(reader);
 }
 
 /* Epochs from the old log must not be sent for a new log with the same name. */
-TEST(reader, takes_no_trail_to_a_topic_that_was_made_anew)
+TEST(reader, clears_epoch_history_for_recreated_topic)
 {
-    struct desk desk = desk_open();
-    struct client_reader *reader = reader_under_way(&desk);
-    uint8_t topic_id = desk.town->topic_id + 1;
-    CHECK_INT(partitions_change(&desk, 1, topic_id), 1);
-    check_rest(&desk, reader);
+    struct fixture fixture = fixture_open();
+    struct client_reader *reader = reader_after_first_record(&fixture);
+    uint8_t topic_id = fixture.cluster->topic_id + 1;
+    CHECK_INT(partitions_change(&fixture, 1, topic_id), 1);
+    check_rest(&fixture, reader);
 
-    (void)pthread_mutex_lock(&desk.town->lock);
-    const struct wire_fetch first = desk.town->fetch_first;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    const struct wire_fetch first = fixture.cluster->fetch_first;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(first.log.value[0], topic_id);
     CHECK(first.offset > 0);
     CHECK_INT(first.epoch, 0);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Otherwise a client with a short timeout would give up before each long poll returns. */
-TEST(reader, lets_nobody_wait_longer_than_itself)
+TEST(reader, caps_long_poll_at_half_the_timeout)
 {
-    struct desk desk = desk_open();
+    struct fixture fixture = fixture_open();
     struct client *client = NULL;
     struct client_topic *topic = NULL;
     struct client_reader *reader = NULL;
     struct record_view record;
-    const struct client_options hurried = {.io = desk.town->io,
-                                           .addresses = desk.town->nodes[0].address,
+    const struct client_options hurried = {.io = fixture.cluster->io,
+                                           .addresses = fixture.cluster->nodes[0].address,
                                            .timeout_ms = CLIENT_FETCH_WAIT_MS};
     CHECK_INT(client_open(&hurried, &client, NULL), PYR_OK);
     CHECK_INT(client_topic_open(client, "orders", WAIT_MS, &topic, NULL), PYR_OK);
@@ -505,62 +511,62 @@ TEST(reader, lets_nobody_wait_longer_than_itself)
     CHECK_INT(client_reader_next(reader, 100, &record, NULL), PYR_ERR_TIMEOUT);
 
     client_reader_close(reader);
-    (void)pthread_mutex_lock(&desk.town->lock);
-    uint32_t wait_ms = desk.town->wait_ms;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    uint32_t wait_ms = fixture.cluster->wait_ms;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
     CHECK_INT(wait_ms, CLIENT_FETCH_WAIT_MS / 2);
     client_topic_close(client, topic);
     client_close(client);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* Only the leader knows the log end. While there is none, the lookup must not block a consumer that
  * also reads other partitions. */
-TEST(reader, finds_its_place_without_holding_up)
+TEST(reader, resolves_position_without_blocking)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    const struct client_reader_options options = {.partition = desk.partition};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    const struct client_reader_options options = {.partition = fixture.partition};
     struct client_reader *reader = NULL;
     struct record_view record;
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
 
-    fake_lead(desk.town, 0, true);
-    uint64_t begin_ns = io_now_mono_ns(desk.town->io);
-    client_reader_seek_place(reader, CLIENT_PLACE_END, 0);
-    CHECK_INT(client_reader_find(reader, 0, NULL), PYR_ERR_TIMEOUT);
+    fake_set_leader(fixture.cluster, 0, true);
+    uint64_t begin_ns = io_now_mono_ns(fixture.cluster->io);
+    client_reader_seek_position(reader, CLIENT_POSITION_END, 0);
+    CHECK_INT(client_reader_resolve(reader, 0, NULL), PYR_ERR_TIMEOUT);
     CHECK_INT(client_reader_next(reader, 0, &record, NULL), PYR_ERR_TIMEOUT);
-    CHECK(io_now_mono_ns(desk.town->io) - begin_ns < WAIT_MS / 4 * NS_PER_MS);
+    CHECK(io_now_mono_ns(fixture.cluster->io) - begin_ns < WAIT_MS / 4 * NS_PER_MS);
 
-    fake_lead(desk.town, 2, false);
-    CHECK_INT(client_reader_find(reader, WAIT_MS, NULL), PYR_OK);
+    fake_set_leader(fixture.cluster, 2, false);
+    CHECK_INT(client_reader_resolve(reader, WAIT_MS, NULL), PYR_OK);
     CHECK_INT(client_reader_offset(reader), 1);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     CHECK_INT(record.offset, 1);
 
     client_reader_close(reader);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
-TEST(reader, stops_at_its_end)
+TEST(reader, stops_at_end_offset)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    struct client_reader_options options = {.partition = desk.partition};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    struct client_reader_options options = {.partition = fixture.partition};
     struct client_reader *reader = NULL;
     struct record_view record;
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
-    CHECK_INT(
-        client_find(desk.client, desk.partition, CLIENT_PLACE_END, 0, &options.offset_end, NULL),
-        PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
+    CHECK_INT(client_find_offset(fixture.client, fixture.partition, CLIENT_POSITION_END, 0,
+                                 &options.offset_end, NULL),
+              PYR_OK);
     CHECK_INT(options.offset_end, 2);
-    CHECK_INT(produce(&desk, producer, 2), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 2), PYR_OK);
 
-    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     CHECK_INT(record.offset, 1);
@@ -569,24 +575,24 @@ TEST(reader, stops_at_its_end)
 
     client_reader_close(reader);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* A corrupt batch is never returned, and the reader does not advance past it (RDR-1). */
-TEST(reader, refuses_damage)
+TEST(reader, rejects_corrupt_batch)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    const struct client_reader_options options = {.partition = desk.partition};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    const struct client_reader_options options = {.partition = fixture.partition};
     struct client_reader *reader = NULL;
     struct record_view record;
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    CHECK_INT(produce(&desk, producer, 1), PYR_OK);
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->log[desk.town->log_bytes - 2] ^= 1;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    CHECK_INT(produce(&fixture, producer, 1), PYR_OK);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->log[fixture.cluster->log_bytes - 2] ^= 1;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, NULL), PYR_ERR_CORRUPT);
     CHECK_INT(client_reader_offset(reader), 1);
@@ -594,30 +600,30 @@ TEST(reader, refuses_damage)
 
     client_reader_close(reader);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }
 
 /* The base offset is not checksummed, so a bit flip in it could make a reader skip records
  * (RDR-1). */
-TEST(reader, refuses_a_batch_at_another_offset)
+TEST(reader, rejects_unexpected_base_offset)
 {
-    struct desk desk = desk_open();
-    struct client_producer *producer = producer_open(&desk, false);
-    const struct client_reader_options options = {.partition = desk.partition};
+    struct fixture fixture = fixture_open();
+    struct client_producer *producer = producer_open(&fixture, false);
+    const struct client_reader_options options = {.partition = fixture.partition};
     struct client_reader *reader = NULL;
     struct record_view record;
     struct pyr_error error;
-    CHECK_INT(produce(&desk, producer, 0), PYR_OK);
-    (void)pthread_mutex_lock(&desk.town->lock);
-    desk.town->log[7] ^= 4;
-    (void)pthread_mutex_unlock(&desk.town->lock);
+    CHECK_INT(produce(&fixture, producer, 0), PYR_OK);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->log[7] ^= 4;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
 
-    CHECK_INT(client_reader_open(desk.client, &options, &reader, NULL), PYR_OK);
+    CHECK_INT(client_reader_open(fixture.client, &options, &reader, NULL), PYR_OK);
     CHECK_INT(client_reader_next(reader, WAIT_MS, &record, &error), PYR_ERR_CORRUPT);
     CHECK(strstr(error.message, "offset 0 was expected, but a batch starting at 4 arrived"));
     CHECK_INT(client_reader_offset(reader), 0);
 
     client_reader_close(reader);
     client_producer_close(producer);
-    desk_close(&desk);
+    fixture_close(&fixture);
 }

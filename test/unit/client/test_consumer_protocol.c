@@ -16,7 +16,7 @@ static const struct subscription_part parts[] = {{{(const uint8_t *)"a", 1}, 0},
                                                  {{(const uint8_t *)"b", 1}, 1}};
 
 /* The expected bytes follow version 2 of Kafka's ConsumerProtocolSubscription schema. */
-TEST(subscription, has_the_bytes_of_kafkas_consumers)
+TEST(subscription, matches_kafka_encoding)
 {
     static const uint8_t expected[] = {0, 2,                   /* Version. */
                                        0, 0, 0, 2,             /* Topics. */
@@ -30,15 +30,15 @@ TEST(subscription, has_the_bytes_of_kafkas_consumers)
                                        0, 1, 'b', 0, 0, 0, 1, 0, 0, 0, 1, /* Partition 1. */
                                        0, 0, 0, 7};                       /* Generation. */
     const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
-    const struct subscription said = {.topics = topics,
-                                      .topic_count = 2,
-                                      .parts = parts,
-                                      .part_count = 3,
-                                      .generation = 7};
+    const struct subscription subscription = {.topics = topics,
+                                              .topic_count = 2,
+                                              .parts = parts,
+                                              .part_count = 3,
+                                              .generation = 7};
     uint8_t data[BYTES];
 
-    CHECK_INT(subscription_put(&said, NULL), sizeof expected);
-    CHECK_INT(subscription_put(&said, data), sizeof expected);
+    CHECK_INT(subscription_put(&subscription, NULL), sizeof expected);
+    CHECK_INT(subscription_put(&subscription, data), sizeof expected);
     CHECK_BYTES(data, expected, sizeof expected);
 }
 
@@ -62,17 +62,17 @@ static uint32_t walk_all(struct bytes data, int32_t *ret_generation)
     return count;
 }
 
-TEST(subscription, is_read_whatever_it_is)
+TEST(subscription, decodes_truncated_and_corrupt_input_safely)
 {
     const struct bytes topics[] = {bytes_of_text("a"), bytes_of_text("b")};
-    const struct subscription said = {.topics = topics,
-                                      .topic_count = 2,
-                                      .parts = parts,
-                                      .part_count = 3,
-                                      .generation = 7};
+    const struct subscription subscription = {.topics = topics,
+                                              .topic_count = 2,
+                                              .parts = parts,
+                                              .part_count = 3,
+                                              .generation = 7};
     uint8_t data[BYTES];
     int32_t generation = 0;
-    size_t bytes = subscription_put(&said, data);
+    size_t bytes = subscription_put(&subscription, data);
 
     CHECK_INT(walk_all((struct bytes){data, bytes}, &generation), 3);
     CHECK_INT(generation, 7);
@@ -93,7 +93,7 @@ TEST(subscription, is_read_whatever_it_is)
     }
 }
 
-TEST(assignment, comes_back_as_it_went)
+TEST(assignment, round_trips)
 {
     uint8_t data[BYTES];
     struct subscription_walk walk;
@@ -112,38 +112,40 @@ TEST(assignment, comes_back_as_it_went)
 
 /* A missing topic has no partitions. If the metadata is unavailable, assignment must fail, or
  * partitions would be left without an owner. */
-TEST(group_leader, knows_all_topics_or_refuses)
+TEST(group_leader, fails_without_topic_metadata)
 {
-    struct fake_town *town = calloc(1, sizeof *town);
+    struct fake_cluster *cluster = calloc(1, sizeof *cluster);
     struct client *client = NULL;
-    struct shares shares = {0};
+    struct group_assignments assignments = {0};
     uint8_t data[BYTES];
-    CHECK(town != NULL);
-    fake_start(town);
-    const struct client_options options = {.io = town->io, .addresses = town->nodes[0].address};
+    CHECK(cluster != NULL);
+    fake_start(cluster);
+    const struct client_options options = {.io = cluster->io,
+                                           .addresses = cluster->nodes[0].address};
     CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
     const struct bytes topics[] = {bytes_of_text("orders"), bytes_of_text("fruit")};
-    const struct subscription said = {.topics = topics, .topic_count = 2, .generation = -1};
-    const struct wire_group_member member = {.member = bytes_of_text("ann"),
-                                             .metadata = {data, subscription_put(&said, data)}};
-    const struct wire_group_join_answer answer = {.protocol = bytes_of_text("range"),
-                                                  .members = &member,
-                                                  .member_count = 1};
+    const struct subscription subscription = {.topics = topics, .topic_count = 2, .generation = -1};
+    const struct wire_group_member member = {
+        .member = bytes_of_text("ann"),
+        .metadata = {data, subscription_put(&subscription, data)}};
+    const struct wire_group_join_response response = {.protocol = bytes_of_text("range"),
+                                                      .members = &member,
+                                                      .member_count = 1};
 
-    CHECK_INT(share_out(client, &answer, &shares, NULL), PYR_OK);
+    CHECK_INT(group_assignments_compute(client, &response, &assignments, NULL), PYR_OK);
     struct subscription_walk walk;
     struct subscription_part part;
-    assignment_begin(&walk, shares.rows[0].assignment);
+    assignment_begin(&walk, assignments.rows[0].assignment);
     CHECK(subscription_part(&walk, &part));
     CHECK(bytes_equal(part.topic, topics[0]));
     CHECK(!subscription_part(&walk, &part));
-    shares_free(client, &shares);
+    group_assignments_free(client, &assignments);
 
-    fake_kill(town, 1);
-    fake_kill(town, 2);
-    CHECK(share_out(client, &answer, &shares, NULL) != PYR_OK);
-    CHECK(shares.rows == NULL);
+    fake_kill(cluster, 1);
+    fake_kill(cluster, 2);
+    CHECK(group_assignments_compute(client, &response, &assignments, NULL) != PYR_OK);
+    CHECK(assignments.rows == NULL);
     client_close(client);
-    fake_stop(town);
-    free(town);
+    fake_stop(cluster);
+    free(cluster);
 }

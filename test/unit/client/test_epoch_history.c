@@ -6,28 +6,28 @@
 #include "lib/case.h"
 
 /* Epoch 3 starts at offset 10, and epoch 5 at offset 100. */
-static struct trail trail_of_two(void)
+static struct epoch_history history_with_two_epochs(void)
 {
-    struct trail trail = {0};
-    trail_note(&trail, 3, 10);
-    trail_note(&trail, 3, 50);
-    trail_note(&trail, 5, 100);
-    trail_note(&trail, 5, 120);
-    return trail;
+    struct epoch_history history = {0};
+    epoch_history_record(&history, 3, 10);
+    epoch_history_record(&history, 3, 50);
+    epoch_history_record(&history, 5, 100);
+    epoch_history_record(&history, 5, 120);
+    return history;
 }
 
-TEST(epoch_history, knows_the_epoch_before_an_offset)
+TEST(epoch_history, returns_epoch_before_offset)
 {
-    struct trail trail = trail_of_two();
-    CHECK_INT(trail_epoch(&trail, 10), 0);
-    CHECK_INT(trail_epoch(&trail, 100), 3);
-    CHECK_INT(trail_epoch(&trail, 101), 5);
+    struct epoch_history history = history_with_two_epochs();
+    CHECK_INT(epoch_history_epoch_before(&history, 10), 0);
+    CHECK_INT(epoch_history_epoch_before(&history, 100), 3);
+    CHECK_INT(epoch_history_epoch_before(&history, 101), 5);
 
-    trail_note(&trail, 4, 80); /* The reader rewound and read the new records. */
-    CHECK_INT(trail_epoch(&trail, 150), 4);
+    epoch_history_record(&history, 4, 80); /* The reader rewound and read the new records. */
+    CHECK_INT(epoch_history_epoch_before(&history, 150), 4);
 }
 
-TEST(epoch_history, goes_back_to_where_either_left_an_epoch_that_both_have)
+TEST(epoch_history, rewinds_to_end_of_last_common_epoch)
 {
     static const struct {
         int32_t epoch;
@@ -42,18 +42,19 @@ TEST(epoch_history, goes_back_to_where_either_left_an_epoch_that_both_have)
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
-        struct trail trail = trail_of_two();
-        CHECK_INT(trail_part(&trail, 150, rows[index].epoch, rows[index].end), rows[index].wanted);
+        struct epoch_history history = history_with_two_epochs();
+        CHECK_INT(epoch_history_truncate(&history, 150, rows[index].epoch, rows[index].end),
+                  rows[index].wanted);
     }
 }
 
 TEST(epoch_history, keeps_the_newest_epochs)
 {
-    struct trail trail = {0};
-    for (int32_t epoch = 1; epoch <= TRAIL_ROWS + 2; epoch++) {
-        trail_note(&trail, epoch, INT64_C(10) * epoch);
+    struct epoch_history history = {0};
+    for (int32_t epoch = 1; epoch <= EPOCH_HISTORY_ROWS + 2; epoch++) {
+        epoch_history_record(&history, epoch, INT64_C(10) * epoch);
     }
-    CHECK_INT(trail_epoch(&trail, 30), 0);
-    CHECK_INT(trail_epoch(&trail, 31), 3);
-    CHECK_INT(trail_epoch(&trail, 1000), TRAIL_ROWS + 2);
+    CHECK_INT(epoch_history_epoch_before(&history, 30), 0);
+    CHECK_INT(epoch_history_epoch_before(&history, 31), 3);
+    CHECK_INT(epoch_history_epoch_before(&history, 1000), EPOCH_HISTORY_ROWS + 2);
 }

@@ -19,7 +19,7 @@
 enum { NAME_BYTES = 64, THREADS_MAX = 2, HEAP_BYTES_MAX = 1 << 20 };
 
 /* Opening succeeds because a client does not connect until its first request. */
-static struct pyr_client *client_of_nobody(void)
+static struct pyr_client *client_without_server(void)
 {
     struct pyr_client *client = NULL;
     CHECK_INT(pyr_client_open("127.0.0.1:1", NULL, &client, NULL), PYR_OK);
@@ -68,11 +68,11 @@ static int threads_count(void)
 /* A program may have many mostly idle clients. */
 TEST(host_process, idle_client_is_small)
 {
-    struct pyr_client *first = client_of_nobody();
+    struct pyr_client *first = client_without_server();
     int threads = threads_count();
     struct mallinfo2 before = mallinfo2();
 
-    struct pyr_client *second = client_of_nobody();
+    struct pyr_client *second = client_without_server();
 
     struct mallinfo2 after = mallinfo2();
     CHECK(threads_count() - threads <= THREADS_MAX);
@@ -82,7 +82,7 @@ TEST(host_process, idle_client_is_small)
 }
 
 /* Return whether a request to a closed port fails with an error that names the address. */
-static bool nobody_answers(void)
+static bool reports_unreachable_node(void)
 {
     struct pyr_client_options options;
     struct pyr_client *client = NULL;
@@ -102,10 +102,10 @@ static bool nobody_answers(void)
  * client. */
 TEST(host_process, forked_child_is_refused)
 {
-    struct pyr_client *client = client_of_nobody();
+    struct pyr_client *client = client_without_server();
     struct pyr_consumer *consumer = NULL;
     CHECK_INT(pyr_consumer_open(client, NULL, &consumer, NULL), PYR_OK);
-    CHECK(nobody_answers());
+    CHECK(reports_unreachable_node());
 
     pid_t child = fork();
     if (child == 0) {
@@ -120,7 +120,7 @@ TEST(host_process, forked_child_is_refused)
         pyr_consumer_wake(consumer);
         pyr_consumer_close(consumer);
         pyr_client_close(client);
-        _exit(is_refused && nobody_answers() ? 0 : 1);
+        _exit(is_refused && reports_unreachable_node() ? 0 : 1);
     }
 
     int status = -1;

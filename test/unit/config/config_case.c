@@ -24,13 +24,13 @@ static const struct config_key other_keys[] = {
 
 static const struct config_table other_table = {.keys = other_keys, .count = 2};
 
-void config_case_begin(struct config_case *at)
+void config_case_init(struct config_case *at)
 {
     at->problems = (struct config_problems){0};
-    at->target = config_begin(&at->loaded);
+    at->target = config_init(&at->loaded);
 }
 
-void config_case_begin_other(struct config_case *at)
+void config_case_init_other(struct config_case *at)
 {
     at->problems = (struct config_problems){0};
     at->target = (struct config_target){.table = &other_table,

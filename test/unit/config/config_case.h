@@ -28,11 +28,11 @@ struct config_case {
 };
 
 /** Initialize with the defaults of the real keys. */
-void config_case_begin(struct config_case *at);
+void config_case_init(struct config_case *at);
 
 /** Initialize with the test-only keys: "node.name" (1 to 8 bytes) and "node.nodes" (1 to 3
  * strings). */
-void config_case_begin_other(struct config_case *at);
+void config_case_init_other(struct config_case *at);
 
 /** Parse @text as the file "c.json". */
 void config_case_read(struct config_case *at, const char *text);

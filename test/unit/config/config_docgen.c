@@ -13,7 +13,7 @@
 #include "config/validate.h"
 
 /* Large enough for either output. */
-static char room[1 << 18];
+static char buffer[1 << 18];
 
 static struct config_loaded loaded;
 static struct config_scan scan;
@@ -27,18 +27,18 @@ static size_t check(const char *name)
         perror(name);
         return 1;
     }
-    size_t count = fread(room, 1, sizeof room, file);
+    size_t count = fread(buffer, 1, sizeof buffer, file);
     (void)fclose(file);
-    struct config_target target = config_begin(&loaded);
+    struct config_target target = config_init(&loaded);
     problems = (struct config_problems){0};
-    struct bytes input = {(const uint8_t *)room, count};
+    struct bytes input = {(const uint8_t *)buffer, count};
     if (config_read(&target, name, input, &scan, &problems, NULL) != PYR_OK) {
         return 1;
     }
     if (problems.count == 0) {
-        config_settle(&target, &problems);
+        config_validate(&target, &problems);
     }
-    for (size_t index = 0; index < config_problems_kept(&problems); index++) {
+    for (size_t index = 0; index < config_problems_stored(&problems); index++) {
         puts(problems.list[index].message);
     }
     return problems.count;
@@ -46,7 +46,7 @@ static size_t check(const char *name)
 
 int main(int argc, char **argv)
 {
-    struct text text = text_of(room, sizeof room);
+    struct text text = text_of(buffer, sizeof buffer);
     if (argc == 2 && strcmp(argv[1], "schema") == 0) {
         config_put_schema(config_table(), &text);
     } else if (argc == 2 && strcmp(argv[1], "markdown") == 0) {
@@ -61,5 +61,5 @@ int main(int argc, char **argv)
         fputs("usage: config_pages schema | markdown | check FILE...\n", stderr);
         return 2;
     }
-    return fputs(text.data, stdout) < 0 || text.is_cut ? 1 : 0;
+    return fputs(text.data, stdout) < 0 || text.is_truncated ? 1 : 0;
 }

@@ -11,9 +11,9 @@ static struct config_case one;
 
 TEST(config_put_schema, describes_texts_and_lists)
 {
-    static char room[4096];
-    struct text text = text_of(room, sizeof room);
-    config_case_begin_other(&one);
+    static char space[4096];
+    struct text text = text_of(space, sizeof space);
+    config_case_init_other(&one);
     config_put_schema(one.target.table, &text);
 
     CHECK_TEXT(text.data,
@@ -44,9 +44,9 @@ TEST(config_put_schema, describes_texts_and_lists)
 
 TEST(config_put_markdown, describes_texts_and_lists)
 {
-    static char room[4096];
-    struct text text = text_of(room, sizeof room);
-    config_case_begin_other(&one);
+    static char space[4096];
+    struct text text = text_of(space, sizeof space);
+    config_case_init_other(&one);
     config_put_markdown(one.target.table, &text);
 
     CHECK_TEXT(text.data,

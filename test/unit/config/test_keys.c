@@ -41,7 +41,7 @@ static const struct expected_key expected_keys[] = {
     {"network.advertised_address", AT(node.advertised_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.http_address", AT(node.http_address), "\"\"", "", "a:1", 3, NULL, NULL},
     {"network.allow_insecure", AT(node.allow_insecure), FLAG("false", "true", 1)},
-    {"network.carrier", AT(node.network_backend), "\"auto\"", "nng", "socket", 2, "", "tcp"},
+    {"network.backend", AT(node.network_backend), "\"auto\"", "nng", "socket", 2, "", "tcp"},
     {"limits.network_bytes", AT(node.network_bytes_max), "\"256MiB\"", "96MiB", "1TiB",
      INT64_C(1) << 40, "100663295", "9223372036854775808"},
     {"limits.connections", AT(node.connections_max), "1024", "1", "16384", 16384, "0", "16385"},
@@ -85,7 +85,7 @@ static const struct expected_key expected_keys[] = {
      "ALWAYS"},
     {"topics.defaults.sync_interval_ms", AT(topic.sync_interval_ms), "\"5ms\"", "1", "4294967295",
      4294967295, "0", "4294967296"},
-    {"topics.defaults.hand_over_at_once", AT(topic.hand_over_at_once), FLAG("false", "true", 1)},
+    {"topics.defaults.write_through", AT(topic.write_through), FLAG("false", "true", 1)},
     {"topics.defaults.is_compacted", AT(topic.is_compacted), FLAG("false", "true", 1)},
     {"topics.defaults.compression", AT(topic.compression), "\"none\"", "none", "lz4",
      PYR_COMPRESSION_LZ4, "gzip", "LZ4"},
@@ -125,21 +125,21 @@ TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
     for (size_t index = 0; index < CONFIG_KEY_COUNT; index++) {
         const struct expected_key *expected = &expected_keys[index];
         const struct config_key *key = &config_table()->keys[index];
-        char room[64];
-        struct text text = text_of(room, sizeof room);
-        config_case_begin(&one);
+        char buffer[64];
+        struct text text = text_of(buffer, sizeof buffer);
+        config_case_init(&one);
 
         CHECK_TEXT(key->path, expected->path);
         config_put_value(key, one.target.values, &text);
         CHECK_TEXT(text.data, expected->initial);
         struct config before;
         memcpy(&before, &one.loaded.config, sizeof before);
-        CHECK(!expected->below || !config_set_typed(key, one.target.values, expected->below));
-        CHECK(!expected->above || !config_set_typed(key, one.target.values, expected->above));
+        CHECK(!expected->below || !config_parse_value(key, one.target.values, expected->below));
+        CHECK(!expected->above || !config_parse_value(key, one.target.values, expected->above));
         CHECK_BYTES(&before, &one.loaded.config, sizeof before);
         CHECK(value_at(key, expected->offset) != expected->most_value);
-        CHECK(config_set_typed(key, one.target.values, expected->least));
-        CHECK(config_set_typed(key, one.target.values, expected->most));
+        CHECK(config_parse_value(key, one.target.values, expected->least));
+        CHECK(config_parse_value(key, one.target.values, expected->most));
         CHECK(value_at(key, expected->offset) == expected->most_value);
     }
 }
@@ -151,7 +151,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     struct pyr_log_options log;
     pyr_store_options_init(&store);
     pyr_log_options_init(&log);
-    config_case_begin(&one);
+    config_case_init(&one);
     const struct config *config = &one.loaded.config;
 
     CHECK_INT(config->node.backend, store.backend);
@@ -169,7 +169,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->topic.sync_on_write, log.sync_on_write);
     CHECK_INT(config->topic.sync, log.sync);
     CHECK_INT(config->topic.sync_interval_ms, log.sync_interval_ms);
-    CHECK_INT(config->topic.hand_over_at_once, log.hand_over_at_once);
+    CHECK_INT(config->topic.write_through, log.write_through);
     CHECK_INT(config->topic.is_compacted, log.is_compacted);
     CHECK_INT(config->topic.compression, log.compression);
     CHECK_INT(config->topic.segment_max_age_ms, log.segment_max_age_ms);
@@ -179,19 +179,19 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
 
 /* CFG-2: a_b.c and a.b_c would share an environment variable, and a key cannot also be a
  * section. */
-TEST(config_keys, cannot_be_confused)
+TEST(config_keys, are_unambiguous)
 {
     const struct config_table *table = config_table();
     for (size_t left = 0; left < table->count; left++) {
-        char left_room[CONFIG_PATH_BYTES_MAX * 2];
-        struct text left_text = text_of(left_room, sizeof left_room);
+        char left_buffer[CONFIG_PATH_BYTES_MAX * 2];
+        struct text left_text = text_of(left_buffer, sizeof left_buffer);
         config_put_variable(&table->keys[left], &left_text);
         CHECK(strchr(table->keys[left].path, '.') != NULL);
         CHECK(strlen(table->keys[left].path) < CONFIG_PATH_BYTES_MAX);
         CHECK(!config_is_section(table, bytes_of_text(table->keys[left].path)));
         for (size_t right = 0; right < left; right++) {
-            char right_room[CONFIG_PATH_BYTES_MAX * 2];
-            struct text right_text = text_of(right_room, sizeof right_room);
+            char right_buffer[CONFIG_PATH_BYTES_MAX * 2];
+            struct text right_text = text_of(right_buffer, sizeof right_buffer);
             config_put_variable(&table->keys[right], &right_text);
             CHECK(strcmp(left_text.data, right_text.data) != 0);
         }
@@ -199,7 +199,7 @@ TEST(config_keys, cannot_be_confused)
 }
 
 /* Check that the keys before @last that share the first @count bytes of @path are contiguous. */
-static void check_together(size_t last, const char *path, size_t count)
+static void check_contiguous(size_t last, const char *path, size_t count)
 {
     bool has_left = false;
     for (size_t before = last; before > 0; before--) {
@@ -210,12 +210,12 @@ static void check_together(size_t last, const char *path, size_t count)
 }
 
 /* A split section would appear twice in the schema. */
-TEST(config_keys, of_one_section_stand_together)
+TEST(config_keys, are_grouped_by_section)
 {
     for (size_t last = 0; last < CONFIG_KEY_COUNT; last++) {
         const char *path = config_table()->keys[last].path;
         for (const char *dot = strchr(path, '.'); dot; dot = strchr(dot + 1, '.')) {
-            check_together(last, path, (size_t)(dot - path) + 1);
+            check_contiguous(last, path, (size_t)(dot - path) + 1);
         }
     }
 }
@@ -229,7 +229,7 @@ TEST(config_keys, have_a_sentence_of_help)
     }
 }
 
-TEST(config_distance, counts_letters_put_in_left_out_and_changed)
+TEST(config_edit_distance, counts_insertions_deletions_and_substitutions)
 {
     static const struct {
         const char *left;
@@ -240,8 +240,8 @@ TEST(config_distance, counts_letters_put_in_left_out_and_changed)
                  {"abc", "xabc", 1}, {"shards", "shrads", 2}, {"kitten", "sitting", 3}};
 
     for (size_t index = 0; index < sizeof pairs / sizeof *pairs; index++) {
-        CHECK_INT(
-            config_distance(bytes_of_text(pairs[index].left), bytes_of_text(pairs[index].right)),
-            pairs[index].distance);
+        CHECK_INT(config_edit_distance(bytes_of_text(pairs[index].left),
+                                       bytes_of_text(pairs[index].right)),
+                  pairs[index].distance);
     }
 }

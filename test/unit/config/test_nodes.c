@@ -16,14 +16,14 @@ static const struct config_nodes *nodes(void)
 
 TEST(config_nodes, are_read_from_a_file)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"node\": {\"cluster_nodes\": [3, 1, 2]}}");
     config_case_check(&one, NULL);
     CHECK_INT(nodes()->count, 3);
     CHECK_INT(nodes()->nodes[0].id, 3);
     CHECK_TEXT(nodes()->nodes[0].address, "");
 
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"node\": {\"cluster_nodes\": [{\"id\": 7, \"address\": \"a:1\"}, "
                            "{\"address\": \"[::1]:2\", \"id\": 9}]}}");
     config_case_check(&one, NULL);
@@ -35,7 +35,7 @@ TEST(config_nodes, are_read_from_a_file)
 }
 
 /* Duplicates, wrong types, a mix of nodes with and without addresses, and too many nodes. */
-TEST(config_nodes, refuse_what_contradicts_itself)
+TEST(config_nodes, reject_invalid_lists)
 {
     static const char *const lists[] = {
         "[1, 2, 1]",
@@ -47,11 +47,11 @@ TEST(config_nodes, refuse_what_contradicts_itself)
     };
 
     for (size_t index = 0; index < sizeof lists / sizeof *lists; index++) {
-        char room[256];
-        struct text text = text_of(room, sizeof room);
+        char buffer[256];
+        struct text text = text_of(buffer, sizeof buffer);
         text_format(&text, "{\"node\": {\"cluster_nodes\": %s}}", lists[index]);
-        config_case_begin(&one);
-        config_case_read(&one, room);
+        config_case_init(&one);
+        config_case_read(&one, buffer);
         config_case_check(&one, "c.json:1:28: node.cluster_nodes: found a list; allowed: a list of "
                                 "up to 16 nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
                                 "\"host:9193\"}], numbered from 1 to 1023");
@@ -59,7 +59,7 @@ TEST(config_nodes, refuse_what_contradicts_itself)
     }
 }
 
-TEST(config_nodes, are_typed_and_shown)
+TEST(config_nodes, are_parsed_from_options_and_printed_as_json)
 {
     static const struct {
         const char *typed;
@@ -71,24 +71,24 @@ TEST(config_nodes, are_typed_and_shown)
     };
 
     static const char *const bad[] = {"1,", ",1", "1=", "=a", "1=a,2", "x", "1,2,2", "-1", "1 "};
-    char room[256];
+    char buffer[256];
 
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
         char assignment[128];
         struct text text = text_of(assignment, sizeof assignment);
         text_format(&text, "node.cluster_nodes=%s", rows[index].typed);
-        config_case_begin(&one);
+        config_case_init(&one);
         config_override(&one.target, assignment, &one.problems);
         config_case_check(&one, NULL);
-        text = text_of(room, sizeof room);
+        text = text_of(buffer, sizeof buffer);
         config_put_nodes(nodes(), &text);
-        CHECK_TEXT(room, rows[index].shown);
+        CHECK_TEXT(buffer, rows[index].shown);
     }
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {
-        struct text text = text_of(room, sizeof room);
+        struct text text = text_of(buffer, sizeof buffer);
         text_format(&text, "node.cluster_nodes=%s", bad[index]);
-        config_case_begin(&one);
-        config_override(&one.target, room, &one.problems);
+        config_case_init(&one);
+        config_override(&one.target, buffer, &one.problems);
         CHECK_INT(one.problems.count, 1);
         CHECK_INT(nodes()->count, 0);
     }

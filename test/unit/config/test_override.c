@@ -11,22 +11,22 @@ static struct config_case one;
 
 static void check_origin(const char *path, const char *expected)
 {
-    char room[64];
-    struct text text = text_of(room, sizeof room);
+    char buffer[64];
+    struct text text = text_of(buffer, sizeof buffer);
     size_t index = 0;
     CHECK(config_find(one.target.table, bytes_of_text(path), &index));
     config_put_origin(&one.target, index, &text);
     CHECK_TEXT(text.data, expected);
 }
 
-TEST(config_override, wins_over_what_came_before)
+TEST(config_override, takes_precedence_over_environment_and_file)
 {
     static const char *const environment[] = {"HOME=/root", "PYRALOG_STORAGE_SHARDS=3",
                                               "PYRALOG_STORAGE_WAL_FILES_MAX=5",
                                               "PYRALOG_STORAGE_CACHE_CONFIG_MAX_SIZE=1MiB", NULL};
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"storage\": {\"shards\": 2, \"must_exist\": true}}");
-    config_environment(&one.target, environment, &one.problems);
+    config_apply_environment(&one.target, environment, &one.problems);
     config_override(&one.target, "storage.wal.files_max=6", &one.problems);
     config_override(&one.target, "storage.wal.files_max=7", &one.problems);
 
@@ -45,11 +45,11 @@ TEST(config_override, wins_over_what_came_before)
 TEST(config_put_values, shows_each_value_with_its_origin)
 {
     static const char *const environment[] = {"PYRALOG_STORAGE_SHARDS=3", NULL};
-    static char room[16384];
-    struct text text = text_of(room, sizeof room);
-    config_case_begin(&one);
+    static char buffer[16384];
+    struct text text = text_of(buffer, sizeof buffer);
+    config_case_init(&one);
     config_case_read(&one, "{\"storage\": {\"backend\": \"posix\"}}");
-    config_environment(&one.target, environment, &one.problems);
+    config_apply_environment(&one.target, environment, &one.problems);
     config_override(&one.target, "storage.must_exist=true", &one.problems);
     config_put_values(&one.target, &text);
 
@@ -57,12 +57,12 @@ TEST(config_put_values, shows_each_value_with_its_origin)
                                "storage.must_exist = true  (--set)\n"
                                "storage.shards = 3  (PYRALOG_STORAGE_SHARDS)\n"
                                "storage.delete_grace_ms = \"1h\"  (default)\n";
-    CHECK(!text.is_cut);
+    CHECK(!text.is_truncated);
     CHECK(strstr(text.data, some) != NULL);
 }
 
 /* Silently ignoring a misspelled variable would mislead the operator. */
-TEST(config_environment, refuses_what_is_wrong_or_unknown_in_its_sections)
+TEST(config_apply_environment, rejects_invalid_and_unknown_variables)
 {
     static const struct {
         const char *variable;
@@ -88,14 +88,14 @@ TEST(config_environment, refuses_what_is_wrong_or_unknown_in_its_sections)
 
     for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
         const char *const environment[] = {cases[index].variable, NULL};
-        config_case_begin(&one);
-        config_environment(&one.target, environment, &one.problems);
+        config_case_init(&one);
+        config_apply_environment(&one.target, environment, &one.problems);
         config_case_check(&one, cases[index].problem);
         CHECK_INT(one.loaded.config.node.shards, 0);
     }
 }
 
-TEST(config_override, refuses_what_is_wrong_or_unknown)
+TEST(config_override, rejects_invalid_and_unknown_keys)
 {
     static const struct {
         const char *assignment;
@@ -121,7 +121,7 @@ TEST(config_override, refuses_what_is_wrong_or_unknown)
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
-        config_case_begin(&one);
+        config_case_init(&one);
         config_override(&one.target, cases[index].assignment, &one.problems);
         config_case_check(&one, cases[index].problem);
         CHECK_INT(one.loaded.config.node.shards, 0);

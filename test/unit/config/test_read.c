@@ -157,10 +157,10 @@ static const struct bad_file bad_files[] = {
 };
 
 /* CFG-5. */
-TEST(config_read, names_place_key_fault_and_what_is_allowed)
+TEST(config_read, reports_position_key_and_allowed_values)
 {
     for (size_t index = 0; index < sizeof bad_files / sizeof *bad_files; index++) {
-        config_case_begin(&one);
+        config_case_init(&one);
         struct config before;
         memcpy(&before, &one.loaded.config, sizeof before);
         config_case_read(&one, bad_files[index].text);
@@ -175,7 +175,7 @@ TEST(config_read, names_place_key_fault_and_what_is_allowed)
 
 TEST(config_read, counts_columns_in_characters)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"\xC3\xA4\xE2\x82\xAC\": 1, \"storage\": {\"shards\": 65}}");
 
     CHECK_INT(one.problems.count, 2);
@@ -187,20 +187,20 @@ TEST(config_read, counts_columns_in_characters)
 TEST(config_read, refuses_a_zero_byte)
 {
     static const char text[] = "{}\n\0{\"storage\": 1}";
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text - 1});
 
     config_case_check(&one, "c.json:2:1: a zero byte; allowed: UTF-8 text");
 }
 
 /* CFG-4: at the limits, and one past them. */
-TEST(config_read, holds_its_limits)
+TEST(config_read, enforces_its_limits)
 {
     static char text[CONFIG_FILE_BYTES_MAX + 1];
     memset(text, ' ', sizeof text);
     text[0] = '{';
     text[1] = '}';
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text - 1});
     config_case_check(&one, NULL);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text});
@@ -213,11 +213,11 @@ TEST(config_read, holds_its_limits)
     for (size_t at = 2; at < end; at += 2) {
         text[at] = ',';
     }
-    config_case_begin(&one);
+    config_case_init(&one);
     text[end - 2] = ']';
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, end - 1});
     config_case_check(&one, "c.json:1:1: found a list; allowed: an object, {...}");
-    config_case_begin(&one);
+    config_case_init(&one);
     text[end - 2] = ',';
     text[end] = ']';
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, end + 1});
@@ -234,32 +234,32 @@ TEST(config_read, reports_all_problems_and_keeps_a_bounded_number)
         text_format(&file, "\"zzzzzzzzz%d\": %d,\n", number, number);
     }
     text_put(&file, "\"storage\": {\"shards\": 65, \"must_exist\": true}}");
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, text);
 
     CHECK_INT(one.problems.count, CONFIG_PROBLEMS_MAX + 6);
-    CHECK_INT(config_problems_kept(&one.problems), CONFIG_PROBLEMS_MAX);
+    CHECK_INT(config_problems_stored(&one.problems), CONFIG_PROBLEMS_MAX);
     CHECK_TEXT(
         one.problems.list[CONFIG_PROBLEMS_MAX - 1].message,
         "c.json:32:1: zzzzzzzzz31: unknown key; docs/reference/configuration.md has all keys");
     CHECK(one.loaded.config.node.must_exist);
     struct pyr_error error = {0};
-    CHECK_INT(config_problems_end(&one.problems, &error), PYR_ERR_INVALID);
+    CHECK_INT(config_problems_result(&one.problems, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message,
                "c.json:1:2: zzzzzzzzz0: unknown key; docs/reference/configuration.md has all "
                "keys (and 37 more)");
     one.problems.count = 1;
-    CHECK_INT(config_problems_end(&one.problems, &error), PYR_ERR_INVALID);
+    CHECK_INT(config_problems_result(&one.problems, &error), PYR_ERR_INVALID);
     CHECK_TEXT(error.message,
                "c.json:1:2: zzzzzzzzz0: unknown key; docs/reference/configuration.md has all keys");
     one.problems.count = 0;
-    CHECK_INT(config_problems_end(&one.problems, &error), PYR_OK);
+    CHECK_INT(config_problems_result(&one.problems, &error), PYR_OK);
 }
 
 /* Truncation must not split a UTF-8 character. */
-TEST(config_read, shows_the_beginning_of_what_is_long)
+TEST(config_read, truncates_long_values_in_errors)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"storage\": {\"backend\": \"0123456789012345678901234567890123456789"
                            "012345\xE2\x82\xAC more\"}}");
 
@@ -268,16 +268,16 @@ TEST(config_read, shows_the_beginning_of_what_is_long)
 }
 
 /* An overlong key must not be truncated into a known one. */
-TEST(config_read, takes_no_part_of_a_long_name)
+TEST(config_read, rejects_an_overlong_key)
 {
     static char text[4 * CONFIG_PATH_BYTES_MAX];
     struct text file = text_of(text, sizeof text);
     text_put(&file, "{\"storage\": {\"");
-    for (int letter = 0; letter < 3 * CONFIG_PATH_BYTES_MAX; letter++) {
+    for (int index = 0; index < 3 * CONFIG_PATH_BYTES_MAX; index++) {
         text_put(&file, "a");
     }
     text_put(&file, "\": 1}}");
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, text);
 
     config_case_check(&one, "c.json:1:14: storage.aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa...: "
@@ -286,9 +286,9 @@ TEST(config_read, takes_no_part_of_a_long_name)
 
 /* -- Good files -- */
 
-TEST(config_read, takes_values_and_remembers_where_they_stand)
+TEST(config_read, records_values_and_their_positions)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "// of a test\r\n{\n"
                            "  \"storage\": { // its \"comments\": {\n"
                            "    \"wal\": {\"file_bytes\": \"1MiB\", \"files_max\": 3},\n"
@@ -310,8 +310,8 @@ TEST(config_read, takes_values_and_remembers_where_they_stand)
         {"storage.shards", "default"},
     };
     for (size_t index = 0; index < sizeof origins / sizeof *origins; index++) {
-        char room[64];
-        struct text text = text_of(room, sizeof room);
+        char buffer[64];
+        struct text text = text_of(buffer, sizeof buffer);
         size_t row = 0;
         CHECK(config_find(one.target.table, bytes_of_text(origins[index][0]), &row));
         config_put_origin(&one.target, row, &text);
@@ -322,7 +322,7 @@ TEST(config_read, takes_values_and_remembers_where_they_stand)
 /* A double has 53 bits, and would make this 9007199254740992. */
 TEST(config_read, does_not_round_numbers)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"topics\": {\"defaults\": {\"retention_bytes\": 9007199254740993, "
                            "\"retention_ms\": 9223372036854775807}}}");
 
@@ -331,9 +331,9 @@ TEST(config_read, does_not_round_numbers)
     CHECK(one.loaded.config.topic.retention_ms == INT64_MAX);
 }
 
-TEST(config_read, takes_an_empty_object)
+TEST(config_read, accepts_empty_sections)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, "{\"storage\": {}, \"replication\": {\"quorum\": {}}}");
 
     config_case_check(&one, NULL);
@@ -341,9 +341,9 @@ TEST(config_read, takes_an_empty_object)
 
 /* -- Texts and lists -- */
 
-TEST(config_read, takes_texts_and_lists_of_texts)
+TEST(config_read, accepts_strings_and_string_lists)
 {
-    config_case_begin_other(&one);
+    config_case_init_other(&one);
     CHECK_TEXT(one.other.name, "one");
     CHECK_INT(one.other.nodes.count, 0);
     config_case_read(&one, "{\"node\": {\"name\": \"\\u00e4\\ud83d\\ude00\", "
@@ -356,7 +356,7 @@ TEST(config_read, takes_texts_and_lists_of_texts)
     CHECK_TEXT(one.other.nodes.texts[2], "c");
 }
 
-TEST(config_read, refuses_texts_and_lists_that_are_too_long_or_of_others)
+TEST(config_read, rejects_invalid_strings_and_lists)
 {
 #define LIST "allowed: a list of 1 to 3 texts of 1 to 255 bytes"
     static const struct bad_file files[] = {
@@ -378,7 +378,7 @@ TEST(config_read, refuses_texts_and_lists_that_are_too_long_or_of_others)
          "c.json:1:20: node.nodes: found a list; " LIST},
     };
     for (size_t index = 0; index < sizeof files / sizeof *files; index++) {
-        config_case_begin_other(&one);
+        config_case_init_other(&one);
         config_case_read(&one, files[index].text);
         config_case_check(&one, files[index].problem);
         CHECK_TEXT(one.other.name, "one");
@@ -409,7 +409,7 @@ static void counted_free(void *block)
 }
 
 /* Fail each allocation in turn: nothing may change or leak. */
-TEST(config_read, says_that_memory_is_missing_whichever_allocation_fails)
+TEST(config_read, reports_every_allocation_failure)
 {
     static const char text[] = "{\"storage\": {\"shards\": 2, \"backend\": \"posix\"}}";
     cJSON_Hooks hooks = {.malloc_fn = counted_malloc, .free_fn = counted_free};
@@ -418,7 +418,7 @@ TEST(config_read, says_that_memory_is_missing_whichever_allocation_fails)
     enum pyr_err err = PYR_ERR_NO_MEMORY;
     while (err != PYR_OK && failures < 100) {
         struct pyr_error error = {0};
-        config_case_begin(&one);
+        config_case_init(&one);
         allocations_left = failures;
         err = config_read(&one.target, "c.json", bytes_of_text(text), &one.scan, &one.problems,
                           &error);

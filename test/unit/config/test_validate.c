@@ -11,21 +11,21 @@
 
 static struct config_case one;
 
-static void settle(const char *text)
+static void parse_and_validate(const char *text)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, text);
     CHECK_INT(one.problems.count, 0);
-    config_settle(&one.target, &one.problems);
+    config_validate(&one.target, &one.problems);
 }
 
 /* CFG-6. */
-TEST(config_settle, takes_the_majority_for_a_quorum_that_is_not_given)
+TEST(config_validate, defaults_quorums_to_a_majority)
 {
     for (int64_t replicas = 1; replicas <= REPLICATION_FACTOR_MAX; replicas++) {
-        config_case_begin(&one);
+        config_case_init(&one);
         one.loaded.config.topic.replication_factor = replicas;
-        config_settle(&one.target, &one.problems);
+        config_validate(&one.target, &one.problems);
 
         config_case_check(&one, NULL);
         CHECK_INT(one.loaded.config.topic.write_quorum, replicas / 2 + 1);
@@ -33,7 +33,7 @@ TEST(config_settle, takes_the_majority_for_a_quorum_that_is_not_given)
     }
 }
 
-TEST(config_settle, takes_a_replica_a_node_up_to_three)
+TEST(config_validate, defaults_to_one_replica_per_node_up_to_three)
 {
     static const struct {
         const char *nodes;
@@ -43,9 +43,9 @@ TEST(config_settle, takes_a_replica_a_node_up_to_three)
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
         char assignment[64];
         (void)snprintf(assignment, sizeof assignment, "node.cluster_nodes=%s", rows[index].nodes);
-        config_case_begin(&one);
+        config_case_init(&one);
         config_override(&one.target, assignment, &one.problems);
-        config_settle(&one.target, &one.problems);
+        config_validate(&one.target, &one.problems);
 
         config_case_check(&one, NULL);
         CHECK_INT(one.loaded.config.topic.replication_factor, rows[index].replicas);
@@ -53,18 +53,18 @@ TEST(config_settle, takes_a_replica_a_node_up_to_three)
 }
 
 /* CFG-6, for every combination of N, W and R. */
-TEST(config_settle, allows_quorums_that_meet)
+TEST(config_validate, requires_overlapping_quorums)
 {
     for (int number = 0; number < 7 * 7 * 7 * 2; number++) {
         int64_t replicas = number % 7 + 1;
         int64_t write = number / 7 % 7 + 1;
         int64_t read = number / 49 % 7 + 1;
-        config_case_begin(&one);
+        config_case_init(&one);
         one.loaded.config.topic.replication_factor = replicas;
         one.loaded.config.topic.write_quorum = write;
         one.loaded.config.topic.read_quorum = read;
         one.loaded.config.topic.unclean_election = number >= 343;
-        config_settle(&one.target, &one.problems);
+        config_validate(&one.target, &one.problems);
 
         bool is_possible = write <= replicas && read <= replicas;
         bool is_safe = write + read > replicas || number >= 343;
@@ -72,42 +72,46 @@ TEST(config_settle, allows_quorums_that_meet)
     }
 }
 
-TEST(config_settle, names_the_key_and_where_it_came_from)
+TEST(config_validate, names_the_key_and_where_it_came_from)
 {
-    settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 4}}}");
+    parse_and_validate(
+        "{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 4}}}");
     config_case_check(&one, "c.json:2:17: replication.quorum.write_quorum: found 4; allowed: at "
                             "most replication_factor, which is 3");
-    settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"read_quorum\": 5}}}");
+    parse_and_validate(
+        "{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"read_quorum\": 5}}}");
     config_case_check(&one, "c.json:2:16: replication.quorum.read_quorum: found 5; allowed: at "
                             "most replication_factor, which is 3");
-    settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 1, "
-           "\"read_quorum\": 1}}}");
+    parse_and_validate(
+        "{\"replication\": {\"quorum\": {\"replication_factor\": 3,\n\"write_quorum\": 1, "
+        "\"read_quorum\": 1}}}");
     config_case_check(
         &one, "c.json:2:17: replication.quorum.write_quorum: found 1; allowed: write_quorum + "
               "read_quorum > replication_factor (3), where read_quorum is 1; or set "
               "unclean_election to accept that a failover may lose acknowledged records");
-    settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3, \"write_quorum\": 1, "
-           "\"read_quorum\": 1, \"unclean_election\": true}}}");
+    parse_and_validate(
+        "{\"replication\": {\"quorum\": {\"replication_factor\": 3, \"write_quorum\": 1, "
+        "\"read_quorum\": 1, \"unclean_election\": true}}}");
     config_case_check(&one, NULL);
-    config_case_begin(&one);
+    config_case_init(&one);
     config_override(&one.target, "replication.quorum.write_quorum=2", &one.problems);
-    config_settle(&one.target, &one.problems);
+    config_validate(&one.target, &one.problems);
     config_case_check(&one, "--set: replication.quorum.write_quorum: found 2; allowed: at most "
                             "replication_factor, which is 1");
 }
 
 /* The embedded store rejects the same combinations. */
-TEST(config_settle, refuses_policies_that_exclude_each_other)
+TEST(config_validate, refuses_policies_that_exclude_each_other)
 {
-    settle("{\"topics\": {\"defaults\": {\"hand_over_at_once\":\ntrue}}}");
-    config_case_check(&one, "c.json:2:1: topics.defaults.hand_over_at_once: found true; allowed: "
+    parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\":\ntrue}}}");
+    config_case_check(&one, "c.json:2:1: topics.defaults.write_through: found true; allowed: "
                             "true only where topics.defaults.sync is \"os\"");
-    settle("{\"topics\": {\"defaults\": {\"hand_over_at_once\": true, \"sync\": \"os\"}}}");
+    parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\": true, \"sync\": \"os\"}}}");
     config_case_check(&one, NULL);
-    settle("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}}}");
+    parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}}}");
     config_case_check(&one, "c.json:1:50: storage.segment_config.sync_on_write: found true; "
                             "allowed: true only where storage.cache_config.enabled is false");
-    settle("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}, "
-           "\"cache_config\": {\"enabled\": false}}}");
+    parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}, "
+                       "\"cache_config\": {\"enabled\": false}}}");
     config_case_check(&one, NULL);
 }

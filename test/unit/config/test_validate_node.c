@@ -8,19 +8,19 @@
 
 static struct config_case one;
 
-static const struct config_node *settle(const char *text)
+static const struct config_node *parse_and_validate(const char *text)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     config_case_read(&one, text);
     CHECK_INT(one.problems.count, 0);
-    config_settle(&one.target, &one.problems);
-    config_settle_node(&one.target, &one.problems);
+    config_validate(&one.target, &one.problems);
+    config_validate_node(&one.target, &one.problems);
     return &one.loaded.config.node;
 }
 
-TEST(config_settle_node, gives_a_lone_node_the_default_ports)
+TEST(config_validate_node, gives_a_lone_node_the_default_ports)
 {
-    const struct config_node *node = settle("{\"node\": {\"node_id\": 5}}");
+    const struct config_node *node = parse_and_validate("{\"node\": {\"node_id\": 5}}");
 
     config_case_check(&one, NULL);
     CHECK_INT(node->cluster_nodes.count, 1);
@@ -31,10 +31,10 @@ TEST(config_settle_node, gives_a_lone_node_the_default_ports)
     CHECK_TEXT(node->http_address, "127.0.0.1:9194");
 }
 
-TEST(config_settle_node, keeps_the_nodes_of_one_machine_apart)
+TEST(config_validate_node, assigns_distinct_ports_on_one_machine)
 {
     const struct config_node *node =
-        settle("{\"node\": {\"node_id\": 3, \"cluster_nodes\": [1, 2, 3]}}");
+        parse_and_validate("{\"node\": {\"node_id\": 3, \"cluster_nodes\": [1, 2, 3]}}");
 
     config_case_check(&one, NULL);
     CHECK_TEXT(node->cluster_nodes.nodes[0].address, "127.0.0.1:9193");
@@ -45,51 +45,53 @@ TEST(config_settle_node, keeps_the_nodes_of_one_machine_apart)
 }
 
 /* The listen address defaults to the one in cluster_nodes, but may differ, as behind NAT. */
-TEST(config_settle_node, listens_where_its_peers_look_for_it)
+TEST(config_validate_node, listens_on_its_cluster_address)
 {
-    const struct config_node *node =
-        settle("{\"node\": {\"node_id\": 2, \"cluster_nodes\": [{\"id\": 1, \"address\": \"a:1\"}, "
-               "{\"id\": 2, \"address\": \"b:2\"}]}, \"network\": {\"allow_insecure\": true}}");
+    const struct config_node *node = parse_and_validate(
+        "{\"node\": {\"node_id\": 2, \"cluster_nodes\": [{\"id\": 1, \"address\": \"a:1\"}, "
+        "{\"id\": 2, \"address\": \"b:2\"}]}, \"network\": {\"allow_insecure\": true}}");
     config_case_check(&one, NULL);
     CHECK_TEXT(node->peer_address, "b:2");
     CHECK_TEXT(node->client_address, "127.0.0.1:9192");
 
-    node =
-        settle("{\"node\": {\"node_id\": 2, \"cluster_nodes\": [{\"id\": 1, \"address\": \"a:1\"}, "
-               "{\"id\": 2, \"address\": \"b:2\"}]}, \"network\": {\"allow_insecure\": true, "
-               "\"peer_address\": \"0.0.0.0:2\"}}");
+    node = parse_and_validate(
+        "{\"node\": {\"node_id\": 2, \"cluster_nodes\": [{\"id\": 1, \"address\": \"a:1\"}, "
+        "{\"id\": 2, \"address\": \"b:2\"}]}, \"network\": {\"allow_insecure\": true, "
+        "\"peer_address\": \"0.0.0.0:2\"}}");
     CHECK_TEXT(node->peer_address, "0.0.0.0:2");
     CHECK_TEXT(node->cluster_nodes.nodes[1].address, "b:2");
 }
 
-TEST(config_settle_node, refuses_other_machines_unless_they_are_allowed)
+TEST(config_validate_node, requires_allow_insecure_for_remote_access)
 {
-    (void)settle("{\"network\": {\"client_address\": \"0.0.0.0:9192\"}}");
+    (void)parse_and_validate("{\"network\": {\"client_address\": \"0.0.0.0:9192\"}}");
     config_case_check(&one, "c.json:1:32: network.client_address: found \"0.0.0.0:9192\"; allowed: "
                             "a loopback address such as 127.0.0.1:9193; or set "
                             "network.allow_insecure to give anyone who can connect full access");
-    (void)settle("{\"network\": {\"http_address\": \"127.example.com:9194\"}}");
+    (void)parse_and_validate("{\"network\": {\"http_address\": \"127.example.com:9194\"}}");
     CHECK_INT(one.problems.count, 1);
-    (void)settle("{\"network\": {\"http_address\": \":9194\"}}");
+    (void)parse_and_validate("{\"network\": {\"http_address\": \":9194\"}}");
     CHECK_INT(one.problems.count, 1);
-    (void)settle("{\"network\": {\"peer_address\": \"10.0.0.1:1\"}}");
+    (void)parse_and_validate("{\"network\": {\"peer_address\": \"10.0.0.1:1\"}}");
     CHECK_INT(one.problems.count, 1);
-    (void)settle("{\"network\": {\"peer_address\": \"10.0.0.1:1\", \"allow_insecure\": true}}");
+    (void)parse_and_validate(
+        "{\"network\": {\"peer_address\": \"10.0.0.1:1\", \"allow_insecure\": true}}");
     config_case_check(&one, NULL);
-    (void)settle("{\"network\": {\"peer_address\": \"[::1]:9193\", \"client_address\": "
-                 "\"localhost:1\", \"http_address\": \"127.0.0.2:0\"}}");
+    (void)parse_and_validate("{\"network\": {\"peer_address\": \"[::1]:9193\", \"client_address\": "
+                             "\"localhost:1\", \"http_address\": \"127.0.0.2:0\"}}");
     config_case_check(&one, NULL);
 }
 
-TEST(config_settle_node, refuses_what_contradicts_itself)
+TEST(config_validate_node, rejects_conflicting_settings)
 {
-    (void)settle("{\"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]}}");
+    (void)parse_and_validate("{\"node\": {\"node_id\": 4, \"cluster_nodes\": [1, 2, 3]}}");
     config_case_check(
         &one, "c.json:1:22: node.node_id: found 4; allowed: an id listed in node.cluster_nodes");
-    (void)settle("{\"replication\": {\"quorum\": {\"replication_factor\": 3}}}");
+    (void)parse_and_validate("{\"replication\": {\"quorum\": {\"replication_factor\": 3}}}");
     config_case_check(&one, "c.json:1:51: replication.quorum.replication_factor: found 3; allowed: "
                             "at most the number of nodes in node.cluster_nodes (1)");
-    (void)settle("{\"replication\": {\"election_timeout_ms\": 100, \"heartbeat_ms\": 34}}");
+    (void)parse_and_validate(
+        "{\"replication\": {\"election_timeout_ms\": 100, \"heartbeat_ms\": 34}}");
     config_case_check(&one, "c.json:1:62: replication.heartbeat_ms: found \"34ms\"; allowed: at "
                             "most a third of replication.election_timeout_ms");
 }

@@ -10,18 +10,18 @@ static struct config_case one;
 
 static void check_shown(const char *path, const char *typed, const char *shown)
 {
-    char room[128];
-    struct text text = text_of(room, sizeof room);
+    char buffer[128];
+    struct text text = text_of(buffer, sizeof buffer);
     size_t index = 0;
     CHECK(config_find(one.target.table, bytes_of_text(path), &index));
-    CHECK(config_set_typed(&one.target.table->keys[index], one.target.values, typed));
+    CHECK(config_parse_value(&one.target.table->keys[index], one.target.values, typed));
     config_put_value(&one.target.table->keys[index], one.target.values, &text);
     CHECK_TEXT(text.data, shown);
 }
 
-TEST(config_value, is_shown_as_a_file_would_have_it)
+TEST(config_value, is_printed_as_json)
 {
-    config_case_begin(&one);
+    config_case_init(&one);
     check_shown("storage.cache_config.max_size", "65536", "\"64KiB\"");
     check_shown("storage.cache_config.max_size", "65537", "\"65537B\"");
     check_shown("storage.cache_config.max_size", "3TiB", "\"3TiB\"");
@@ -35,22 +35,22 @@ TEST(config_value, is_shown_as_a_file_would_have_it)
     check_shown("storage.shards", "007", "7");
     check_shown("storage.must_exist", "true", "true");
     check_shown("topics.defaults.sync", "os", "\"os\"");
-    config_case_begin_other(&one);
+    config_case_init_other(&one);
     check_shown("node.name", "a\"b", "\"a\\\"b\"");
     check_shown("node.nodes", "a,b:1", "[\"a\", \"b:1\"]");
 }
 
-TEST(config_value, refuses_typed_lists_with_gaps)
+TEST(config_value, rejects_lists_with_empty_elements)
 {
-    config_case_begin_other(&one);
+    config_case_init_other(&one);
     const struct config_key *key = &one.target.table->keys[1];
-    CHECK(config_set_typed(key, one.target.values, "a,b,c"));
-    CHECK(!config_set_typed(key, one.target.values, ""));
-    CHECK(!config_set_typed(key, one.target.values, "a,"));
-    CHECK(!config_set_typed(key, one.target.values, ",a"));
-    CHECK(!config_set_typed(key, one.target.values, "a,,b"));
-    CHECK(!config_set_typed(key, one.target.values, "a,b,c,d"));
-    CHECK(!config_set_typed(key, one.target.values, "1,2,3,4,5,6,7,8,9"));
+    CHECK(config_parse_value(key, one.target.values, "a,b,c"));
+    CHECK(!config_parse_value(key, one.target.values, ""));
+    CHECK(!config_parse_value(key, one.target.values, "a,"));
+    CHECK(!config_parse_value(key, one.target.values, ",a"));
+    CHECK(!config_parse_value(key, one.target.values, "a,,b"));
+    CHECK(!config_parse_value(key, one.target.values, "a,b,c,d"));
+    CHECK(!config_parse_value(key, one.target.values, "1,2,3,4,5,6,7,8,9"));
     CHECK_INT(one.other.nodes.count, 3);
 }
 

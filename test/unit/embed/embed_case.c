@@ -63,7 +63,7 @@ void embed_log_options(struct pyr_log_options *options, enum pyr_sync policy)
     options->sync = policy;
 }
 
-struct pyr_log *embed_open(const char *folder, const struct pyr_log_options *options)
+struct pyr_log *embed_open(const char *dir, const struct pyr_log_options *options)
 {
     struct pyr_store_options store_options;
     embed_store_options(&store_options);
@@ -77,17 +77,17 @@ struct pyr_log *embed_open(const char *folder, const struct pyr_log_options *opt
     }
     struct pyr_error error;
     struct pyr_log *log = NULL;
-    CHECK_OK(pyr_log_open(folder, &log_options, &log, &error), error);
+    CHECK_OK(pyr_log_open(dir, &log_options, &log, &error), error);
     return log;
 }
 
-struct pyr_store *embed_open_store(const char *folder)
+struct pyr_store *embed_open_store(const char *dir)
 {
     struct pyr_store_options options;
     embed_store_options(&options);
     struct pyr_error error;
     struct pyr_store *store = NULL;
-    CHECK_OK(pyr_store_open(folder, &options, &store, &error), error);
+    CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
     return store;
 }
 
@@ -118,7 +118,7 @@ void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text)
 {
     struct pyr_record record;
     struct pyr_error error;
-    CHECK_OK(pyr_reader_next(reader, PATIENCE_MS, &record, &error), error);
+    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
     CHECK_INT(record.offset, offset);
     CHECK_INT(record.value_bytes, strlen(text));
     CHECK_BYTES(record.value, text, strlen(text));
@@ -139,13 +139,13 @@ void embed_expect_numbered(struct pyr_log *log, int64_t first, int64_t end)
     pyr_reader_close(reader);
 }
 
-const char *embed_path(const char *folder, const char *name)
+const char *embed_path(const char *dir, const char *name)
 {
     static char paths[PATHS][PATH_BYTES];
     static size_t next;
 
     char *path = paths[next++ % PATHS];
-    int count = snprintf(path, PATH_BYTES, "%s/%s", folder, name);
+    int count = snprintf(path, PATH_BYTES, "%s/%s", dir, name);
     CHECK(count > 0 && count < PATH_BYTES);
     return path;
 }
@@ -183,7 +183,7 @@ int embed_reap(pid_t child)
 
 /* -- Concurrent appends -- */
 
-struct crowd_writer {
+struct append_thread {
     pthread_t thread;
     struct pyr_log **logs;
     int count;
@@ -191,9 +191,9 @@ struct crowd_writer {
     enum pyr_err err;
 };
 
-static void *crowd_run(void *ctx)
+static void *append_thread_main(void *ctx)
 {
-    struct crowd_writer *writer = ctx;
+    struct append_thread *writer = ctx;
     for (int round = 0; round < writer->rounds && writer->err == PYR_OK; round++) {
         const struct pyr_record record = {.value = &round, .value_bytes = sizeof round};
         for (int index = 0; index < writer->count && writer->err == PYR_OK; index++) {
@@ -203,14 +203,14 @@ static void *crowd_run(void *ctx)
     return NULL;
 }
 
-void embed_append_crowd(struct pyr_log **logs, int count, int threads, int rounds)
+void embed_append_concurrently(struct pyr_log **logs, int count, int threads, int rounds)
 {
-    struct crowd_writer writers[THREADS_MAX];
+    struct append_thread writers[THREADS_MAX];
     CHECK(threads <= THREADS_MAX);
     for (int index = 0; index < threads; index++) {
-        struct crowd_writer *writer = &writers[index];
-        *writer = (struct crowd_writer){.logs = logs, .count = count, .rounds = rounds};
-        CHECK_INT(pthread_create(&writer->thread, NULL, crowd_run, writer), 0);
+        struct append_thread *writer = &writers[index];
+        *writer = (struct append_thread){.logs = logs, .count = count, .rounds = rounds};
+        CHECK_INT(pthread_create(&writer->thread, NULL, append_thread_main, writer), 0);
     }
     for (int index = 0; index < threads; index++) {
         CHECK_INT(pthread_join(writers[index].thread, NULL), 0);

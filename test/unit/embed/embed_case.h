@@ -16,7 +16,7 @@
 #include "lib/case.h"
 
 /* A timeout that is only reached by a test that would otherwise hang. */
-#define PATIENCE_MS INT64_C(60000)
+#define HANG_TIMEOUT_MS INT64_C(60000)
 
 /** Check that @call returns PYR_OK, and print the message in @error if not. */
 #define CHECK_OK(call, error) embed_check(call, PYR_OK, &(error), __FILE__, __LINE__)
@@ -37,13 +37,13 @@ void embed_store_options(struct pyr_store_options *options);
 /** Set @options to the defaults, with the sync policy @policy. */
 void embed_log_options(struct pyr_log_options *options, enum pyr_sync policy);
 
-/** Open the log in @folder with @options (NULL for the defaults) and embed_store_options. The
+/** Open the log in @dir with @options (NULL for the defaults) and embed_store_options. The
  * caller must close it with pyr_log_close. */
-struct pyr_log *embed_open(const char *folder, const struct pyr_log_options *options);
+struct pyr_log *embed_open(const char *dir, const struct pyr_log_options *options);
 
-/** Open the store in @folder with embed_store_options. The caller must close it with
+/** Open the store in @dir with embed_store_options. The caller must close it with
  * pyr_store_close. */
-struct pyr_store *embed_open_store(const char *folder);
+struct pyr_store *embed_open_store(const char *dir);
 
 /** Return a record whose value points to @text. */
 struct pyr_record embed_record(const char *text);
@@ -56,7 +56,7 @@ void embed_append_numbered(struct pyr_log *log, int64_t first, int64_t count);
 
 /** Append @rounds records to each of @count logs from each of @threads concurrent threads, and
  * check that all appends succeed. */
-void embed_append_crowd(struct pyr_log **logs, int count, int threads, int rounds);
+void embed_append_concurrently(struct pyr_log **logs, int count, int threads, int rounds);
 
 /** Check that @reader's next record is @text at @offset. */
 void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text);
@@ -65,10 +65,10 @@ void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text);
 void embed_expect_numbered(struct pyr_log *log, int64_t first, int64_t end);
 
 /** Return "@folder/@name" in a static buffer. The last eight results stay valid. */
-const char *embed_path(const char *folder, const char *name);
+const char *embed_path(const char *dir, const char *name);
 
 /** Return @text as a non-const pointer, for a callback that does not modify it. */
-static inline void *bytes_of(const char *text)
+static inline void *unconst_text(const char *text)
 {
     union {
         const char *in;

@@ -15,9 +15,9 @@
 
 /* -- Record contents -- */
 
-TEST(append, keeps_null_and_empty_apart)
+TEST(append, distinguishes_null_from_empty)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     const struct pyr_record records[] = {
         {.key = NULL, .value = NULL},
         {.key = "", .key_bytes = 0, .value = "", .value_bytes = 0},
@@ -45,9 +45,9 @@ TEST(append, keeps_null_and_empty_apart)
     pyr_log_close(log);
 }
 
-TEST(append, keeps_headers_and_timestamps)
+TEST(append, preserves_headers_and_timestamps)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     const struct pyr_header headers[] = {
         {.key = "trace", .key_bytes = 5, .value = "\0\xff", .value_bytes = 2},
         {.key = "none", .key_bytes = 4, .value = NULL},
@@ -83,9 +83,9 @@ TEST(append, keeps_headers_and_timestamps)
     pyr_log_close(log);
 }
 
-TEST(append, stamps_a_record_without_a_time)
+TEST(append, uses_the_current_time_for_timestamp_0)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct timespec before;
     struct timespec after;
     CHECK_INT(clock_gettime(CLOCK_REALTIME, &before), 0);
@@ -105,16 +105,16 @@ TEST(append, stamps_a_record_without_a_time)
 }
 
 /* From an empty value to the maximum size, before and after a restart. */
-TEST(append, takes_records_of_every_length)
+TEST(append, accepts_records_of_every_length)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_store_options store_options;
     embed_store_options(&store_options);
     store_options.wal_file_bytes = 32 << 20;
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.store = &store_options;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     const size_t lengths[] = {0, 1, 61, 4034, 4035, 4096, 65536, 1 << 20, (16 << 20) - 200};
     const size_t count = sizeof lengths / sizeof lengths[0];
     uint8_t *data = malloc(16 << 20);
@@ -128,7 +128,7 @@ TEST(append, takes_records_of_every_length)
         CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
     }
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         struct pyr_reader *reader = NULL;
         CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
         for (size_t index = 0; index < count; index++) {
@@ -139,7 +139,7 @@ TEST(append, takes_records_of_every_length)
         }
         pyr_reader_close(reader);
         pyr_log_close(log);
-        log = embed_open(folder, &options);
+        log = embed_open(dir, &options);
     }
 
     pyr_log_close(log);
@@ -150,9 +150,9 @@ TEST(append, takes_records_of_every_length)
 
 /* A batch must fit in one WAL file, so small files lower the limit. Regression test: this used to
  * hang. */
-TEST(append, refuses_what_no_journal_file_can_hold)
+TEST(append, rejects_a_batch_larger_than_a_wal_file)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     char *data = calloc(1, 2 << 20);
     CHECK(data != NULL);
     const struct pyr_record large = {.value = data, .value_bytes = 1 << 20};
@@ -168,9 +168,9 @@ TEST(append, refuses_what_no_journal_file_can_hold)
 }
 
 /* Nothing is appended, and the receipt is not modified. */
-TEST(append, refuses_records_that_make_no_sense)
+TEST(append, rejects_invalid_records)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     const struct pyr_header header = {.key = NULL, .key_bytes = 4};
     const struct pyr_header bad_value = {.key = "k", .key_bytes = 1, .value_bytes = 4};
     const struct pyr_record rows[] = {
@@ -198,9 +198,9 @@ TEST(append, refuses_records_that_make_no_sense)
 }
 
 /* The whole append is rejected, and the log stays usable. */
-TEST(append, refuses_what_is_above_the_limit)
+TEST(append, rejects_batches_above_the_limit)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     char *data = calloc(1, 17 << 20);
     CHECK(data != NULL);
     const struct pyr_record large = {.value = data, .value_bytes = 16 << 20};
@@ -231,10 +231,10 @@ TEST(append, refuses_what_is_above_the_limit)
 
 /* -- Batches -- */
 
-TEST(append_batch, gives_consecutive_offsets)
+TEST(append_batch, assigns_consecutive_offsets)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     const struct pyr_record records[] = {embed_record("record 1"), embed_record("record 2"),
                                          embed_record("record 3")};
     struct pyr_receipt receipt;
@@ -248,14 +248,14 @@ TEST(append_batch, gives_consecutive_offsets)
     embed_append_numbered(log, 4, 1);
     embed_expect_numbered(log, 0, 5);
     pyr_log_close(log);
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
     embed_expect_numbered(log, 0, 5);
     pyr_log_close(log);
 }
 
-TEST(append_batch, takes_a_thousand_records)
+TEST(append_batch, accepts_a_thousand_records)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
 
     enum { COUNT = 1000 };
     static struct pyr_record records[COUNT];
@@ -278,7 +278,7 @@ TEST(append_batch, takes_a_thousand_records)
 
 TEST(append_start, is_durable_after_the_wait)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct pyr_receipt receipt = {0};
     struct pyr_error error;
 
@@ -303,15 +303,16 @@ TEST(append_start, is_durable_after_the_wait)
     pyr_log_close(log);
 }
 
-TEST(append_start, becomes_durable_though_nobody_waits)
+TEST(append_start, becomes_durable_without_a_waiter)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct pyr_record record = embed_record("record 0");
     struct pyr_error error;
     CHECK_OK(pyr_log_append_start(log, &record, 1, NULL, &error), error);
 
     struct pyr_log_stat stat = {0};
-    for (int64_t waited_ms = 0; stat.offset_durable < 1 && waited_ms < PATIENCE_MS; waited_ms++) {
+    for (int64_t waited_ms = 0; stat.offset_durable < 1 && waited_ms < HANG_TIMEOUT_MS;
+         waited_ms++) {
         (void)usleep(1000);
         pyr_log_stat(log, &stat);
     }
@@ -321,7 +322,7 @@ TEST(append_start, becomes_durable_though_nobody_waits)
 }
 
 /* Start @count appends, wait for them, and return the number of WAL entries that they used. */
-static uint64_t entries_of_started(struct pyr_log *log, int count)
+static uint64_t count_wal_entries(struct pyr_log *log, int count)
 {
     struct wal_counters before;
     struct wal_counters after;
@@ -343,23 +344,23 @@ static uint64_t entries_of_started(struct pyr_log *log, int count)
 
 /* Without lingering, the first append would be flushed alone and every round would need two
  * flushes. A round in which this thread is descheduled may still need more than one. */
-TEST(append_start, shares_one_flush_with_all_that_were_started)
+TEST(append_start, batches_pending_appends_into_one_flush)
 {
     enum { ROUNDS = 200, COUNT = 16 };
 
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     int shared = 0;
     for (int round = 0; round < ROUNDS; round++) {
-        shared += entries_of_started(log, COUNT) == 1;
+        shared += count_wal_entries(log, COUNT) == 1;
     }
     CHECK(shared >= ROUNDS / 4);
     pyr_log_close(log);
 }
 
 /* Such a wait would never end. */
-TEST(append_start, wait_refuses_offsets_not_handed_out)
+TEST(append_start, wait_rejects_unassigned_offsets)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct pyr_error error;
     embed_append_numbered(log, 0, 2);
 
@@ -385,7 +386,7 @@ static void *flood(void *log)
 
 /* The sync starts while a batch is still waiting for a WAL file. With the policy `os`, nothing else
  * would sync that batch, so this hangs unless the sync is reissued. */
-TEST(append_sync, covers_what_still_waited_for_the_journal)
+TEST(append_sync, covers_batches_not_yet_in_the_wal)
 {
     struct pyr_store_options store;
     embed_store_options(&store);
@@ -397,7 +398,7 @@ TEST(append_sync, covers_what_still_waited_for_the_journal)
     options.store = &store;
     struct pyr_error error;
     struct pyr_log *log;
-    CHECK_OK(pyr_log_open(embed_path(case_folder(), "data"), &options, &log, &error), error);
+    CHECK_OK(pyr_log_open(embed_path(case_dir(), "data"), &options, &log, &error), error);
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, NULL, flood, log), 0);
 
@@ -413,12 +414,12 @@ TEST(append_sync, covers_what_still_waited_for_the_journal)
     pyr_log_close(log);
 }
 
-TEST(append_start, waits_for_room_and_loses_nothing)
+TEST(append_start, blocks_while_the_cache_is_full)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_BATCH);
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     char *data = malloc(100000);
     CHECK(data != NULL);
     memset(data, 'x', 100000);
@@ -437,7 +438,7 @@ TEST(append_start, waits_for_room_and_loses_nothing)
     CHECK_INT(stat.offset_end, COUNT);
     CHECK_INT(stat.offset_durable, COUNT);
     pyr_log_close(log);
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_end, COUNT);
     pyr_log_close(log);
@@ -446,16 +447,16 @@ TEST(append_start, waits_for_room_and_loses_nothing)
 
 /* -- Receipts -- */
 
-TEST(receipt, says_durable_under_always)
+TEST(receipt, reports_durable_with_sync_always)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
 
     struct pyr_receipt receipt = embed_append(log, "x");
 
     CHECK_INT(receipt.offset, 0);
     CHECK_INT(receipt.offset_end, 1);
-    CHECK_INT(receipt.copies_memory, 1);
-    CHECK_INT(receipt.copies_durable, 1);
+    CHECK_INT(receipt.replicas_in_memory, 1);
+    CHECK_INT(receipt.replicas_durable, 1);
     CHECK(receipt.epoch >= 0);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
@@ -464,21 +465,21 @@ TEST(receipt, says_durable_under_always)
 }
 
 /* The record becomes durable once the sync interval has passed. */
-TEST(receipt, says_memory_under_batch)
+TEST(receipt, reports_in_memory_with_sync_batch)
 {
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_BATCH);
     options.sync_interval_ms = 200;
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
     struct pyr_receipt receipt = embed_append(log, "record 0");
 
-    CHECK_INT(receipt.copies_memory, 1);
-    CHECK_INT(receipt.copies_durable, 0);
+    CHECK_INT(receipt.replicas_in_memory, 1);
+    CHECK_INT(receipt.replicas_durable, 0);
     embed_expect_numbered(log, 0, 1); /* Readable before it is durable. */
     struct pyr_log_stat stat = {0};
     int64_t waited_ms = 0;
-    for (; stat.offset_durable < 1 && waited_ms < PATIENCE_MS; waited_ms++) {
+    for (; stat.offset_durable < 1 && waited_ms < HANG_TIMEOUT_MS; waited_ms++) {
         (void)usleep(1000);
         pyr_log_stat(log, &stat);
     }
@@ -486,17 +487,17 @@ TEST(receipt, says_memory_under_batch)
     pyr_log_close(log);
 }
 
-TEST(receipt, says_memory_under_os_until_a_sync)
+TEST(receipt, reports_in_memory_with_sync_os)
 {
     for (int at_once = 0; at_once < 2; at_once++) {
         struct pyr_log_options options;
         embed_log_options(&options, PYR_SYNC_OS);
-        options.hand_over_at_once = at_once == 1;
-        struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+        options.write_through = at_once == 1;
+        struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
         struct pyr_receipt receipt = embed_append(log, "record 0");
-        CHECK_INT(receipt.copies_memory, 1);
-        CHECK_INT(receipt.copies_durable, 0);
+        CHECK_INT(receipt.replicas_in_memory, 1);
+        CHECK_INT(receipt.replicas_durable, 0);
         embed_expect_numbered(log, 0, 1);
         struct pyr_error error;
         CHECK_OK(pyr_log_sync(log, &error), error);
@@ -511,7 +512,7 @@ TEST(receipt, says_memory_under_os_until_a_sync)
 /* -- Surviving kill -9 under the policies batch and os -- */
 
 struct killed {
-    const char *folder;
+    const char *dir;
     struct pyr_log_options options;
     unsigned pause_us; /* Pause between the last append and the kill. */
 };
@@ -521,19 +522,19 @@ enum { KILLED_RECORDS = 40 };
 static void append_and_die(void *ctx)
 {
     const struct killed *killed = ctx;
-    struct pyr_log *log = embed_open(killed->folder, &killed->options);
+    struct pyr_log *log = embed_open(killed->dir, &killed->options);
     embed_append_numbered(log, 0, KILLED_RECORDS);
     (void)usleep(killed->pause_us);
     (void)raise(SIGKILL);
 }
 
-static int64_t records_after(struct killed *killed)
+static int64_t count_records_after_kill(struct killed *killed)
 {
     pid_t child = 0;
     FILE *stream = embed_child(append_and_die, killed, &child);
     (void)embed_reap(child);
     (void)fclose(stream);
-    struct pyr_log *log = embed_open(killed->folder, NULL);
+    struct pyr_log *log = embed_open(killed->dir, NULL);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     embed_expect_numbered(log, 0, stat.offset_end);
@@ -541,33 +542,33 @@ static int64_t records_after(struct killed *killed)
     return stat.offset_end;
 }
 
-TEST(policy_os, handed_over_at_once_survives_kill_9)
+TEST(policy_os, survives_kill_9_when_written_immediately)
 {
     for (uint64_t round = 0; round < case_scale(10); round++) {
-        struct killed killed = {.folder = embed_path(case_folder(), "data")};
+        struct killed killed = {.dir = embed_path(case_dir(), "data")};
         embed_log_options(&killed.options, PYR_SYNC_OS);
-        killed.options.hand_over_at_once = true;
+        killed.options.write_through = true;
 
-        CHECK_INT(records_after(&killed), KILLED_RECORDS);
+        CHECK_INT(count_records_after_kill(&killed), KILLED_RECORDS);
     }
 }
 
 /* Records reach the kernel within a millisecond, so all are there after a second. */
 TEST(policy_os, survives_kill_9_a_moment_later)
 {
-    struct killed killed = {.folder = embed_path(case_folder(), "data"), .pause_us = 1000000};
+    struct killed killed = {.dir = embed_path(case_dir(), "data"), .pause_us = 1000000};
     embed_log_options(&killed.options, PYR_SYNC_OS);
 
-    CHECK_INT(records_after(&killed), KILLED_RECORDS);
+    CHECK_INT(count_records_after_kill(&killed), KILLED_RECORDS);
 }
 
 TEST(policy_batch, survives_kill_9_after_the_interval)
 {
-    struct killed killed = {.folder = embed_path(case_folder(), "data"), .pause_us = 1000000};
+    struct killed killed = {.dir = embed_path(case_dir(), "data"), .pause_us = 1000000};
     embed_log_options(&killed.options, PYR_SYNC_BATCH);
     killed.options.sync_interval_ms = 20;
 
-    CHECK_INT(records_after(&killed), KILLED_RECORDS);
+    CHECK_INT(count_records_after_kill(&killed), KILLED_RECORDS);
 }
 
 /* -- Without the cache -- */
@@ -576,7 +577,7 @@ TEST(policy_batch, survives_kill_9_after_the_interval)
 TEST(cache_off, appends_and_reads)
 {
     for (int on_write = 0; on_write < 2; on_write++) {
-        const char *folder = embed_path(case_folder(), "data");
+        const char *dir = embed_path(case_dir(), "data");
         struct pyr_store_options store_options;
         embed_store_options(&store_options);
         store_options.cache_enabled = false;
@@ -584,7 +585,7 @@ TEST(cache_off, appends_and_reads)
         pyr_log_options_init(&options);
         options.sync_on_write = on_write == 1;
         options.store = &store_options;
-        struct pyr_log *log = embed_open(folder, &options);
+        struct pyr_log *log = embed_open(dir, &options);
 
         embed_append_numbered(log, 0, 20);
 
@@ -593,7 +594,7 @@ TEST(cache_off, appends_and_reads)
         pyr_log_stat(log, &stat);
         CHECK(stat.segment_bytes > 0);
         pyr_log_close(log);
-        log = embed_open(folder, NULL);
+        log = embed_open(dir, NULL);
         embed_expect_numbered(log, 0, 20);
         pyr_log_close(log);
     }
@@ -681,13 +682,13 @@ static void check_order(struct pyr_log *log, const struct appender *appenders)
 }
 
 /* Each record must be at the offset in its receipt, also after a restart. */
-TEST(threads, append_side_by_side_under_each_policy)
+TEST(threads, append_concurrently_with_each_sync_policy)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
-        const char *folder = embed_path(case_folder(), "data");
+        const char *dir = embed_path(case_dir(), "data");
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)policy);
-        struct pyr_log *log = embed_open(folder, &options);
+        struct pyr_log *log = embed_open(dir, &options);
         static struct appender appenders[THREADS];
         for (uint32_t index = 0; index < THREADS; index++) {
             appenders[index] = (struct appender){.log = log, .number = index};
@@ -703,7 +704,7 @@ TEST(threads, append_side_by_side_under_each_policy)
 
         check_order(log, appenders);
         pyr_log_close(log);
-        log = embed_open(folder, &options);
+        log = embed_open(dir, &options);
         check_order(log, appenders);
         pyr_log_close(log);
     }
@@ -712,9 +713,9 @@ TEST(threads, append_side_by_side_under_each_policy)
 /* -- Conditional appends -- */
 
 /* Records in the open batch and from before a restart count, but clock records do not. */
-TEST(append_if, takes_only_the_end_of_the_records)
+TEST(append_if, requires_the_end_of_the_last_data_record)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     const struct pyr_record record = embed_record("x");
     struct pyr_log_options options;
     struct pyr_receipt first;
@@ -722,7 +723,7 @@ TEST(append_if, takes_only_the_end_of_the_records)
     struct pyr_error error;
     embed_log_options(&options, PYR_SYNC_BATCH);
     options.retention_ms = 3600000;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
 
     CHECK_ERR(pyr_log_append_if(log, -1, &record, 1, NULL, &error), PYR_ERR_INVALID, error);
     CHECK_ERR(pyr_log_append_if(log, 9, &record, 1, NULL, &error), PYR_ERR_CONDITION, error);
@@ -732,7 +733,7 @@ TEST(append_if, takes_only_the_end_of_the_records)
               error);
     CHECK_OK(pyr_log_append_if(log, first.offset_end, &record, 1, &second, &error), error);
     pyr_log_close(log);
-    log = embed_open(folder, &options);
+    log = embed_open(dir, &options);
 
     CHECK_ERR(pyr_log_append_if(log, first.offset_end, &record, 1, NULL, &error), PYR_ERR_CONDITION,
               error);
@@ -757,9 +758,9 @@ static void *race(void *log)
     return NULL;
 }
 
-TEST(append_if, lets_one_of_many_win)
+TEST(append_if, lets_exactly_one_concurrent_append_succeed)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     pthread_t threads[RACERS];
 
     for (int index = 0; index < RACERS; index++) {

@@ -21,15 +21,13 @@ static uint32_t value_fill(char *value, size_t count, uint32_t seed)
 }
 
 /* Append batches of values made by value_fill, and return the size of the log. */
-static uint64_t bytes_of_appends(const char *folder,
-                                 enum pyr_compression compression,
-                                 uint32_t seed)
+static uint64_t bytes_of_appends(const char *dir, enum pyr_compression compression, uint32_t seed)
 {
     struct pyr_log_options options;
     struct pyr_error error;
     embed_log_options(&options, PYR_SYNC_OS);
     options.compression = compression;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     static char values[BATCH_RECORDS][200];
     struct pyr_record records[BATCH_RECORDS];
     for (int round = 0; round < ROUNDS; round++) {
@@ -45,7 +43,7 @@ static uint64_t bytes_of_appends(const char *folder,
     CHECK_OK(pyr_log_sync(log, &error), error);
     CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
     for (int64_t offset = 0; offset < (int64_t)ROUNDS * BATCH_RECORDS; offset++) {
-        CHECK_OK(pyr_reader_next(reader, PATIENCE_MS, &record, &error), error);
+        CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
         CHECK_INT(record.offset, offset);
         CHECK_INT(record.value_bytes, sizeof values[0]);
     }
@@ -55,27 +53,27 @@ static uint64_t bytes_of_appends(const char *folder,
     pyr_log_stat(log, &stat);
     pyr_log_close(log);
     bool is_tried = compression != PYR_COMPRESSION_NONE;
-    CHECK_INT(stat.pack_bytes > 0, is_tried);
-    CHECK_INT(stat.pack_ns > 0, is_tried);
-    CHECK(seed == 0 ? stat.packed_bytes * 10 <= stat.pack_bytes
-                    : stat.packed_bytes == stat.pack_bytes);
+    CHECK_INT(stat.compress_input_bytes > 0, is_tried);
+    CHECK_INT(stat.compress_ns > 0, is_tried);
+    CHECK(seed == 0 ? stat.compress_output_bytes * 10 <= stat.compress_input_bytes
+                    : stat.compress_output_bytes == stat.compress_input_bytes);
     return stat.segment_bytes;
 }
 
-TEST(pack, shrinks_what_repeats)
+TEST(compression, compresses_repetitive_values)
 {
-    uint64_t plain = bytes_of_appends(case_folder(), PYR_COMPRESSION_NONE, 0);
+    uint64_t plain = bytes_of_appends(case_dir(), PYR_COMPRESSION_NONE, 0);
 
-    uint64_t packed = bytes_of_appends(case_folder(), PYR_COMPRESSION_LZ4, 0);
+    uint64_t compressed = bytes_of_appends(case_dir(), PYR_COMPRESSION_LZ4, 0);
 
-    CHECK(packed * 10 < plain);
+    CHECK(compressed * 10 < plain);
 }
 
-TEST(pack, leaves_noise_as_it_is)
+TEST(compression, stores_random_values_uncompressed)
 {
-    uint64_t plain = bytes_of_appends(case_folder(), PYR_COMPRESSION_NONE, 7);
+    uint64_t plain = bytes_of_appends(case_dir(), PYR_COMPRESSION_NONE, 7);
 
-    uint64_t packed = bytes_of_appends(case_folder(), PYR_COMPRESSION_LZ4, 7);
+    uint64_t compressed = bytes_of_appends(case_dir(), PYR_COMPRESSION_LZ4, 7);
 
-    CHECK_INT(packed, plain);
+    CHECK_INT(compressed, plain);
 }

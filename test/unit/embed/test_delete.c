@@ -10,12 +10,12 @@
 #include "embed_case.h"
 
 /* Return a log with @count numbered records, in segments of 64 KiB. */
-static struct pyr_log *log_with(const char *folder, int64_t count)
+static struct pyr_log *open_log_with_records(const char *dir, int64_t count)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.segment_max_size = 64 << 10;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     embed_append_numbered(log, 0, count);
     return log;
 }
@@ -40,7 +40,7 @@ static int64_t next_offset(struct pyr_reader *reader)
 {
     struct pyr_record record;
     struct pyr_error error;
-    CHECK_OK(pyr_reader_next(reader, PATIENCE_MS, &record, &error), error);
+    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
     return record.offset;
 }
 
@@ -56,26 +56,26 @@ static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
 
 TEST(delete_before, moves_the_start_and_frees_segments)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = log_with(folder, 0);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = open_log_with_records(dir, 0);
     append_large(log, 100);
     struct pyr_error error;
     CHECK_OK(pyr_log_sync(log, &error), error);
     pyr_log_close(log);
-    log = log_with(folder, 0);
+    log = open_log_with_records(dir, 0);
     struct pyr_log_stat before;
     pyr_log_stat(log, &before);
 
     CHECK_OK(pyr_log_delete_before(log, 57, &error), error);
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         struct pyr_log_stat stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 57);
         CHECK_INT(stat.offset_end, 100);
         /* The segment files are deleted in the background. */
         for (int64_t waited_ms = 0; stat.segments == before.segments; waited_ms++) {
-            CHECK(waited_ms < PATIENCE_MS);
+            CHECK(waited_ms < HANG_TIMEOUT_MS);
             (void)usleep(1000);
             pyr_log_stat(log, &stat);
         }
@@ -88,16 +88,16 @@ TEST(delete_before, moves_the_start_and_frees_segments)
         }
         pyr_reader_close(reader);
         pyr_log_close(log);
-        log = log_with(folder, 0);
+        log = open_log_with_records(dir, 0);
     }
 
     pyr_log_close(log);
 }
 
 /* The reader must get an error rather than silently skip ahead. */
-TEST(delete_before, tells_a_reader_left_behind)
+TEST(delete_before, fails_a_reader_of_deleted_records)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 0);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 0);
     append_large(log, 50);
     struct pyr_reader *reader = reader_at(log, 5);
     struct pyr_error error;
@@ -115,8 +115,8 @@ TEST(delete_before, tells_a_reader_left_behind)
 /* Offsets continue from where they were. */
 TEST(delete_before, may_empty_the_log)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = log_with(folder, 10);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = open_log_with_records(dir, 10);
     struct pyr_error error;
 
     CHECK_OK(pyr_log_delete_before(log, 10, &error), error);
@@ -125,7 +125,7 @@ TEST(delete_before, may_empty_the_log)
     CHECK_OK(pyr_log_delete_before(log, 3, &error), error);
 
     pyr_log_close(log);
-    log = log_with(folder, 0);
+    log = open_log_with_records(dir, 0);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 10);
@@ -139,14 +139,14 @@ TEST(delete_before, may_empty_the_log)
 
 TEST(find_time, finds_the_first_record_at_or_after)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = log_with(folder, 0);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = open_log_with_records(dir, 0);
     append_large(log, 60);
     struct pyr_error error;
     const int64_t rows[][2] = {{0, 0},        {1000000, 0},  {1000001, 1},  {1001000, 1},
                                {1030500, 31}, {1059000, 59}, {1059001, 60}, {INT64_MAX, 60}};
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
             struct pyr_position position;
             CHECK_OK(pyr_log_find_time(log, rows[index][0], &position, &error), error);
@@ -154,7 +154,7 @@ TEST(find_time, finds_the_first_record_at_or_after)
             CHECK(position.segment <= position.offset);
         }
         pyr_log_close(log);
-        log = log_with(folder, 0);
+        log = open_log_with_records(dir, 0);
     }
 
     pyr_log_close(log);
@@ -162,7 +162,7 @@ TEST(find_time, finds_the_first_record_at_or_after)
 
 /* -- Whole logs -- */
 
-static struct pyr_log *orders(struct pyr_store *store)
+static struct pyr_log *open_orders(struct pyr_store *store)
 {
     struct pyr_log *log = NULL;
     struct pyr_error error;
@@ -180,17 +180,17 @@ static void *wait_at_end(void *ctx)
 {
     struct waiting *waiting = ctx;
     struct pyr_record record;
-    waiting->err = pyr_reader_next(waiting->reader, PATIENCE_MS, &record, NULL);
+    waiting->err = pyr_reader_next(waiting->reader, HANG_TIMEOUT_MS, &record, NULL);
     return NULL;
 }
 
 /* Open handles and blocked readers get an error, and a restore brings back all records, also after
  * a restart. */
-TEST(delete_log, is_final_until_it_is_restored)
+TEST(delete_log, fails_open_handles_and_can_be_restored)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_store *store = embed_open_store(folder);
-    struct pyr_log *log = orders(store);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_log *log = open_orders(store);
     struct pyr_error error;
     embed_append_numbered(log, 0, 3000);
     struct pyr_reader *reader = NULL;
@@ -221,14 +221,14 @@ TEST(delete_log, is_final_until_it_is_restored)
     pyr_reader_close(reader);
     pyr_log_close(log);
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         CHECK_OK(pyr_store_restore_log(store, "orders", 0, NULL, &error), error);
-        log = orders(store);
+        log = open_orders(store);
         embed_expect_numbered(log, 0, 3000);
         CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
         pyr_log_close(log);
         pyr_store_close(store);
-        store = embed_open_store(folder);
+        store = embed_open_store(dir);
         pyr_store_stat(store, &stat);
         CHECK_INT(stat.logs_deleted, 1);
     }
@@ -236,15 +236,15 @@ TEST(delete_log, is_final_until_it_is_restored)
 }
 
 /* A restore must not replace the new log. */
-TEST(delete_log, leaves_the_name_to_a_new_log)
+TEST(delete_log, frees_the_name_for_a_new_log)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_store *store = embed_open_store(folder);
-    struct pyr_log *log = orders(store);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_store *store = embed_open_store(dir);
+    struct pyr_log *log = open_orders(store);
     struct pyr_error error;
     embed_append_numbered(log, 0, 100);
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
-    struct pyr_log *fresh = orders(store);
+    struct pyr_log *fresh = open_orders(store);
     embed_append_numbered(fresh, 0, 10);
     pyr_log_close(log); /* Close the old handle while the new one is open. */
 
@@ -256,40 +256,40 @@ TEST(delete_log, leaves_the_name_to_a_new_log)
     embed_expect_numbered(fresh, 0, 10);
     pyr_log_close(fresh);
     pyr_store_close(store);
-    store = embed_open_store(folder);
-    fresh = orders(store);
+    store = embed_open_store(dir);
+    fresh = open_orders(store);
     embed_expect_numbered(fresh, 0, 10);
     pyr_log_close(fresh);
     pyr_store_close(store);
 }
 
 /* The directory is removed even if the store is idle. */
-TEST(delete_log, is_removed_after_the_grace)
+TEST(delete_log, removes_the_dir_after_the_grace_period)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
     struct pyr_error error;
     embed_store_options(&options);
     options.delete_grace_ms = 1;
-    CHECK_OK(pyr_store_open(folder, &options, &store, &error), error);
-    struct pyr_log *log = orders(store);
+    CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
+    struct pyr_log *log = open_orders(store);
     embed_append_numbered(log, 0, 1000);
 
     CHECK_OK(pyr_store_delete_log(store, "orders", 0, &error), error);
 
     struct pyr_store_stat stat = {.logs_deleted = 1};
     for (int64_t waited_ms = 0; stat.logs_deleted > 0; waited_ms++) {
-        CHECK(waited_ms < PATIENCE_MS);
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(1000);
         pyr_store_stat(store, &stat);
     }
     glob_t found;
-    CHECK_INT(glob(embed_path(folder, "orders-0*"), 0, NULL, &found), GLOB_NOMATCH);
+    CHECK_INT(glob(embed_path(dir, "orders-0*"), 0, NULL, &found), GLOB_NOMATCH);
     CHECK_ERR(pyr_store_restore_log(store, "orders", 0, NULL, &error), PYR_ERR_NOT_FOUND, error);
     pyr_log_close(log);
     pyr_store_close(store);
-    store = embed_open_store(folder);
+    store = embed_open_store(dir);
     pyr_store_stat(store, &stat);
     CHECK_INT(stat.logs, 0);
     pyr_store_close(store);

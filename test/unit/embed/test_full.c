@@ -21,11 +21,11 @@
 enum { BALLAST_BYTES = 8 << 20, SECONDS_MAX = 60, STATUS_SKIPPED = 77 };
 
 struct full {
-    const char *folder;
+    const char *dir;
     enum pyr_sync sync;
     uint32_t wal_files_max;
     size_t record_bytes;
-    bool is_journal_first; /* Do not flush to segments before the WAL is full. */
+    bool is_wal_first; /* Do not flush to segments before the WAL is full. */
 };
 
 static bool file_write(const char *path, const char *text)
@@ -52,15 +52,15 @@ static bool namespace_enter(void)
             file_write("/proc/self/gid_map", groups));
 }
 
-/* Mount a 32 MiB tmpfs at @folder and fill a quarter of it with ballast. Exits with the skip status
+/* Mount a 32 MiB tmpfs at @dir and fill a quarter of it with ballast. Exits with the skip status
  * if that is not permitted. */
-static void disk_make(const char *folder)
+static void disk_make(const char *dir)
 {
     if (!namespace_enter() || mount("none", "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0 ||
-        mount("tmpfs", folder, "tmpfs", 0, "size=32m") != 0) {
+        mount("tmpfs", dir, "tmpfs", 0, "size=32m") != 0) {
         _exit(STATUS_SKIPPED);
     }
-    int fd = open(embed_path(folder, "ballast"), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+    int fd = open(embed_path(dir, "ballast"), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     CHECK(fd >= 0);
     CHECK_INT(posix_fallocate(fd, 0, BALLAST_BYTES), 0);
     CHECK_INT(close(fd), 0);
@@ -71,14 +71,14 @@ static struct pyr_log *full_open(const struct full *full)
     struct pyr_store_options store_options;
     embed_store_options(&store_options);
     store_options.wal_files_max = full->wal_files_max;
-    if (full->is_journal_first) {
+    if (full->is_wal_first) {
         store_options.cache_max_size = 64 << 20;
         store_options.max_buffer_time_ms = 3600 * 1000;
     }
     struct pyr_log_options options;
     embed_log_options(&options, full->sync);
     options.store = &store_options;
-    return embed_open(embed_path(full->folder, "data"), &options);
+    return embed_open(embed_path(full->dir, "data"), &options);
 }
 
 /* Append @record until the disk is full, and return the number of successful appends. */
@@ -99,7 +99,7 @@ static void fill_and_free(void *ctx)
 {
     const struct full *full = ctx;
     (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
-    disk_make(full->folder);
+    disk_make(full->dir);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
     CHECK(data != NULL);
@@ -120,7 +120,7 @@ static void fill_and_free(void *ctx)
     }
     pyr_reader_close(reader);
 
-    CHECK_INT(unlink(embed_path(full->folder, "ballast")), 0);
+    CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
     while ((err = pyr_log_append(log, &record, NULL, &error)) == PYR_ERR_DISK_FULL) {
         (void)usleep(1000);
     }
@@ -135,10 +135,10 @@ static void fill_and_free(void *ctx)
 }
 
 /* Fill the remaining space, including any that the store frees after a failed write. */
-static void rest_take(const char *folder)
+static void fill_remaining_space(const char *dir)
 {
     static const char block[4096];
-    int fd = open(embed_path(folder, "rest"), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+    int fd = open(embed_path(dir, "rest"), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     CHECK(fd >= 0);
     for (int round = 0; round < 5; round++) {
         while (write(fd, block, sizeof block) > 0) {
@@ -154,14 +154,14 @@ static void fill_and_close(void *ctx)
 {
     struct full *full = ctx;
     (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
-    disk_make(full->folder);
+    disk_make(full->dir);
     struct pyr_log *log = full_open(full);
     char *data = calloc(1, full->record_bytes);
     CHECK(data != NULL);
     const struct pyr_record record = {.value = data, .value_bytes = full->record_bytes};
     struct pyr_error error;
     int64_t appended = full_fill(log, &record);
-    rest_take(full->folder);
+    fill_remaining_space(full->dir);
     enum pyr_err err = pyr_log_sync(log, &error);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
@@ -175,10 +175,10 @@ static void fill_and_close(void *ctx)
     }
     pyr_log_close(log);
 
-    full->is_journal_first = false;
+    full->is_wal_first = false;
     for (int start = 0; start < 3; start++) {
         if (start == 2) {
-            CHECK_INT(unlink(embed_path(full->folder, "ballast")), 0);
+            CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
         }
         log = full_open(full);
         pyr_log_stat(log, &stat);
@@ -196,16 +196,16 @@ struct putter {
     size_t bytes;
     uint64_t number;
     _Atomic uint64_t count; /* Successful puts. */
-    atomic_bool *is_over;
+    atomic_bool *should_stop;
 };
 
-static void *put_on(void *ctx)
+static void *put_until_stopped(void *ctx)
 {
     struct putter *putter = ctx;
     char *value = calloc(1, putter->bytes);
     struct pyr_error error;
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && !atomic_load(putter->is_over)) {
+    while (err == PYR_OK && !atomic_load(putter->should_stop)) {
         uint64_t key = putter->number << 32 | atomic_load(&putter->count);
         err = pyr_kv_put(putter->kv, &key, sizeof key, value, putter->bytes, &error);
         (void)atomic_fetch_add(&putter->count, err == PYR_OK);
@@ -218,7 +218,7 @@ static void *put_on(void *ctx)
 }
 
 /* Wait until both threads stop making progress, because they failed or are blocked. */
-static void wait_for_rest(const struct putter putters[2])
+static void wait_until_stalled(const struct putter putters[2])
 {
     uint64_t before = UINT64_MAX;
     uint64_t now = 0;
@@ -234,21 +234,21 @@ static void fill_table(void *ctx)
 {
     const struct full *full = ctx;
     (void)alarm(SECONDS_MAX); /* Kill the child if it hangs. */
-    disk_make(full->folder);
-    struct pyr_store *store = embed_open_store(embed_path(full->folder, "data"));
+    disk_make(full->dir);
+    struct pyr_store *store = embed_open_store(embed_path(full->dir, "data"));
     struct pyr_kv *kv = NULL;
     struct pyr_error error;
     CHECK_OK(pyr_kv_open(store, "table", NULL, &kv, &error), error);
-    atomic_bool is_over = false;
+    atomic_bool should_stop = false;
     struct putter putters[2];
     pthread_t threads[2];
     for (uint64_t index = 0; index < 2; index++) {
-        putters[index] = (struct putter){kv, full->record_bytes, index, 0, &is_over};
-        CHECK_INT(pthread_create(&threads[index], NULL, put_on, &putters[index]), 0);
+        putters[index] = (struct putter){kv, full->record_bytes, index, 0, &should_stop};
+        CHECK_INT(pthread_create(&threads[index], NULL, put_until_stopped, &putters[index]), 0);
     }
-    wait_for_rest(putters);
-    atomic_store(&is_over, true);
-    CHECK_INT(unlink(embed_path(full->folder, "ballast")), 0);
+    wait_until_stalled(putters);
+    atomic_store(&should_stop, true);
+    CHECK_INT(unlink(embed_path(full->dir, "ballast")), 0);
     for (int index = 0; index < 2; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);
     }
@@ -270,8 +270,8 @@ static void check_full(void (*body)(void *ctx),
                        uint32_t wal_files_max,
                        size_t record_bytes)
 {
-    bool is_journal_first = body == fill_and_close;
-    struct full full = {case_folder(), sync, wal_files_max, record_bytes, is_journal_first};
+    bool is_wal_first = body == fill_and_close;
+    struct full full = {case_dir(), sync, wal_files_max, record_bytes, is_wal_first};
     pid_t child = 0;
     FILE *stream = embed_child(body, &full, &child);
     char line[256] = "";
@@ -288,7 +288,7 @@ static void check_full(void (*body)(void *ctx),
 }
 
 /* With few WAL files, the segments hit the full disk first, and then the WAL fills up. */
-TEST(full, refuses_and_resumes_when_segments_find_no_space)
+TEST(full, rejects_then_resumes_when_segments_fill_the_disk)
 {
     check_full(fill_and_free, PYR_SYNC_ALWAYS, 4, 100000);
     check_full(fill_and_free, PYR_SYNC_BATCH, 4, 100000);
@@ -296,7 +296,7 @@ TEST(full, refuses_and_resumes_when_segments_find_no_space)
 
 /* With many WAL files, creating the next one fails first. Regression test: a single appender used
  * to hang. */
-TEST(full, refuses_and_resumes_when_the_journal_finds_no_space)
+TEST(full, rejects_then_resumes_when_the_wal_fills_the_disk)
 {
     check_full(fill_and_free, PYR_SYNC_ALWAYS, 64, 100000);
     check_full(fill_and_free, PYR_SYNC_BATCH, 64, 3000);
@@ -305,14 +305,14 @@ TEST(full, refuses_and_resumes_when_the_journal_finds_no_space)
 
 /* With the policies `batch` and `os`, closing on a full disk can lose acknowledged records. A sync
  * must report this instead of blocking, and the close must return. */
-TEST(full, says_what_is_in_memory_only_and_closes)
+TEST(full, reports_unsynced_records_and_closes)
 {
     check_full(fill_and_close, PYR_SYNC_BATCH, 64, 3000);
     check_full(fill_and_close, PYR_SYNC_OS, 64, 3000);
 }
 
 /* With some value sizes a writer blocks until there is space, which is allowed. */
-TEST(full, leaves_a_table_as_its_log_is)
+TEST(full, keeps_a_table_consistent_with_its_log)
 {
     check_full(fill_table, PYR_SYNC_ALWAYS, 4, 38436);
     check_full(fill_table, PYR_SYNC_ALWAYS, 4, 100000);

@@ -25,12 +25,12 @@
 enum { SIGNALS = 64, LIMITS = RLIM_NLIMITS, TEXT_BYTES = 64 };
 
 /* Exercise a store: open, append, wait, read, roll segments, sync, delete and close. */
-static void work(const char *folder)
+static void exercise_store(const char *dir)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.segment_max_size = 64 << 10;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     embed_append_numbered(log, stat.offset_end, 50);
@@ -75,12 +75,12 @@ static uint64_t task_mask(const char *task, const char *key)
 }
 
 /* A signal meant for the application must not be delivered to a library thread. */
-TEST(guest, threads_block_every_signal)
+TEST(host_process, threads_block_every_signal)
 {
     /* Except for the signals that cannot be blocked, and the two that glibc reserves. */
     const uint64_t kept = UINT64_C(1) << (SIGKILL - 1) | UINT64_C(1) << (SIGSTOP - 1) |
                           UINT64_C(1) << 31 | UINT64_C(1) << 32;
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     embed_append_numbered(log, 0, 20);
     char self[16];
     (void)snprintf(self, sizeof self, "%ld", (long)getpid());
@@ -101,7 +101,7 @@ TEST(guest, threads_block_every_signal)
     pyr_log_close(log);
 }
 
-TEST(guest, leaves_the_signals_of_the_program_alone)
+TEST(host_process, does_not_change_signal_handlers_or_mask)
 {
     static struct sigaction before[SIGNALS + 1];
     sigset_t mask_before;
@@ -110,10 +110,10 @@ TEST(guest, leaves_the_signals_of_the_program_alone)
         (void)sigaction(number, NULL, &before[number]);
     }
     CHECK_INT(pthread_sigmask(SIG_SETMASK, NULL, &mask_before), 0);
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
 
-    work(folder);
-    struct pyr_log *log = embed_open(folder, NULL);
+    exercise_store(dir);
+    struct pyr_log *log = embed_open(dir, NULL);
 
     for (int number = 1; number <= SIGNALS; number++) {
         struct sigaction after = {0};
@@ -138,9 +138,9 @@ static void on_signal(int number)
 }
 
 /* A fast timer interrupts the library's system calls, which must be retried. */
-TEST(guest, goes_on_when_the_program_is_interrupted)
+TEST(host_process, tolerates_interrupted_system_calls)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     const struct sigaction action = {.sa_handler = on_signal}; /* Without SA_RESTART. */
     struct sigaction before;
     CHECK_INT(sigaction(SIGALRM, &action, &before), 0);
@@ -169,7 +169,7 @@ TEST(guest, goes_on_when_the_program_is_interrupted)
 /* -- Process-wide state -- */
 
 /* Checks the umask, resource limits, working directory and locale. */
-TEST(guest, leaves_the_process_as_it_was)
+TEST(host_process, does_not_change_process_wide_state)
 {
     const mode_t mask = 0123;
     mode_t mask_before = umask(mask);
@@ -177,13 +177,13 @@ TEST(guest, leaves_the_process_as_it_was)
     for (int which = 0; which < LIMITS; which++) {
         CHECK_INT(getrlimit((__rlimit_resource_t)which, &limits[which]), 0);
     }
-    char folder_before[512];
-    char folder_after[512];
-    CHECK(getcwd(folder_before, sizeof folder_before) != NULL);
+    char dir_before[512];
+    char dir_after[512];
+    CHECK(getcwd(dir_before, sizeof dir_before) != NULL);
     char *locale_before = strdup(setlocale(LC_ALL, NULL)); /* Only queries the locale. */
     CHECK(locale_before != NULL);
 
-    work(embed_path(case_folder(), "data"));
+    exercise_store(embed_path(case_dir(), "data"));
 
     CHECK_INT(umask(mask_before), mask);
     for (int which = 0; which < LIMITS; which++) {
@@ -192,8 +192,8 @@ TEST(guest, leaves_the_process_as_it_was)
         CHECK_INT(limit.rlim_cur, limits[which].rlim_cur);
         CHECK_INT(limit.rlim_max, limits[which].rlim_max);
     }
-    CHECK(getcwd(folder_after, sizeof folder_after) != NULL);
-    CHECK_TEXT(folder_after, folder_before);
+    CHECK(getcwd(dir_after, sizeof dir_after) != NULL);
+    CHECK_TEXT(dir_after, dir_before);
     CHECK_TEXT(setlocale(LC_ALL, NULL), locale_before);
     free(locale_before);
 }
@@ -223,31 +223,32 @@ static int threads_of_process(void)
 }
 
 /* Also after a failed open. */
-TEST(guest, leaves_neither_files_nor_threads_behind)
+TEST(host_process, leaks_no_descriptors_or_threads)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    work(folder);
+    const char *dir = embed_path(case_dir(), "data");
+    exercise_store(dir);
     int files = open_files();
     struct pyr_error error;
     struct pyr_log *log = NULL;
 
     for (int round = 0; round < 5; round++) {
-        work(folder);
+        exercise_store(dir);
         CHECK(pyr_log_open("/dev/null/data", NULL, &log, &error) != PYR_OK);
         CHECK(pyr_log_open("/proc", NULL, &log, &error) != PYR_OK);
     }
 
     CHECK_INT(open_files(), files);
     /* The kernel's io_uring worker threads take a moment to exit. */
-    for (int64_t waited_ms = 0; threads_of_process() > 1 && waited_ms < PATIENCE_MS; waited_ms++) {
+    for (int64_t waited_ms = 0; threads_of_process() > 1 && waited_ms < HANG_TIMEOUT_MS;
+         waited_ms++) {
         (void)usleep(1000);
     }
     CHECK_INT(threads_of_process(), 1);
 }
 
-TEST(guest, closes_its_files_on_exec)
+TEST(host_process, closes_its_files_on_exec)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     embed_append_numbered(log, 0, 3);
 
     for (int fd = 3; fd < 64; fd++) {
@@ -265,18 +266,18 @@ TEST(guest, closes_its_files_on_exec)
     pyr_log_close(log);
 }
 
-TEST(guest, prints_nothing)
+TEST(host_process, prints_nothing)
 {
     int catcher = memfd_create("printed", MFD_CLOEXEC);
     CHECK(catcher >= 0);
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     (void)fflush(NULL);
     int out = dup(STDOUT_FILENO);
     int err = dup(STDERR_FILENO);
     CHECK(out >= 0 && err >= 0);
     CHECK(dup2(catcher, STDOUT_FILENO) >= 0 && dup2(catcher, STDERR_FILENO) >= 0);
 
-    work(folder);
+    exercise_store(dir);
     struct pyr_error error;
     struct pyr_log *log = NULL;
     enum pyr_err failed = pyr_log_open("/dev/null/data", NULL, &log, &error);
@@ -292,21 +293,21 @@ TEST(guest, prints_nothing)
     (void)close(catcher);
 }
 
-static void work_closed(void *ctx)
+static void exercise_with_closed_streams(void *ctx)
 {
     (void)close(STDIN_FILENO);
     (void)close(STDERR_FILENO);
-    work(ctx);
-    work(ctx);
+    exercise_store(ctx);
+    exercise_store(ctx);
     (void)printf("done\n");
 }
 
 /* In a daemon without stdin and stderr, the store's files may get descriptors 0 and 2. */
-TEST(guest, works_with_closed_streams)
+TEST(host_process, works_with_closed_streams)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     pid_t child = 0;
-    FILE *stream = embed_child(work_closed, bytes_of(folder), &child);
+    FILE *stream = embed_child(exercise_with_closed_streams, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
     CHECK(fgets(line, sizeof line, stream) != NULL);
@@ -364,10 +365,10 @@ static void try_all(void *ctx)
 }
 
 /* Calls in the child fail, closing there is a no-op, and the parent is unaffected. */
-TEST(guest, refuses_calls_in_a_forked_child)
+TEST(host_process, rejects_calls_in_a_forked_child)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct forked forked = {.store = embed_open_store(folder)};
+    const char *dir = embed_path(case_dir(), "data");
+    struct forked forked = {.store = embed_open_store(dir)};
     struct pyr_error error;
     CHECK_OK(pyr_store_log(forked.store, "orders", 0, NULL, &forked.log, &error), error);
     embed_append_numbered(forked.log, 0, 5);
@@ -390,7 +391,7 @@ TEST(guest, refuses_calls_in_a_forked_child)
     pyr_reader_close(forked.reader);
     pyr_log_close(forked.log);
     pyr_store_close(forked.store);
-    forked.store = embed_open_store(folder);
+    forked.store = embed_open_store(dir);
     CHECK_OK(pyr_store_log(forked.store, "orders", 0, NULL, &forked.log, &error), error);
     embed_expect_numbered(forked.log, 0, 25);
     pyr_log_close(forked.log);
@@ -399,21 +400,21 @@ TEST(guest, refuses_calls_in_a_forked_child)
 
 struct hammer {
     struct pyr_log *log;
-    volatile bool is_over;
+    volatile bool should_stop;
     int64_t appended;
 };
 
-static void *append_until_over(void *ctx)
+static void *append_until_stopped(void *ctx)
 {
     struct hammer *hammer = ctx;
     const struct pyr_record record = {.value = "x", .value_bytes = 1};
-    while (!hammer->is_over && pyr_log_append(hammer->log, &record, NULL, NULL) == PYR_OK) {
+    while (!hammer->should_stop && pyr_log_append(hammer->log, &record, NULL, NULL) == PYR_OK) {
         hammer->appended++;
     }
     return NULL;
 }
 
-static void ask_once(void *ctx)
+static void call_in_child(void *ctx)
 {
     const struct pyr_record record = {.value = "c", .value_bytes = 1};
     struct hammer *hammer = ctx;
@@ -426,21 +427,21 @@ static void ask_once(void *ctx)
 
 /* If another thread holds the store lock during fork(), the child's copy stays locked forever. No
  * call in the child may block on it. */
-TEST(guest, hangs_no_child_that_was_forked_in_the_middle)
+TEST(host_process, does_not_deadlock_a_child_forked_during_an_append)
 {
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
-    struct hammer hammer = {.log = embed_open(embed_path(case_folder(), "data"), &options)};
+    struct hammer hammer = {.log = embed_open(embed_path(case_dir(), "data"), &options)};
     pthread_t threads[2];
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, append_until_over, &hammer), 0);
+        CHECK_INT(pthread_create(&threads[index], NULL, append_until_stopped, &hammer), 0);
     }
 
     for (int round = 0; round < 100; round++) {
         pid_t child = fork();
         CHECK(child >= 0);
         if (child == 0) {
-            ask_once(&hammer);
+            call_in_child(&hammer);
         }
         int status = 0;
         int64_t waited_ms = 0;
@@ -454,7 +455,7 @@ TEST(guest, hangs_no_child_that_was_forked_in_the_middle)
         CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
     }
 
-    hammer.is_over = true;
+    hammer.should_stop = true;
     for (int index = 0; index < 2; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);
     }
@@ -497,7 +498,7 @@ static void fill_up(void *ctx)
     pyr_reader_close(reader);
 
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &limit), 0);
-    for (int64_t waited_ms = 0; waited_ms < PATIENCE_MS; waited_ms += 10) {
+    for (int64_t waited_ms = 0; waited_ms < HANG_TIMEOUT_MS; waited_ms += 10) {
         err = pyr_log_append(log, &record, NULL, &error);
         if (err != PYR_ERR_DISK_FULL) {
             break;
@@ -514,11 +515,11 @@ static void fill_up(void *ctx)
 }
 
 /* Reaching RLIMIT_FSIZE must not raise SIGXFSZ. */
-TEST(guest, takes_a_limit_of_file_length_as_a_full_disk)
+TEST(host_process, treats_the_file_length_limit_as_a_full_disk)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     pid_t child = 0;
-    FILE *stream = embed_child(fill_up, bytes_of(folder), &child);
+    FILE *stream = embed_child(fill_up, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
     CHECK(fgets(line, sizeof line, stream) != NULL);
@@ -531,7 +532,7 @@ TEST(guest, takes_a_limit_of_file_length_as_a_full_disk)
     CHECK_INT(embed_reap(child), 0);
 }
 
-static void open_below_journal(void *ctx)
+static void open_below_wal(void *ctx)
 {
     const struct rlimit low = {.rlim_cur = 100000, .rlim_max = 100000};
     CHECK_INT(setrlimit(RLIMIT_FSIZE, &low), 0);
@@ -541,11 +542,11 @@ static void open_below_journal(void *ctx)
     (void)printf("%s\n", pyr_err_name(err));
 }
 
-TEST(guest, says_when_not_even_the_journal_fits)
+TEST(host_process, fails_to_open_if_the_wal_does_not_fit)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     pid_t child = 0;
-    FILE *stream = embed_child(open_below_journal, bytes_of(folder), &child);
+    FILE *stream = embed_child(open_below_wal, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
     CHECK(fgets(line, sizeof line, stream) != NULL);

@@ -23,7 +23,7 @@ enum { TEXT_BYTES = 64 };
 
 /* A store with one ordered table, and a reader of it. */
 struct fixture {
-    const char *folder;
+    const char *dir;
     struct pyr_store *store;
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader;
@@ -38,7 +38,7 @@ static void open_table(struct fixture *fixture, enum pyr_sync sync)
     options.is_ordered = true;
     options.memory_max_size = 8 << 20;
     options.segment_max_size = 256 << 10;
-    fixture->store = embed_open_store(fixture->folder);
+    fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "table", &options, &fixture->kv, &fixture->error),
              fixture->error);
     CHECK_OK(pyr_kv_reader_open(fixture->kv, &fixture->reader, &fixture->error), fixture->error);
@@ -53,7 +53,7 @@ static void close_table(struct fixture *fixture)
 
 static struct fixture make_fixture(enum pyr_sync sync)
 {
-    struct fixture fixture = {.folder = embed_path(case_folder(), "data")};
+    struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
     open_table(&fixture, sync);
     return fixture;
 }
@@ -106,7 +106,7 @@ static struct pyr_kv_write write_of(const char *key, const char *value)
 
 /* -- Writes -- */
 
-TEST(kv, keeps_what_was_written)
+TEST(kv, persists_puts_and_deletes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     put(&fixture, "a", "1");
@@ -137,7 +137,7 @@ TEST(kv, writes_only_if_the_condition_holds)
     struct pyr_kv_write write = write_of("key", "first");
     write.condition = PYR_KV_IF_ABSENT;
     CHECK_OK(pyr_kv_write(fixture.kv, &write, 1, &receipt, &fixture.error), fixture.error);
-    CHECK_INT(receipt.copies_durable, 1);
+    CHECK_INT(receipt.replicas_durable, 1);
     CHECK_ERR(pyr_kv_write(fixture.kv, &write, 1, NULL, &fixture.error), PYR_ERR_CONDITION,
               fixture.error);
     CHECK_TEXT(fixture.error.message, "condition failed: key 'key' exists with version 0");
@@ -157,7 +157,7 @@ TEST(kv, writes_only_if_the_condition_holds)
 }
 
 /* Each condition sees the earlier changes of the same write. */
-TEST(kv, makes_several_changes_or_none)
+TEST(kv, writes_multiple_changes_atomically)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     put(&fixture, "from", "10");
@@ -179,7 +179,7 @@ TEST(kv, makes_several_changes_or_none)
     close_table(&fixture);
 }
 
-TEST(kv, refuses_what_makes_no_sense)
+TEST(kv, rejects_invalid_writes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv_write write = write_of("key", "value");
@@ -194,7 +194,7 @@ TEST(kv, refuses_what_makes_no_sense)
     close_table(&fixture);
 }
 
-TEST(kv, adds_to_numbers)
+TEST(kv, adds_to_counters)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     int64_t sum = 0;
@@ -210,7 +210,7 @@ TEST(kv, adds_to_numbers)
 }
 
 /* Also across a restart. */
-TEST(kv, lets_values_end_after_their_time)
+TEST(kv, hides_expired_values)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv_write writes[2] = {write_of("short", "1"), write_of("long", "2")};
@@ -232,7 +232,7 @@ TEST(kv, lets_values_end_after_their_time)
 }
 
 /* Writes to other keys gradually delete the expired keys, and only those. */
-TEST(kv, lets_go_of_what_is_over)
+TEST(kv, deletes_expired_keys)
 {
     enum { KEYS = 3000, TURNS_MAX = 1000000 };
 
@@ -259,7 +259,7 @@ TEST(kv, lets_go_of_what_is_over)
     close_table(&fixture);
 }
 
-TEST(kv, has_room_where_values_are_over)
+TEST(kv, reclaims_expired_values_when_full)
 {
     enum { VALUE_BYTES = 60000 };
 
@@ -281,7 +281,7 @@ TEST(kv, has_room_where_values_are_over)
     while (pyr_kv_get(fixture.reader, &last, sizeof last, NULL)) {
         (void)usleep(1000);
     }
-    pyr_kv_rest(fixture.reader);
+    pyr_kv_release(fixture.reader);
     for (int number = 0; number < count / 2; number++) {
         CHECK_OK(pyr_kv_put(fixture.kv, &number, sizeof number, value, VALUE_BYTES, &fixture.error),
                  fixture.error);
@@ -291,7 +291,7 @@ TEST(kv, has_room_where_values_are_over)
 }
 
 /* A huge TTL must not overflow and expire early, before or after a restart. */
-TEST(kv, takes_any_time_to_live)
+TEST(kv, accepts_the_maximum_ttl)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv_write write = write_of("long", "1");
@@ -306,7 +306,7 @@ TEST(kv, takes_any_time_to_live)
 
 /* Replay must free overwritten values as it goes, even if they compress into one small run of
  * batches. */
-TEST(kv, opens_with_the_memory_that_it_was_written_with)
+TEST(kv, reopens_within_the_same_memory_limit)
 {
     enum { ROUNDS = 40, VALUE_BYTES = 512 << 10 };
 
@@ -361,7 +361,7 @@ TEST(kv, scans_ranges_in_both_directions)
     close_table(&fixture);
 }
 
-TEST(kv, shows_a_pinned_reader_one_moment)
+TEST(kv, gives_a_pinned_reader_a_stable_view)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_ALWAYS);
     put(&fixture, "a", "1");
@@ -442,7 +442,7 @@ static void put_person(struct fixture *fixture,
 }
 
 /* Indexes follow updates and deletes, skip values without the field, and are rebuilt on open. */
-TEST(kv, scans_by_what_is_in_the_values)
+TEST(kv, scans_secondary_indexes)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_kv *kv = open_indexed(&fixture);
@@ -485,10 +485,10 @@ TEST(kv, scans_by_what_is_in_the_values)
     close_table(&fixture);
 }
 
-TEST(kv, refuses_indexes_that_make_no_sense)
+TEST(kv, rejects_invalid_indexes_and_bounds)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    static const struct pyr_kv_index odd[][2] = {
+    static const struct pyr_kv_index invalid[][2] = {
         {{.name = ""}},
         {{.name = "a"}},
         {{.name = "a", .kind = PYR_KV_INDEX_BYTES}},
@@ -498,9 +498,9 @@ TEST(kv, refuses_indexes_that_make_no_sense)
     struct pyr_kv *kv = NULL;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
-    for (size_t index = 0; index < sizeof odd / sizeof odd[0]; index++) {
-        options.indexes = odd[index];
-        options.index_count = odd[index][1].name ? 2 : 1;
+    for (size_t index = 0; index < sizeof invalid / sizeof invalid[0]; index++) {
+        options.indexes = invalid[index];
+        options.index_count = invalid[index][1].name ? 2 : 1;
         CHECK_ERR(pyr_kv_open(fixture.store, "odd", &options, &kv, &fixture.error), PYR_ERR_INVALID,
                   fixture.error);
     }
@@ -524,39 +524,39 @@ TEST(kv, refuses_indexes_that_make_no_sense)
 /* -- Historical views -- */
 
 /* Check that the table had @keys (each followed by a space) at @version. */
-static void expect_past(struct fixture *fixture, int64_t version, const char *keys)
+static void expect_as_of(struct fixture *fixture, int64_t version, const char *keys)
 {
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.is_ordered = true;
-    struct fixture past = *fixture;
-    CHECK_OK(pyr_kv_open_past(fixture->kv, version, &options, &past.kv, &past.error), past.error);
-    CHECK_OK(pyr_kv_reader_open(past.kv, &past.reader, &past.error), past.error);
-    expect_scan(&past, NULL, keys);
-    CHECK_ERR(pyr_kv_put(past.kv, "x", 1, "", 0, &past.error), PYR_ERR_UNSUPPORTED, past.error);
-    CHECK_ERR(pyr_kv_save(past.kv, &past.error), PYR_ERR_UNSUPPORTED, past.error);
-    pyr_kv_reader_close(past.reader);
-    pyr_kv_close(past.kv);
+    struct fixture view = *fixture;
+    CHECK_OK(pyr_kv_open_as_of(fixture->kv, version, &options, &view.kv, &view.error), view.error);
+    CHECK_OK(pyr_kv_reader_open(view.kv, &view.reader, &view.error), view.error);
+    expect_scan(&view, NULL, keys);
+    CHECK_ERR(pyr_kv_put(view.kv, "x", 1, "", 0, &view.error), PYR_ERR_UNSUPPORTED, view.error);
+    CHECK_ERR(pyr_kv_snapshot(view.kv, &view.error), PYR_ERR_UNSUPPORTED, view.error);
+    pyr_kv_reader_close(view.reader);
+    pyr_kv_close(view.kv);
 }
 
-TEST(kv, opens_as_it_was)
+TEST(kv, opens_as_of_each_version)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
     const struct pyr_kv_write both[2] = {write_of("b", "2"), write_of("c", "2")};
     CHECK_OK(pyr_kv_write(fixture.kv, both, 2, NULL, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_delete(fixture.kv, "a", 1, &fixture.error), fixture.error);
-    expect_past(&fixture, 0, "");
-    expect_past(&fixture, 1, "a ");
-    expect_past(&fixture, 2, "a b ");
-    expect_past(&fixture, 3, "a b c ");
-    expect_past(&fixture, 4, "b c ");
-    struct pyr_kv *past = NULL;
-    CHECK_ERR(pyr_kv_open_past(fixture.kv, 5, NULL, &past, &fixture.error), PYR_ERR_OUT_OF_RANGE,
+    expect_as_of(&fixture, 0, "");
+    expect_as_of(&fixture, 1, "a ");
+    expect_as_of(&fixture, 2, "a b ");
+    expect_as_of(&fixture, 3, "a b c ");
+    expect_as_of(&fixture, 4, "b c ");
+    struct pyr_kv *view = NULL;
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 5, NULL, &view, &fixture.error), PYR_ERR_OUT_OF_RANGE,
               fixture.error);
     expect(&fixture, "b", "2");
     CHECK_OK(pyr_log_delete_before(pyr_kv_log(fixture.kv), 1, &fixture.error), fixture.error);
-    CHECK_ERR(pyr_kv_open_past(fixture.kv, 4, NULL, &past, &fixture.error), PYR_ERR_OUT_OF_RANGE,
+    CHECK_ERR(pyr_kv_open_as_of(fixture.kv, 4, NULL, &view, &fixture.error), PYR_ERR_OUT_OF_RANGE,
               fixture.error);
     close_table(&fixture);
 }
@@ -580,7 +580,7 @@ static void expect_change(struct fixture *fixture,
     }
 }
 
-TEST(kv, tells_watchers_what_changes)
+TEST(kv, delivers_changes_in_the_watched_range)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
@@ -618,7 +618,7 @@ TEST(kv, tells_watchers_what_changes)
     close_table(&fixture);
 }
 
-TEST(kv, tells_watchers_what_is_missing)
+TEST(kv, fails_a_watch_of_unavailable_versions)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put(&fixture, "a", "1");
@@ -651,9 +651,9 @@ static void account_key(int account, char key[TEXT_BYTES])
 }
 
 /* Make transfers forever, each in one atomic write, and print "from to" after each. */
-static void move_on(void *ctx)
+static void transfer_forever(void *ctx)
 {
-    struct fixture fixture = {.folder = ctx};
+    struct fixture fixture = {.dir = ctx};
     open_table(&fixture, PYR_SYNC_ALWAYS);
     for (int move = 0;; move++) {
         int accounts[2] = {move % ACCOUNTS, (move * 7 + 3) % ACCOUNTS};
@@ -692,7 +692,7 @@ static long amount_of(struct fixture *fixture, int account)
 }
 
 /* Check that the table matches a plain replay of its log. */
-static void check_fold(struct fixture *fixture)
+static void check_matches_log(struct fixture *fixture)
 {
     struct pyr_reader *log = NULL;
     CHECK_OK(pyr_reader_open(pyr_kv_log(fixture->kv), PYR_READ_FIRST, &log, &fixture->error),
@@ -717,7 +717,7 @@ static void check_fold(struct fixture *fixture)
 /* Make all file writes fail, and then try the same conditional put twice. */
 static void fail_twice(void *ctx)
 {
-    struct fixture fixture = {.folder = ctx};
+    struct fixture fixture = {.dir = ctx};
     open_table(&fixture, PYR_SYNC_ALWAYS);
     put(&fixture, "before", "1");
     (void)signal(SIGXFSZ, SIG_IGN);
@@ -737,12 +737,12 @@ static void fail_twice(void *ctx)
 }
 
 /* The second put must not report that the key exists, because the first put may not be durable. */
-TEST(kv, refuses_for_nothing_that_has_failed)
+TEST(kv, does_not_fail_a_condition_on_a_failed_write)
 {
-    char folder[TEXT_BYTES * 8];
-    (void)snprintf(folder, sizeof folder, "%s/data", case_folder());
+    char dir[TEXT_BYTES * 8];
+    (void)snprintf(dir, sizeof dir, "%s/data", case_dir());
     pid_t child = 0;
-    FILE *stream = embed_child(fail_twice, folder, &child);
+    FILE *stream = embed_child(fail_twice, dir, &child);
     char line[TEXT_BYTES * 4] = "";
     while (fgets(line, sizeof line, stream) && strcmp(line, "done\n") != 0) {
         print_message("%s", line);
@@ -753,42 +753,42 @@ TEST(kv, refuses_for_nothing_that_has_failed)
 }
 
 /* Every acknowledged transfer survives, and none is half applied (EMB-7). */
-TEST(kv, comes_back_whole_after_a_kill)
+TEST(kv, recovers_atomic_writes_after_kill_9)
 {
-    char folder[TEXT_BYTES * 8];
-    (void)snprintf(folder, sizeof folder, "%s/data", case_folder());
-    long told[ACCOUNTS] = {0};
+    char dir[TEXT_BYTES * 8];
+    (void)snprintf(dir, sizeof dir, "%s/data", case_dir());
+    long acknowledged[ACCOUNTS] = {0};
     for (int kill_number = 0; kill_number < 4; kill_number++) {
         pid_t child = 0;
-        FILE *stream = embed_child(move_on, folder, &child);
+        FILE *stream = embed_child(transfer_forever, dir, &child);
         char line[TEXT_BYTES];
         for (int move = 0; move < 20 + 60 * kill_number; move++) {
             CHECK(fgets(line, sizeof line, stream));
-            told[line[0] - '0']--;
-            told[line[2] - '0']++;
+            acknowledged[line[0] - '0']--;
+            acknowledged[line[2] - '0']++;
         }
         CHECK_INT(kill(child, SIGKILL), 0);
         while (fgets(line, sizeof line, stream) && strchr(line, '\n')) {
-            told[line[0] - '0']--;
-            told[line[2] - '0']++;
+            acknowledged[line[0] - '0']--;
+            acknowledged[line[2] - '0']++;
         }
         (void)fclose(stream);
         (void)embed_reap(child);
 
-        struct fixture fixture = {.folder = folder};
+        struct fixture fixture = {.dir = dir};
         open_table(&fixture, PYR_SYNC_ALWAYS);
         long sum = 0;
-        long apart = 0;
+        long difference = 0;
         for (int account = 0; account < ACCOUNTS; account++) {
             long amount = amount_of(&fixture, account);
             sum += amount;
-            apart += labs(amount - START_SUM / ACCOUNTS - told[account]);
+            difference += labs(amount - START_SUM / ACCOUNTS - acknowledged[account]);
             /* One unreported transfer may have committed. */
-            told[account] = amount - START_SUM / ACCOUNTS;
+            acknowledged[account] = amount - START_SUM / ACCOUNTS;
         }
         CHECK_INT(sum, START_SUM);
-        CHECK(apart == 0 || apart == 2);
-        check_fold(&fixture);
+        CHECK(difference == 0 || difference == 2);
+        check_matches_log(&fixture);
         close_table(&fixture);
     }
 }
@@ -803,7 +803,7 @@ static void expect_reopened(struct fixture *fixture, int64_t version, int round)
     open_table(fixture, PYR_SYNC_OS);
     struct pyr_kv_stat stat;
     pyr_kv_stat(fixture->kv, &stat);
-    CHECK_INT(stat.version_saved, version);
+    CHECK_INT(stat.snapshot_version, version);
     for (int number = 0; number < 1000; number++) {
         char key[TEXT_BYTES];
         char value[TEXT_BYTES];
@@ -829,15 +829,15 @@ static void put_round(struct fixture *fixture, int round)
 }
 
 /* No snapshot is written after a direct append to the log, and a corrupt snapshot is ignored. */
-TEST(kv, opens_from_what_was_saved)
+TEST(kv, opens_from_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     put_round(&fixture, 1);
-    CHECK_OK(pyr_kv_save(fixture.kv, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
     expect_reopened(&fixture, 1100, 1);
     put_round(&fixture, 2);
     expect_reopened(&fixture, 1100, 2);
-    CHECK_OK(pyr_kv_save(fixture.kv, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
     expect_reopened(&fixture, 2200, 2);
 
     /* Bypass the table, so that it no longer matches the log. */
@@ -847,16 +847,16 @@ TEST(kv, opens_from_what_was_saved)
                                       .value_bytes = 1};
     CHECK_OK(pyr_log_append(pyr_kv_log(fixture.kv), &record, NULL, &fixture.error), fixture.error);
     put(&fixture, "other", "1");
-    CHECK_ERR(pyr_kv_save(fixture.kv, &fixture.error), PYR_ERR_UNSUPPORTED, fixture.error);
+    CHECK_ERR(pyr_kv_snapshot(fixture.kv, &fixture.error), PYR_ERR_UNSUPPORTED, fixture.error);
     close_table(&fixture);
     open_table(&fixture, PYR_SYNC_OS);
     expect(&fixture, "key 2", "x");
     put_round(&fixture, 3);
-    CHECK_OK(pyr_kv_save(fixture.kv, &fixture.error), fixture.error);
+    CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
     expect_reopened(&fixture, 3302, 3);
 
     char path[4 * TEXT_BYTES];
-    (void)snprintf(path, sizeof path, "%s/table-0/table", fixture.folder);
+    (void)snprintf(path, sizeof path, "%s/table-0/table", fixture.dir);
     FILE *file = fopen(path, "r+");
     CHECK(file);
     CHECK_INT(fseek(file, 5000, SEEK_SET), 0);
@@ -869,7 +869,7 @@ TEST(kv, opens_from_what_was_saved)
 /* -- Tombstones -- */
 
 /* Trigger the log's periodic cleanup now, instead of within a second. */
-static void hurry(struct fixture *fixture)
+static void trigger_cleanup(struct fixture *fixture)
 {
     struct pyr_store *store = fixture->kv->log->store;
     struct shard *shard = fixture->kv->log->partition->shard;
@@ -881,7 +881,7 @@ static void hurry(struct fixture *fixture)
 }
 
 /* Write new keys starting at @number, and then delete all but every hundredth. */
-static void pass_through(struct fixture *fixture, int number)
+static void write_and_delete_keys(struct fixture *fixture, int number)
 {
     enum { COUNT = 500 };
 
@@ -904,8 +904,8 @@ static void pass_through(struct fixture *fixture, int number)
 
 /* Tombstones are compacted away after a snapshot, so a table with ever-new keys does not grow on
  * disk. A reader that would miss a tombstone gets an error and can start over (mutant
- * purge_untold). */
-TEST(kv, lets_go_of_deletions)
+ * purge_unreported). */
+TEST(kv, purges_tombstones_after_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
     struct pyr_log *log = pyr_kv_log(fixture.kv);
@@ -920,17 +920,17 @@ TEST(kv, lets_go_of_deletions)
 
     const struct partition *partition = fixture.kv->log->partition;
     int64_t purged_to = 0;
-    bool is_over = false;
-    for (int round = 0; purged_to < 20000 || !is_over; round++) {
+    bool is_compaction_done = false;
+    for (int round = 0; purged_to < 20000 || !is_compaction_done; round++) {
         CHECK(round < 2000);
-        pass_through(&fixture, number);
+        write_and_delete_keys(&fixture, number);
         number += 500;
-        CHECK_OK(pyr_kv_save(fixture.kv, &fixture.error), fixture.error);
-        hurry(&fixture);
+        CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
+        trigger_cleanup(&fixture);
         (void)usleep(1000);
         store_lock(fixture.kv->log->store);
         purged_to = partition->purged_to;
-        is_over = !partition->compact;
+        is_compaction_done = !partition->compact;
         store_unlock(fixture.kv->log->store);
     }
 

@@ -10,12 +10,12 @@
 #include "base/prng.h"
 #include "embed_case.h"
 
-enum { KEY_BYTES = 16, VALUE_BYTES = 400, HOT = 50, COLD = 12000, ASKED_EVERY = 1000 };
+enum { KEY_BYTES = 16, VALUE_BYTES = 400, HOT = 50, COLD = 12000, READ_INTERVAL = 1000 };
 
 #define CACHE_BYTES ((uint64_t)2 << 20)
 
 struct fixture {
-    const char *folder;
+    const char *dir;
     uint8_t hit_percent;
     struct pyr_store *store;
     struct pyr_kv *kv;
@@ -31,7 +31,7 @@ static void open_cache(struct fixture *fixture, uint64_t bytes)
     options.is_cache = true;
     options.memory_max_size = bytes;
     options.cache_hit_percent = fixture->hit_percent;
-    fixture->store = embed_open_store(fixture->folder);
+    fixture->store = embed_open_store(fixture->dir);
     CHECK_OK(pyr_kv_open(fixture->store, "cache", &options, &fixture->kv, &fixture->error),
              fixture->error);
     CHECK_OK(pyr_kv_reader_open(fixture->kv, &fixture->reader, &fixture->error), fixture->error);
@@ -58,7 +58,7 @@ static void put(struct fixture *fixture, int number)
              fixture->error);
 }
 
-static bool is_there(struct fixture *fixture, int number)
+static bool has_key(struct fixture *fixture, int number)
 {
     char key[KEY_BYTES + 1];
     key_of(number, key);
@@ -70,26 +70,26 @@ static void fill(struct fixture *fixture)
 {
     for (int number = 0; number < COLD; number++) {
         put(fixture, number);
-        for (int hot = 0; hot < HOT && number % ASKED_EVERY == HOT; hot++) {
-            CHECK(is_there(fixture, hot));
+        for (int hot = 0; hot < HOT && number % READ_INTERVAL == HOT; hot++) {
+            CHECK(has_key(fixture, hot));
         }
-        pyr_kv_rest(fixture->reader);
+        pyr_kv_release(fixture->reader);
     }
 }
 
 /* Evictions are logged, so the cache has the same keys after a restart. */
-TEST(kv_cache, lives_within_its_memory)
+TEST(kv_cache, evicts_cold_keys_to_stay_within_its_limit)
 {
-    struct fixture fixture = {.folder = embed_path(case_folder(), "data")};
+    struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
     open_cache(&fixture, CACHE_BYTES);
     fill(&fixture);
     struct pyr_kv_stat before;
     pyr_kv_stat(fixture.kv, &before);
     CHECK(before.keys > 2000 && before.keys < COLD / 2);
-    CHECK_INT(before.hits, HOT * (COLD / ASKED_EVERY));
+    CHECK_INT(before.hits, HOT * (COLD / READ_INTERVAL));
     CHECK_INT(before.misses, 0);
-    CHECK(before.keys_evicted >= COLD - before.keys && before.keys_spared >= HOT);
-    CHECK(!is_there(&fixture, HOT + 1));
+    CHECK(before.keys_evicted >= COLD - before.keys && before.evictions_skipped >= HOT);
+    CHECK(!has_key(&fixture, HOT + 1));
     pyr_kv_stat(fixture.kv, &before);
     CHECK_INT(before.misses, 1);
 
@@ -98,14 +98,14 @@ TEST(kv_cache, lives_within_its_memory)
     struct pyr_kv_stat after;
     pyr_kv_stat(fixture.kv, &after);
     CHECK_INT(after.keys, before.keys);
-    CHECK(is_there(&fixture, 0) && is_there(&fixture, COLD - 1));
+    CHECK(has_key(&fixture, 0) && has_key(&fixture, COLD - 1));
     fill(&fixture);
     close_cache(&fixture);
 }
 
-TEST(kv_cache, says_what_it_cannot_take)
+TEST(kv_cache, rejects_large_values_and_restarts_empty_with_less_memory)
 {
-    struct fixture fixture = {.folder = embed_path(case_folder(), "data")};
+    struct fixture fixture = {.dir = embed_path(case_dir(), "data")};
     open_cache(&fixture, 4 * CACHE_BYTES);
     fill(&fixture);
     static const char large[CACHE_BYTES / 8 + 1];
@@ -113,18 +113,18 @@ TEST(kv_cache, says_what_it_cannot_take)
               PYR_ERR_TOO_LARGE, fixture.error);
     struct pyr_kv_stat stat;
     pyr_kv_stat(fixture.kv, &stat);
-    CHECK_INT(stat.changes_admitted, COLD);
-    CHECK_INT(stat.changes_refused, 1);
+    CHECK_INT(stat.changes_accepted, COLD);
+    CHECK_INT(stat.changes_rejected, 1);
     close_cache(&fixture);
 
     open_cache(&fixture, CACHE_BYTES);
     pyr_kv_stat(fixture.kv, &stat);
     CHECK_INT(stat.keys, 0);
     put(&fixture, 1);
-    CHECK(is_there(&fixture, 1));
+    CHECK(has_key(&fixture, 1));
     close_cache(&fixture);
     open_cache(&fixture, CACHE_BYTES);
-    CHECK(is_there(&fixture, 1));
+    CHECK(has_key(&fixture, 1));
 
     const struct pyr_kv_index index = {.name = "a", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
     struct pyr_kv_options options;
@@ -140,12 +140,12 @@ TEST(kv_cache, says_what_it_cannot_take)
 
 /* Look up @count random keys below @keys, and return the number of hits. Inserts each missing key,
  * and occasionally a key that is never read. */
-static int use(struct fixture *fixture, struct prng *prng, uint64_t keys, int count)
+static int run_lookups(struct fixture *fixture, struct prng *prng, uint64_t keys, int count)
 {
     int found = 0;
     for (int turn = 0; turn < count; turn++) {
         int number = (int)prng_below(prng, keys);
-        bool is_hit = is_there(fixture, number);
+        bool is_hit = has_key(fixture, number);
         found += is_hit;
         if (!is_hit || turn % 16 == 0) {
             put(fixture, is_hit ? COLD + (int)prng_below(prng, 1 << 30) : number);
@@ -154,23 +154,23 @@ static int use(struct fixture *fixture, struct prng *prng, uint64_t keys, int co
     return found;
 }
 
-TEST(kv_cache, follows_its_hits)
+TEST(kv_cache, grows_and_shrinks_to_the_target_hit_rate)
 {
     const uint64_t limit = 4 * CACHE_BYTES;
-    struct fixture fixture = {.folder = embed_path(case_folder(), "data"), .hit_percent = 90};
+    struct fixture fixture = {.dir = embed_path(case_dir(), "data"), .hit_percent = 90};
     struct prng prng = prng_of(1, 0);
     struct pyr_kv_stat grown;
     struct pyr_kv_stat shrunk;
     open_cache(&fixture, limit);
 
-    (void)use(&fixture, &prng, 8000, 100000);
-    CHECK(use(&fixture, &prng, 8000, 10000) > 8700);
+    (void)run_lookups(&fixture, &prng, 8000, 100000);
+    CHECK(run_lookups(&fixture, &prng, 8000, 10000) > 8700);
     pyr_kv_stat(fixture.kv, &grown);
-    (void)use(&fixture, &prng, HOT, 200000);
+    (void)run_lookups(&fixture, &prng, HOT, 200000);
     pyr_kv_stat(fixture.kv, &shrunk);
 
-    CHECK(grown.bytes > limit / 2 && grown.bytes_wanted < limit);
-    CHECK_INT(shrunk.bytes_wanted, limit / 4);
+    CHECK(grown.bytes > limit / 2 && grown.bytes_target < limit);
+    CHECK_INT(shrunk.bytes_target, limit / 4);
     CHECK(shrunk.bytes <= limit / 4);
     close_cache(&fixture);
 }

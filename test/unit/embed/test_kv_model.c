@@ -109,7 +109,7 @@ static int list_do(struct list *list, const struct op *op, int64_t seen[SEEN_MAX
 struct txn {
     struct pyr_kv_txn *txn;
     struct list list; /* The transaction's view, including its own writes. */
-    int64_t begun;
+    int64_t began_at;
     int count;
     struct op ops[OPS_MAX];
 };
@@ -118,7 +118,7 @@ struct step {
     uint64_t seed; /* Fully determines the step. */
 };
 
-struct life {
+struct run {
     struct pyr_kv *kv;
     struct list list;
     int64_t now;
@@ -207,23 +207,23 @@ static bool txn_do(struct txn *txn, struct op *op)
 }
 
 /* Return whether @txn has read a key that was written since it began. */
-static bool is_late(const struct life *life, const struct txn *txn)
+static bool has_conflict(const struct run *run, const struct txn *txn)
 {
-    bool is_late = false;
+    bool has_conflict = false;
     for (int index = 0; index < txn->count; index++) {
         const struct op *op = &txn->ops[index];
         int end = op->kind == OP_SCAN ? op->end : op->kind == OP_GET ? op->first + 1 : op->first;
         for (int key = op->first; key < end; key++) {
-            is_late = is_late || life->list.written[key] > txn->begun;
+            has_conflict = has_conflict || run->list.written[key] > txn->began_at;
         }
     }
-    return is_late;
+    return has_conflict;
 }
 
 /* Replay @txn serially against the current model, and return whether it reads the same values. */
-static bool take_over(struct life *life, const struct txn *txn)
+static bool replay_serially(struct run *run, const struct txn *txn)
 {
-    struct list list = life->list;
+    struct list list = run->list;
     bool is_good = true;
     for (int index = 0; index < txn->count; index++) {
         const struct op *op = &txn->ops[index];
@@ -233,10 +233,10 @@ static bool take_over(struct life *life, const struct txn *txn)
                   memcmp(seen, op->seen, (size_t)count * sizeof *seen) == 0;
     }
     for (int key = 0; key < KEYS; key++) {
-        bool is_changed = list.value[key] != life->list.value[key];
-        list.written[key] = is_changed ? life->now : life->list.written[key];
+        bool is_changed = list.value[key] != run->list.value[key];
+        list.written[key] = is_changed ? run->now : run->list.written[key];
     }
-    life->list = list;
+    run->list = list;
     return is_good;
 }
 
@@ -252,70 +252,70 @@ static bool has_written(const struct txn *txn)
 }
 
 /* Commit @txn, and return whether the outcome is correct. */
-static bool end_txn(struct life *life, struct txn *txn)
+static bool end_txn(struct run *run, struct txn *txn)
 {
     enum pyr_err err = pyr_kv_txn_commit(txn->txn, NULL, NULL);
     txn->txn = NULL;
     switch ((int)err) {
     case PYR_OK:
-        return !has_written(txn) || take_over(life, txn);
+        return !has_written(txn) || replay_serially(run, txn);
     case PYR_ERR_CONDITION:
-        return is_late(life, txn);
+        return has_conflict(run, txn);
     default:
-        return life->may_fail && err == PYR_ERR_NO_MEMORY;
+        return run->may_fail && err == PYR_ERR_NO_MEMORY;
     }
 }
 
 /* Put or delete a key, without a transaction. */
-static void change(struct life *life, struct prng *prng)
+static void change(struct run *run, struct prng *prng)
 {
     int at = (int)prng_below(prng, KEYS);
     struct pyr_kv_key key = key_of(at);
     bool is_deletion = prng_chance(prng, 1, 3);
     const struct pyr_kv_write write = {.key = key.data,
                                        .key_bytes = key.bytes,
-                                       .value = is_deletion ? NULL : &life->now,
-                                       .value_bytes = is_deletion ? 0 : sizeof life->now};
-    if (pyr_kv_write(life->kv, &write, 1, NULL, NULL) == PYR_OK) {
-        life->list.value[at] = is_deletion ? 0 : life->now;
-        life->list.written[at] = life->now;
+                                       .value = is_deletion ? NULL : &run->now,
+                                       .value_bytes = is_deletion ? 0 : sizeof run->now};
+    if (pyr_kv_write(run->kv, &write, 1, NULL, NULL) == PYR_OK) {
+        run->list.value[at] = is_deletion ? 0 : run->now;
+        run->list.written[at] = run->now;
     }
 }
 
 /* Start watching either all keys or a prefix, from the current version. */
-static bool watch_begin(struct life *life, struct prng *prng)
+static bool watch_begin(struct run *run, struct prng *prng)
 {
     const struct pyr_kv_range range = {.prefix = {WATCHED, strlen(WATCHED)}};
     struct pyr_kv_stat stat;
-    pyr_kv_stat(life->kv, &stat);
-    life->copy = life->list;
-    life->has_prefix = prng_chance(prng, 1, 2);
-    enum pyr_err err = pyr_kv_watch_open(life->kv, life->has_prefix ? &range : NULL,
-                                         stat.version_end, &life->watch, NULL);
-    return err == PYR_OK || life->may_fail;
+    pyr_kv_stat(run->kv, &stat);
+    run->copy = run->list;
+    run->has_prefix = prng_chance(prng, 1, 2);
+    enum pyr_err err = pyr_kv_watch_open(run->kv, run->has_prefix ? &range : NULL, stat.version_end,
+                                         &run->watch, NULL);
+    return err == PYR_OK || run->may_fail;
 }
 
 /* Consume all changes, and return whether the rebuilt state matches the model. */
-static bool watch_follow(struct life *life)
+static bool drain_watch(struct run *run)
 {
     struct pyr_record change;
     int64_t last = -1;
     bool is_good = true;
-    while (pyr_kv_watch_next(life->watch, 0, &change, NULL) == PYR_OK) {
+    while (pyr_kv_watch_next(run->watch, 0, &change, NULL) == PYR_OK) {
         int key = 0;
         while (key_of(key).bytes != change.key_bytes ||
                memcmp(key_of(key).data, change.key, change.key_bytes) != 0) {
             key++;
         }
         const struct pyr_kv_entry entry = {.value = change.value};
-        life->copy.value[key] = change.value ? value_of(&entry) : 0;
+        run->copy.value[key] = change.value ? value_of(&entry) : 0;
         is_good = is_good && change.offset > last;
         last = change.offset;
     }
     for (int key = 0; key < KEYS; key++) {
-        bool is_watched = !life->has_prefix || strncmp(key_of(key).data, WATCHED, 1) == 0;
-        const struct list *list = is_watched ? &life->list : &life->copy;
-        is_good = is_good && life->copy.value[key] == list->value[key];
+        bool is_watched = !run->has_prefix || strncmp(key_of(key).data, WATCHED, 1) == 0;
+        const struct list *list = is_watched ? &run->list : &run->copy;
+        is_good = is_good && run->copy.value[key] == list->value[key];
     }
     return is_good;
 }
@@ -328,12 +328,12 @@ static int64_t rank_of(const struct list *list, int key)
 
 /* Scan the index, and return whether it is ordered by the values' first byte. Halfway through, the
  * scan is resumed from its saved position. */
-static bool follow_index(const struct life *life, const struct list *list, bool is_backward)
+static bool check_index_scan(const struct run *run, const struct list *list, bool is_backward)
 {
     struct pyr_kv_range range = {.index = "first", .is_backward = is_backward};
     struct pyr_kv_entry entry;
     int64_t last = is_backward ? INT64_MAX : 0;
-    bool is_good = pyr_kv_scan(life->reader, &range, NULL) == PYR_OK;
+    bool is_good = pyr_kv_scan(run->reader, &range, NULL) == PYR_OK;
     for (int left = KEYS; is_good && left > 0; left--) {
         int64_t next = is_backward ? 0 : INT64_MAX;
         for (int key = 0; key < KEYS; key++) {
@@ -342,14 +342,14 @@ static bool follow_index(const struct life *life, const struct list *list, bool 
             next = rank != 0 && is_ahead ? rank : next;
         }
         if (left == KEYS / 2) {
-            range.after = pyr_kv_place(life->reader);
-            is_good = pyr_kv_scan(life->reader, &range, NULL) == PYR_OK;
+            range.after = pyr_kv_scan_position(run->reader);
+            is_good = pyr_kv_scan(run->reader, &range, NULL) == PYR_OK;
         }
         if (next == 0 || next == INT64_MAX || !is_good) {
-            return is_good && !pyr_kv_next(life->reader, &entry);
+            return is_good && !pyr_kv_next(run->reader, &entry);
         }
         struct pyr_kv_key key = key_of((int)((next - 1) % KEYS));
-        is_good = pyr_kv_next(life->reader, &entry) && entry.key_bytes == key.bytes &&
+        is_good = pyr_kv_next(run->reader, &entry) && entry.key_bytes == key.bytes &&
                   memcmp(entry.key, key.data, key.bytes) == 0;
         last = next;
     }
@@ -357,62 +357,62 @@ static bool follow_index(const struct life *life, const struct list *list, bool 
 }
 
 /* Check the index (KV-17), and then pin or unpin the reader. */
-static bool look(struct life *life, struct prng *prng)
+static bool check_index_and_toggle_pin(struct run *run, struct prng *prng)
 {
     bool is_good =
-        follow_index(life, life->is_pinned ? &life->pinned : &life->list, prng_chance(prng, 1, 2));
-    if (life->is_pinned) {
-        pyr_kv_unpin(life->reader);
+        check_index_scan(run, run->is_pinned ? &run->pinned : &run->list, prng_chance(prng, 1, 2));
+    if (run->is_pinned) {
+        pyr_kv_unpin(run->reader);
     } else if (prng_chance(prng, 1, 2)) {
-        (void)pyr_kv_pin(life->reader);
-        life->pinned = life->list;
-        life->is_pinned = true;
+        (void)pyr_kv_pin(run->reader);
+        run->pinned = run->list;
+        run->is_pinned = true;
         return is_good;
     }
-    life->is_pinned = false;
+    run->is_pinned = false;
     return is_good;
 }
 
 /* Run @step, and return whether its result is correct. */
-static bool take_step(struct life *life, const struct step *step)
+static bool take_step(struct run *run, const struct step *step)
 {
     struct prng prng = prng_of(step->seed, 0);
-    struct txn *txn = &life->txns[prng_below(&prng, TXNS)];
-    life->now++;
+    struct txn *txn = &run->txns[prng_below(&prng, TXNS)];
+    run->now++;
     if (prng_chance(&prng, 1, 8)) {
-        change(life, &prng);
+        change(run, &prng);
         return true;
     }
     if (prng_chance(&prng, 1, 12)) {
-        return look(life, &prng) || life->may_fail;
+        return check_index_and_toggle_pin(run, &prng) || run->may_fail;
     }
     if (prng_chance(&prng, 1, 12)) {
-        bool is_good = life->watch ? watch_follow(life) : watch_begin(life, &prng);
+        bool is_good = run->watch ? drain_watch(run) : watch_begin(run, &prng);
         if (prng_chance(&prng, 1, 3)) {
-            pyr_kv_watch_close(life->watch);
-            life->watch = NULL;
+            pyr_kv_watch_close(run->watch);
+            run->watch = NULL;
         }
-        return is_good || life->may_fail;
+        return is_good || run->may_fail;
     }
     if (!txn->txn) {
-        *txn = (struct txn){.list = life->list, .begun = life->now};
-        return pyr_kv_txn_begin(life->kv, &txn->txn, NULL) == PYR_OK || life->may_fail;
+        *txn = (struct txn){.list = run->list, .began_at = run->now};
+        return pyr_kv_txn_begin(run->kv, &txn->txn, NULL) == PYR_OK || run->may_fail;
     }
     if (prng_chance(&prng, 1, 5)) {
-        return end_txn(life, txn);
+        return end_txn(run, txn);
     }
-    struct op op = make_op(&prng, life->now);
-    return txn_do(txn, &op) || life->may_fail;
+    struct op op = make_op(&prng, run->now);
+    return txn_do(txn, &op) || run->may_fail;
 }
 
 /* Run @steps on a new table, failing allocation number @fail_at. Returns the index of the first
  * step that went wrong, or @count. */
-static size_t live(struct pyr_store *store,
-                   const struct step *steps,
-                   size_t count,
-                   uint64_t fail_at)
+static size_t run_steps(struct pyr_store *store,
+                        const struct step *steps,
+                        size_t count,
+                        uint64_t fail_at)
 {
-    struct life *life = calloc(1, sizeof *life);
+    struct run *run = calloc(1, sizeof *run);
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
@@ -422,24 +422,24 @@ static size_t live(struct pyr_store *store,
     options.indexes = &by_value;
     options.index_count = 1;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open(store, "model", &options, &life->kv, &error), error);
-    CHECK_OK(pyr_kv_reader_open(life->kv, &life->reader, &error), error);
-    life->may_fail = fail_at > 0;
+    CHECK_OK(pyr_kv_open(store, "model", &options, &run->kv, &error), error);
+    CHECK_OK(pyr_kv_reader_open(run->kv, &run->reader, &error), error);
+    run->may_fail = fail_at > 0;
     io_testing_fail_allocation(store->io, fail_at);
     size_t index = 0;
     bool is_good = true;
     for (; index < count && is_good; index++) {
-        is_good = take_step(life, &steps[index]);
+        is_good = take_step(run, &steps[index]);
     }
     io_testing_fail_allocation(store->io, 0);
     for (int txn = 0; txn < TXNS; txn++) {
-        pyr_kv_txn_abort(life->txns[txn].txn);
+        pyr_kv_txn_abort(run->txns[txn].txn);
     }
-    pyr_kv_watch_close(life->watch);
-    pyr_kv_reader_close(life->reader);
-    pyr_kv_close(life->kv);
+    pyr_kv_watch_close(run->watch);
+    pyr_kv_reader_close(run->reader);
+    pyr_kv_close(run->kv);
     CHECK_OK(pyr_store_delete_log(store, "model", 0, &error), error);
-    free(life);
+    free(run);
     return is_good ? count : index - 1;
 }
 
@@ -455,7 +455,7 @@ static size_t shrink(struct pyr_store *store, struct step *steps, size_t count, 
             size_t left = count - piece;
             memcpy(fewer, steps, first * sizeof *fewer);
             memcpy(fewer + first, steps + first + piece, (left - first) * sizeof *fewer);
-            bool is_needed = live(store, fewer, left, fail_at) == left;
+            bool is_needed = run_steps(store, fewer, left, fail_at) == left;
             memcpy(steps, is_needed ? steps : fewer, is_needed ? 0 : left * sizeof *steps);
             count = is_needed ? count : left;
             first += is_needed ? piece : 0;
@@ -464,18 +464,18 @@ static size_t shrink(struct pyr_store *store, struct step *steps, size_t count, 
     return count;
 }
 
-static void check_life(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
+static void check_seed(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
 {
     struct step steps[STEPS];
     struct prng prng = prng_of(seed, 0);
     for (size_t index = 0; index < STEPS; index++) {
         steps[index].seed = prng_next(&prng);
     }
-    size_t lived = live(store, steps, STEPS, fail_at);
-    if (lived == STEPS) {
+    size_t passed = run_steps(store, steps, STEPS, fail_at);
+    if (passed == STEPS) {
         return;
     }
-    size_t count = shrink(store, steps, lived + 1, fail_at);
+    size_t count = shrink(store, steps, passed + 1, fail_at);
     print_error("seed %" PRIu64 ", allocation %" PRIu64 " fails; minimal steps:", seed, fail_at);
     for (size_t index = 0; index < count; index++) {
         print_error(" %" PRIx64, steps[index].seed);
@@ -484,37 +484,37 @@ static void check_life(struct pyr_store *store, uint64_t seed, uint64_t fail_at)
     CHECK(false);
 }
 
-TEST(kv_model, transactions_are_as_if_alone)
+TEST(kv_model, transactions_are_serializable)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    uint64_t lives = case_scale(60);
-    for (uint64_t seed = 1; seed <= lives; seed++) {
-        check_life(store, seed, 0);
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    uint64_t runs = case_scale(60);
+    for (uint64_t seed = 1; seed <= runs; seed++) {
+        check_seed(store, seed, 0);
     }
     pyr_store_close(store);
 }
 
 /* A failed allocation is reported by the commit, and changes nothing. */
-TEST(kv_model, transactions_survive_allocations_that_fail)
+TEST(kv_model, transactions_survive_allocation_failures)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     uint64_t before = io_testing_allocations(store->io);
-    check_life(store, 5, 0);
+    check_seed(store, 5, 0);
     uint64_t allocations = io_testing_allocations(store->io) - before;
     for (uint64_t nth = 1; nth <= allocations; nth += case_step()) {
-        check_life(store, 5, nth);
+        check_seed(store, 5, nth);
     }
     pyr_store_close(store);
 }
 
 /* Open the table @name, increment a counter, write a snapshot and open a historical view. *@sum is
  * the last acknowledged value. */
-static enum pyr_err visit(struct pyr_store *store, const char *name, int64_t *sum)
+static enum pyr_err open_add_and_snapshot(struct pyr_store *store, const char *name, int64_t *sum)
 {
     const struct pyr_kv_index index = {.name = "first", .kind = PYR_KV_INDEX_BYTES, .bytes = 8};
     struct pyr_kv_options options;
     struct pyr_kv *kv = NULL;
-    struct pyr_kv *past = NULL;
+    struct pyr_kv *view = NULL;
     int64_t before = *sum;
     pyr_kv_options_init(&options);
     options.is_ordered = true;
@@ -524,17 +524,17 @@ static enum pyr_err visit(struct pyr_store *store, const char *name, int64_t *su
     enum pyr_err err = pyr_kv_open(store, name, &options, &kv, NULL);
     err = err == PYR_OK ? pyr_kv_add(kv, "sum", 3, 1, sum, NULL) : err;
     CHECK_INT(*sum, before + (err == PYR_OK));
-    err = err == PYR_OK ? pyr_kv_save(kv, NULL) : err;
-    err = err == PYR_OK ? pyr_kv_open_past(kv, *sum, &options, &past, NULL) : err;
-    pyr_kv_close(past);
+    err = err == PYR_OK ? pyr_kv_snapshot(kv, NULL) : err;
+    err = err == PYR_OK ? pyr_kv_open_as_of(kv, *sum, &options, &view, NULL) : err;
+    pyr_kv_close(view);
     pyr_kv_close(kv);
     return err;
 }
 
 /* After any one allocation fails, the next attempt must succeed without losing data. */
-TEST(kv_model, opening_and_saving_survive_allocations_that_fail)
+TEST(kv_model, open_and_snapshot_survive_allocation_failures)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     uint64_t allocations = 1;
     uint64_t failures = 0;
     for (uint64_t nth = 1; nth <= allocations; nth += case_step()) {
@@ -545,9 +545,10 @@ TEST(kv_model, opening_and_saving_survive_allocations_that_fail)
 
         io_testing_fail_allocation(store->io, nth);
         for (int turn = 0; turn < 2; turn++) {
-            enum pyr_err err = visit(store, name, &sum);
+            enum pyr_err err = open_add_and_snapshot(store, name, &sum);
             failures += err != PYR_OK;
-            CHECK_INT(err == PYR_ERR_NO_MEMORY ? visit(store, name, &sum) : err, PYR_OK);
+            CHECK_INT(err == PYR_ERR_NO_MEMORY ? open_add_and_snapshot(store, name, &sum) : err,
+                      PYR_OK);
         }
         io_testing_fail_allocation(store->io, 0);
 

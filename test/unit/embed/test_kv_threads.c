@@ -10,47 +10,47 @@
 
 enum { ADDERS = 4, ADDS = 200 };
 
-struct crowd {
+struct shared {
     struct pyr_kv *kv;
     atomic_int left;
-    atomic_int mistakes;
+    atomic_int errors;
 };
 
-static void *add_on(void *ctx)
+static void *add_loop(void *ctx)
 {
-    struct crowd *crowd = ctx;
+    struct shared *shared = ctx;
     for (int round = 0; round < ADDS; round++) {
         const struct pyr_kv_write both[2] = {
             {.key = "x", .key_bytes = 1, .value = &round, .value_bytes = sizeof round},
             {.key = "y", .key_bytes = 1, .value = &round, .value_bytes = sizeof round}};
-        struct pyr_kv_write refused = both[0];
-        refused.condition = PYR_KV_IF_ABSENT;
-        bool is_good = pyr_kv_add(crowd->kv, "sum", 3, 1, NULL, NULL) == PYR_OK &&
-                       pyr_kv_write(crowd->kv, both, 2, NULL, NULL) == PYR_OK &&
-                       pyr_kv_write(crowd->kv, &refused, 1, NULL, NULL) == PYR_ERR_CONDITION;
-        atomic_fetch_add(&crowd->mistakes, !is_good);
+        struct pyr_kv_write rejected = both[0];
+        rejected.condition = PYR_KV_IF_ABSENT;
+        bool is_good = pyr_kv_add(shared->kv, "sum", 3, 1, NULL, NULL) == PYR_OK &&
+                       pyr_kv_write(shared->kv, both, 2, NULL, NULL) == PYR_OK &&
+                       pyr_kv_write(shared->kv, &rejected, 1, NULL, NULL) == PYR_ERR_CONDITION;
+        atomic_fetch_add(&shared->errors, !is_good);
     }
-    atomic_fetch_sub(&crowd->left, 1);
+    atomic_fetch_sub(&shared->left, 1);
     return NULL;
 }
 
 /* A pinned reader must see equal values for two keys that are always written together. */
-static void *look_on(void *ctx)
+static void *read_loop(void *ctx)
 {
-    struct crowd *crowd = ctx;
+    struct shared *shared = ctx;
     struct pyr_kv_reader *reader = NULL;
-    if (pyr_kv_reader_open(crowd->kv, &reader, NULL) != PYR_OK) {
-        atomic_fetch_add(&crowd->mistakes, 1);
+    if (pyr_kv_reader_open(shared->kv, &reader, NULL) != PYR_OK) {
+        atomic_fetch_add(&shared->errors, 1);
         return NULL;
     }
-    while (atomic_load(&crowd->left) > 0) {
+    while (atomic_load(&shared->left) > 0) {
         const struct pyr_kv_key keys[2] = {{"x", 1}, {"y", 1}};
         struct pyr_kv_entry entries[2];
         (void)pyr_kv_pin(reader);
         size_t found = pyr_kv_get_many(reader, keys, 2, entries);
         bool is_good =
             found == 0 || (found == 2 && memcmp(entries[0].value, entries[1].value, 4) == 0);
-        atomic_fetch_add(&crowd->mistakes, !is_good);
+        atomic_fetch_add(&shared->errors, !is_good);
         pyr_kv_unpin(reader);
     }
     pyr_kv_reader_close(reader);
@@ -59,96 +59,96 @@ static void *look_on(void *ctx)
 
 /* No increment is lost and no reader sees half of a write, while snapshots are written
  * continuously. */
-TEST(kv, serves_writers_and_readers_at_once)
+TEST(kv, supports_concurrent_writers_readers_and_snapshots)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    struct crowd crowd = {.kv = NULL};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct shared shared = {.kv = NULL};
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &crowd.kv, &error), error);
-    atomic_init(&crowd.left, ADDERS);
+    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
+    atomic_init(&shared.left, ADDERS);
     pthread_t threads[ADDERS + 2];
     for (int index = 0; index < ADDERS + 2; index++) {
-        void *(*run)(void *) = index < ADDERS ? add_on : look_on;
-        CHECK_INT(pthread_create(&threads[index], NULL, run, &crowd), 0);
+        void *(*run)(void *) = index < ADDERS ? add_loop : read_loop;
+        CHECK_INT(pthread_create(&threads[index], NULL, run, &shared), 0);
     }
-    while (atomic_load(&crowd.left) > 0) {
-        CHECK_OK(pyr_kv_save(crowd.kv, &error), error);
+    while (atomic_load(&shared.left) > 0) {
+        CHECK_OK(pyr_kv_snapshot(shared.kv, &error), error);
     }
     for (int index = 0; index < ADDERS + 2; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);
     }
-    CHECK_INT(atomic_load(&crowd.mistakes), 0);
-    pyr_kv_close(crowd.kv);
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &crowd.kv, &error), error);
+    CHECK_INT(atomic_load(&shared.errors), 0);
+    pyr_kv_close(shared.kv);
+    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
     struct pyr_kv_stat stat;
-    pyr_kv_stat(crowd.kv, &stat);
-    CHECK(stat.version_saved > 0);
+    pyr_kv_stat(shared.kv, &stat);
+    CHECK(stat.snapshot_version > 0);
     int64_t sum = 0;
-    CHECK_OK(pyr_kv_add(crowd.kv, "sum", 3, 0, &sum, &error), error);
+    CHECK_OK(pyr_kv_add(shared.kv, "sum", 3, 0, &sum, &error), error);
     CHECK_INT(sum, ADDERS * ADDS);
-    pyr_kv_close(crowd.kv);
+    pyr_kv_close(shared.kv);
     pyr_store_close(store);
 }
 
-static void *count_on(void *ctx)
+static void *increment_loop(void *ctx)
 {
-    struct crowd *crowd = ctx;
+    struct shared *shared = ctx;
     for (int round = 0; round < ADDS; round++) {
-        bool is_good = pyr_kv_add(crowd->kv, "sum", 3, 1, NULL, NULL) == PYR_OK;
-        atomic_fetch_add(&crowd->mistakes, !is_good);
+        bool is_good = pyr_kv_add(shared->kv, "sum", 3, 1, NULL, NULL) == PYR_OK;
+        atomic_fetch_add(&shared->errors, !is_good);
     }
     return NULL;
 }
 
 /* A lookup after a watch notification must see that change or a later one. */
-TEST(kv, shows_what_watchers_were_told)
+TEST(kv, makes_watched_changes_visible_to_readers)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    struct crowd crowd = {.kv = NULL};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct shared shared = {.kv = NULL};
     struct pyr_error error;
     struct pyr_kv_watch *watch = NULL;
     struct pyr_kv_reader *reader = NULL;
-    CHECK_OK(pyr_kv_open(store, "table", NULL, &crowd.kv, &error), error);
-    CHECK_OK(pyr_kv_watch_open(crowd.kv, NULL, 0, &watch, &error), error);
-    CHECK_OK(pyr_kv_reader_open(crowd.kv, &reader, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", NULL, &shared.kv, &error), error);
+    CHECK_OK(pyr_kv_watch_open(shared.kv, NULL, 0, &watch, &error), error);
+    CHECK_OK(pyr_kv_reader_open(shared.kv, &reader, &error), error);
     pthread_t adder;
-    CHECK_INT(pthread_create(&adder, NULL, count_on, &crowd), 0);
+    CHECK_INT(pthread_create(&adder, NULL, increment_loop, &shared), 0);
     for (int64_t version = 0; version < ADDS; version++) {
         struct pyr_record change;
         struct pyr_kv_entry entry;
-        CHECK_OK(pyr_kv_watch_next(watch, PATIENCE_MS, &change, &error), error);
+        CHECK_OK(pyr_kv_watch_next(watch, HANG_TIMEOUT_MS, &change, &error), error);
         CHECK_INT(change.offset, version);
         CHECK(pyr_kv_get(reader, "sum", 3, &entry));
         CHECK(entry.version >= version);
     }
     CHECK_INT(pthread_join(adder, NULL), 0);
-    CHECK_INT(atomic_load(&crowd.mistakes), 0);
+    CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_watch_close(watch);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(crowd.kv);
+    pyr_kv_close(shared.kv);
     pyr_store_close(store);
 }
 
 enum { MOVERS = 50, SCANS = 100 };
 
 /* Keep overwriting all keys with new values. */
-static void *move_on(void *ctx)
+static void *overwrite_loop(void *ctx)
 {
-    struct crowd *crowd = ctx;
-    for (uint32_t round = 0; atomic_load(&crowd->left) > 0; round++) {
+    struct shared *shared = ctx;
+    for (uint32_t round = 0; atomic_load(&shared->left) > 0; round++) {
         uint8_t key = (uint8_t)(round % MOVERS);
         uint8_t value = (uint8_t)(round * 37 % 101);
-        atomic_fetch_add(&crowd->mistakes,
-                         pyr_kv_put(crowd->kv, &key, 1, &value, 1, NULL) != PYR_OK);
+        atomic_fetch_add(&shared->errors,
+                         pyr_kv_put(shared->kv, &key, 1, &value, 1, NULL) != PYR_OK);
     }
     return NULL;
 }
 
 /* Despite concurrent updates, an index scan returns each key once, in order of its value. */
-TEST(kv, scans_by_an_index_that_changes)
+TEST(kv, scans_an_index_during_writes)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    struct crowd crowd = {.kv = NULL};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct shared shared = {.kv = NULL};
     struct pyr_error error;
     struct pyr_kv_reader *reader = NULL;
     const struct pyr_kv_index by_value = {.name = "all", .kind = PYR_KV_INDEX_BYTES, .bytes = 1};
@@ -157,15 +157,15 @@ TEST(kv, scans_by_an_index_that_changes)
     options.sync = PYR_SYNC_OS;
     options.indexes = &by_value;
     options.index_count = 1;
-    CHECK_OK(pyr_kv_open(store, "table", &options, &crowd.kv, &error), error);
+    CHECK_OK(pyr_kv_open(store, "table", &options, &shared.kv, &error), error);
     for (int number = 0; number < MOVERS; number++) {
         uint8_t key = (uint8_t)number;
-        CHECK_OK(pyr_kv_put(crowd.kv, &key, 1, &key, 1, &error), error);
+        CHECK_OK(pyr_kv_put(shared.kv, &key, 1, &key, 1, &error), error);
     }
-    CHECK_OK(pyr_kv_reader_open(crowd.kv, &reader, &error), error);
-    atomic_init(&crowd.left, 1);
+    CHECK_OK(pyr_kv_reader_open(shared.kv, &reader, &error), error);
+    atomic_init(&shared.left, 1);
     pthread_t mover;
-    CHECK_INT(pthread_create(&mover, NULL, move_on, &crowd), 0);
+    CHECK_INT(pthread_create(&mover, NULL, overwrite_loop, &shared), 0);
     for (int scan = 0; scan < SCANS; scan++) {
         const struct pyr_kv_range range = {.index = "all"};
         struct pyr_kv_entry entry;
@@ -178,11 +178,11 @@ TEST(kv, scans_by_an_index_that_changes)
         }
         CHECK_INT(count, MOVERS);
     }
-    atomic_store(&crowd.left, 0);
+    atomic_store(&shared.left, 0);
     CHECK_INT(pthread_join(mover, NULL), 0);
-    CHECK_INT(atomic_load(&crowd.mistakes), 0);
+    CHECK_INT(atomic_load(&shared.errors), 0);
     pyr_kv_reader_close(reader);
-    pyr_kv_close(crowd.kv);
+    pyr_kv_close(shared.kv);
     pyr_store_close(store);
 }
 
@@ -191,56 +191,56 @@ TEST(kv, scans_by_an_index_that_changes)
 enum { CACHED_KEYS = 8000, CACHED_BYTES = 1000 };
 
 /* Read keys that are being evicted, and check that every value found is intact. */
-static void *ask_on(void *ctx)
+static void *cache_read_loop(void *ctx)
 {
-    struct crowd *crowd = ctx;
+    struct shared *shared = ctx;
     struct pyr_kv_reader *reader = NULL;
-    if (pyr_kv_reader_open(crowd->kv, &reader, NULL) != PYR_OK) {
-        atomic_fetch_add(&crowd->mistakes, 1);
+    if (pyr_kv_reader_open(shared->kv, &reader, NULL) != PYR_OK) {
+        atomic_fetch_add(&shared->errors, 1);
         return NULL;
     }
-    for (uint32_t key = 0; atomic_load(&crowd->left) > 0; key = (key * 5 + 1) % CACHED_KEYS) {
+    for (uint32_t key = 0; atomic_load(&shared->left) > 0; key = (key * 5 + 1) % CACHED_KEYS) {
         struct pyr_kv_entry entry;
         uint8_t wanted[CACHED_BYTES];
         memset(wanted, (int)(key % 251), sizeof wanted);
         bool is_good =
             !pyr_kv_get(reader, &key, sizeof key, &entry) ||
             (entry.value_bytes == sizeof wanted && memcmp(entry.value, wanted, sizeof wanted) == 0);
-        atomic_fetch_add(&crowd->mistakes, !is_good);
+        atomic_fetch_add(&shared->errors, !is_good);
     }
     pyr_kv_reader_close(reader);
     return NULL;
 }
 
-TEST(kv, forgets_beside_readers)
+TEST(kv, evicts_safely_with_concurrent_readers)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
-    struct crowd crowd = {.kv = NULL};
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
+    struct shared shared = {.kv = NULL};
     struct pyr_error error;
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.is_cache = true;
     options.memory_max_size = 2 << 20;
-    CHECK_OK(pyr_kv_open(store, "cache", &options, &crowd.kv, &error), error);
-    atomic_init(&crowd.left, 1);
+    CHECK_OK(pyr_kv_open(store, "cache", &options, &shared.kv, &error), error);
+    atomic_init(&shared.left, 1);
     pthread_t threads[2];
     for (int index = 0; index < 2; index++) {
-        CHECK_INT(pthread_create(&threads[index], NULL, ask_on, &crowd), 0);
+        CHECK_INT(pthread_create(&threads[index], NULL, cache_read_loop, &shared), 0);
     }
     for (uint32_t key = 0; key < CACHED_KEYS; key++) {
         uint8_t value[CACHED_BYTES];
         memset(value, (int)(key % 251), sizeof value);
-        CHECK_OK(pyr_kv_put(crowd.kv, &key, sizeof key, value, sizeof value, &error), error);
+        CHECK_OK(pyr_kv_put(shared.kv, &key, sizeof key, value, sizeof value, &error), error);
     }
-    atomic_store(&crowd.left, 0);
+    atomic_store(&shared.left, 0);
     for (int index = 0; index < 2; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);
     }
-    CHECK_INT(atomic_load(&crowd.mistakes), 0);
+    CHECK_INT(atomic_load(&shared.errors), 0);
     struct pyr_kv_stat stat;
-    pyr_kv_stat(crowd.kv, &stat);
+    pyr_kv_stat(shared.kv, &stat);
     CHECK(stat.keys_evicted > CACHED_KEYS / 2);
-    pyr_kv_close(crowd.kv);
+    pyr_kv_close(shared.kv);
     pyr_store_close(store);
 }

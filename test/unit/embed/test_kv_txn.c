@@ -30,7 +30,7 @@ static void put(struct fixture *fixture, const char *key, const char *value)
 /* A table in which x and y are 1. */
 static struct fixture make_fixture(bool is_ordered)
 {
-    struct fixture fixture = {.store = embed_open_store(embed_path(case_folder(), "data"))};
+    struct fixture fixture = {.store = embed_open_store(embed_path(case_dir(), "data"))};
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
@@ -61,12 +61,12 @@ static void commit(struct fixture *fixture, struct pyr_kv_txn *txn)
 }
 
 /* Check that committing @txn fails with a conflict on @key. */
-static void refuse(struct fixture *fixture, struct pyr_kv_txn *txn, const char *key)
+static void expect_conflict(struct fixture *fixture, struct pyr_kv_txn *txn, const char *key)
 {
-    char begins[96];
-    (void)snprintf(begins, sizeof begins, "transaction conflict: key '%s' was changed after", key);
+    char prefix[96];
+    (void)snprintf(prefix, sizeof prefix, "transaction conflict: key '%s' was changed after", key);
     CHECK_ERR(pyr_kv_txn_commit(txn, NULL, &fixture->error), PYR_ERR_CONDITION, fixture->error);
-    CHECK_INT(strncmp(fixture->error.message, begins, strlen(begins)), 0);
+    CHECK_INT(strncmp(fixture->error.message, prefix, strlen(prefix)), 0);
 }
 
 /* Check that @txn reads @value for @key, or nothing if @value is NULL. */
@@ -98,7 +98,7 @@ static int scan(struct pyr_kv_txn *txn, const char *prefix, int count, bool is_b
     return seen;
 }
 
-TEST(kv_txn, shows_its_changes_to_itself_alone)
+TEST(kv_txn, prevents_dirty_reads)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_txn *first = begin(&fixture);
@@ -126,7 +126,7 @@ TEST(kv_txn, shows_its_changes_to_itself_alone)
 }
 
 /* A read-only transaction never conflicts. */
-TEST(kv_txn, reads_one_moment)
+TEST(kv_txn, gives_repeatable_reads)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_txn *txn = begin(&fixture);
@@ -143,7 +143,7 @@ TEST(kv_txn, reads_one_moment)
     close_fixture(&fixture);
 }
 
-TEST(kv_txn, lose_no_update)
+TEST(kv_txn, prevents_lost_updates)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_txn *first = begin(&fixture);
@@ -153,24 +153,24 @@ TEST(kv_txn, lose_no_update)
     set(first, "x", "2");
     set(second, "x", "2");
     commit(&fixture, first);
-    refuse(&fixture, second, "x");
+    expect_conflict(&fixture, second, "x");
 
     first = begin(&fixture); /* A concurrent insert of a key that was read as absent. */
     expect(first, "new", NULL);
     set(first, "new", "1");
     put(&fixture, "new", "2");
-    refuse(&fixture, first, "new");
+    expect_conflict(&fixture, first, "new");
 
     first = begin(&fixture); /* A concurrent delete of a key that was read. */
     expect(first, "new", "2");
     set(first, "x", "3");
     CHECK_OK(pyr_kv_delete(fixture.kv, "new", 3, &fixture.error), fixture.error);
-    refuse(&fixture, first, "new");
+    expect_conflict(&fixture, first, "new");
     close_fixture(&fixture);
 }
 
 /* Both transactions read both keys, and each writes a different one. */
-TEST(kv_txn, skew_no_writes)
+TEST(kv_txn, prevents_write_skew)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_txn *first = begin(&fixture);
@@ -182,12 +182,12 @@ TEST(kv_txn, skew_no_writes)
     set(first, "x", "0");
     set(second, "y", "0");
     commit(&fixture, second);
-    refuse(&fixture, first, "y");
+    expect_conflict(&fixture, first, "y");
     close_fixture(&fixture);
 }
 
 /* An insert or delete conflicts only if it is in the part of the range that was read. */
-TEST(kv_txn, meet_no_phantom)
+TEST(kv_txn, prevents_phantoms)
 {
     struct fixture fixture = make_fixture(true);
     put(&fixture, "a1", "1");
@@ -198,13 +198,13 @@ TEST(kv_txn, meet_no_phantom)
         CHECK_INT(scan(txn, "a", 9, backward), 3);
         set(txn, "sum", "3");
         put(&fixture, "a3", "1");
-        refuse(&fixture, txn, "a3");
+        expect_conflict(&fixture, txn, "a3");
 
         txn = begin(&fixture);
         CHECK_INT(scan(txn, "a", 9, backward), 4);
         set(txn, "sum", "4");
         CHECK_OK(pyr_kv_delete(fixture.kv, "a3", 2, &fixture.error), fixture.error);
-        refuse(&fixture, txn, "a3");
+        expect_conflict(&fixture, txn, "a3");
 
         txn = begin(&fixture); /* Reads only the first two keys. */
         CHECK_INT(scan(txn, "a", 2, backward), 2);
@@ -217,19 +217,19 @@ TEST(kv_txn, meet_no_phantom)
         CHECK_INT(scan(txn, "a", 2, backward), 2);
         set(txn, "sum", "2");
         put(&fixture, "a5", "2");
-        refuse(&fixture, txn, "a5");
+        expect_conflict(&fixture, txn, "a5");
     }
     struct pyr_kv_txn *txn = begin(&fixture); /* An empty range can conflict too. */
     CHECK_INT(scan(txn, "none", 1, false), 0);
     set(txn, "sum", "0");
     put(&fixture, "none yet", "1");
-    refuse(&fixture, txn, "none yet");
+    expect_conflict(&fixture, txn, "none yet");
     close_fixture(&fixture);
 }
 
 /* With a large read set and few changes, validation iterates over the changes instead. The result
  * must be the same, including at the last key read. */
-TEST(kv_txn, rest_on_what_they_have_read_of_a_range)
+TEST(kv_txn, validates_only_the_scanned_part_of_a_range)
 {
     enum { READ = 5 };
 
@@ -250,14 +250,14 @@ TEST(kv_txn, rest_on_what_they_have_read_of_a_range)
         CHECK_INT(scan(txn, "a", READ, backward), READ);
         set(txn, "sum", "5");
         put(&fixture, last, "2");
-        refuse(&fixture, txn, last);
+        expect_conflict(&fixture, txn, last);
     }
     close_fixture(&fixture);
 }
 
 /* Watchers get an event after its transaction's changes, and never if it aborts. Events do not
  * create keys. */
-TEST(kv_txn, tell_of_events_with_their_changes)
+TEST(kv_txn, commits_events_atomically_with_changes)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_watch *watch = NULL;
@@ -266,7 +266,7 @@ TEST(kv_txn, tell_of_events_with_their_changes)
     expect(txn, "x", "1");
     pyr_kv_txn_event(txn, "refused", 7);
     put(&fixture, "x", "2");
-    refuse(&fixture, txn, "x");
+    expect_conflict(&fixture, txn, "x");
 
     txn = begin(&fixture);
     pyr_kv_txn_event(txn, "first", 5);
@@ -280,19 +280,19 @@ TEST(kv_txn, tell_of_events_with_their_changes)
     static const struct {
         const char *key;
         const char *value;
-    } told[] = {{"x", "2"}, {"y", "3"}, {NULL, "first"}, {NULL, ""}, {NULL, "alone"}};
+    } expected[] = {{"x", "2"}, {"y", "3"}, {NULL, "first"}, {NULL, ""}, {NULL, "alone"}};
     struct pyr_record change;
-    for (size_t index = 0; index < sizeof told / sizeof told[0]; index++) {
+    for (size_t index = 0; index < sizeof expected / sizeof expected[0]; index++) {
         CHECK_OK(pyr_kv_watch_next(watch, 0, &change, &fixture.error), fixture.error);
-        CHECK_INT(change.key != NULL, told[index].key != NULL);
-        CHECK_INT(change.value_bytes, strlen(told[index].value));
-        CHECK_BYTES(change.value, told[index].value, change.value_bytes);
+        CHECK_INT(change.key != NULL, expected[index].key != NULL);
+        CHECK_INT(change.value_bytes, strlen(expected[index].value));
+        CHECK_BYTES(change.value, expected[index].value, change.value_bytes);
     }
     CHECK_ERR(pyr_kv_watch_next(watch, 0, &change, &fixture.error), PYR_ERR_TIMEOUT, fixture.error);
     pyr_kv_watch_close(watch);
 
-    struct pyr_kv_write odd = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
-    CHECK_ERR(pyr_kv_write(fixture.kv, &odd, 1, NULL, &fixture.error), PYR_ERR_INVALID,
+    struct pyr_kv_write invalid = {.key = "x", .key_bytes = 1, .value = "", .is_event = true};
+    CHECK_ERR(pyr_kv_write(fixture.kv, &invalid, 1, NULL, &fixture.error), PYR_ERR_INVALID,
               fixture.error);
     pyr_kv_close(fixture.kv);
     CHECK_OK(pyr_kv_open(fixture.store, "table", NULL, &fixture.kv, &fixture.error), fixture.error);
@@ -303,7 +303,7 @@ TEST(kv_txn, tell_of_events_with_their_changes)
 }
 
 /* Trigger the log's periodic cleanup now, instead of within a second. */
-static void hurry(struct pyr_kv *kv)
+static void trigger_cleanup(struct pyr_kv *kv)
 {
     struct shard *shard = kv->log->partition->shard;
     store_lock(kv->log->store);
@@ -314,7 +314,7 @@ static void hurry(struct pyr_kv *kv)
 }
 
 /* Later events and all keys must be kept. */
-TEST(kv_txn, lets_go_of_events_that_are_done)
+TEST(kv_txn, compacts_away_released_events)
 {
     enum { EVENTS = 200, EVENT_BYTES = 1000, ROUNDS = 40 };
 
@@ -323,7 +323,7 @@ TEST(kv_txn, lets_go_of_events_that_are_done)
     pyr_kv_options_init(&options);
     options.sync = PYR_SYNC_OS;
     options.segment_max_size = 64 << 10;
-    struct fixture fixture = {.store = embed_open_store(embed_path(case_folder(), "data"))};
+    struct fixture fixture = {.store = embed_open_store(embed_path(case_dir(), "data"))};
     CHECK_OK(pyr_kv_open(fixture.store, "jobs", &options, &fixture.kv, &fixture.error),
              fixture.error);
     put(&fixture, "x", "1");
@@ -338,17 +338,17 @@ TEST(kv_txn, lets_go_of_events_that_are_done)
         }
         CHECK_OK(pyr_kv_write(fixture.kv, events, EVENTS, &receipt, &fixture.error), fixture.error);
         CHECK_OK(pyr_kv_events_done(fixture.kv, receipt.offset, &fixture.error), fixture.error);
-        hurry(fixture.kv);
+        trigger_cleanup(fixture.kv);
         (void)usleep(2000);
     }
     CHECK_ERR(pyr_kv_events_done(fixture.kv, receipt.offset_end + 1, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
-    int patience = 0;
+    int attempts = 0;
     do { /* Wait for the last compactions. */
-        hurry(fixture.kv);
+        trigger_cleanup(fixture.kv);
         (void)usleep(50000);
         pyr_log_stat(pyr_kv_log(fixture.kv), &stat);
-        CHECK(patience++ < 1200);
+        CHECK(attempts++ < 1200);
     } while (stat.bytes > ROUNDS * EVENTS * EVENT_BYTES / 8);
 
     struct pyr_kv_watch *watch = NULL;
@@ -366,7 +366,7 @@ TEST(kv_txn, lets_go_of_events_that_are_done)
     close_fixture(&fixture);
 }
 
-TEST(kv_txn, tells_at_the_end_what_went_wrong)
+TEST(kv_txn, reports_earlier_errors_at_commit)
 {
     struct fixture fixture = make_fixture(false);
     struct pyr_kv_txn *txn = begin(&fixture);
@@ -400,7 +400,7 @@ static int balance(struct pyr_kv_txn *txn, const char *key)
 }
 
 /* Transfer 1 between two random accounts, unless the source is empty. */
-static bool move(struct pyr_kv_txn *txn, void *arg)
+static bool transfer(struct pyr_kv_txn *txn, void *arg)
 {
     struct mover *mover = arg;
     mover->state = mover->state * 1103515245 + 12345;
@@ -416,18 +416,18 @@ static bool move(struct pyr_kv_txn *txn, void *arg)
     return true;
 }
 
-static void *move_on(void *arg)
+static void *transfer_loop(void *arg)
 {
     struct mover *mover = arg;
     struct pyr_error error;
     for (int count = 0; count < MOVES; count++) {
-        mover->moves += pyr_kv_transact(mover->kv, move, mover, &error) == PYR_OK;
+        mover->moves += pyr_kv_transact(mover->kv, transfer, mover, &error) == PYR_OK;
     }
     return NULL;
 }
 
 /* The total is preserved, and no balance becomes negative. */
-TEST(kv_txn, keep_the_sum_whoever_comes_between)
+TEST(kv_txn, preserves_the_total_in_concurrent_transfers)
 {
     struct fixture fixture = make_fixture(false);
     for (int number = 0; number < ACCOUNTS; number++) {
@@ -440,7 +440,7 @@ TEST(kv_txn, keep_the_sum_whoever_comes_between)
     pthread_t threads[THREADS];
     for (uint32_t index = 0; index < THREADS; index++) {
         movers[index] = (struct mover){.kv = fixture.kv, .state = index + 1};
-        CHECK_INT(pthread_create(&threads[index], NULL, move_on, &movers[index]), 0);
+        CHECK_INT(pthread_create(&threads[index], NULL, transfer_loop, &movers[index]), 0);
     }
     for (int index = 0; index < THREADS; index++) {
         CHECK_INT(pthread_join(threads[index], NULL), 0);

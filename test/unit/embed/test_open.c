@@ -13,16 +13,16 @@
 
 /* -- Creating and reopening -- */
 
-TEST(open, makes_a_store_that_only_its_owner_can_read)
+TEST(open, creates_a_store_readable_only_by_its_owner)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     mode_t before = umask(0);
 
-    struct pyr_log *log = embed_open(folder, NULL);
+    struct pyr_log *log = embed_open(dir, NULL);
     (void)umask(before);
 
     struct stat info;
-    CHECK_INT(stat(folder, &info), 0);
+    CHECK_INT(stat(dir, &info), 0);
     CHECK_INT(info.st_mode & 0777, 0700);
     CHECK(pyr_log_store(log) != NULL);
     CHECK(strlen(pyr_store_describe(pyr_log_store(log))) > 0);
@@ -31,7 +31,7 @@ TEST(open, makes_a_store_that_only_its_owner_can_read)
 
 TEST(open, keeps_a_lightly_used_store_small)
 {
-    const char *path = embed_path(case_folder(), "data");
+    const char *path = embed_path(case_dir(), "data");
     struct pyr_store_options store;
     pyr_store_options_init(&store);
     struct pyr_log_options options;
@@ -46,21 +46,21 @@ TEST(open, keeps_a_lightly_used_store_small)
     }
 }
 
-TEST(open, finds_everything_after_a_clean_close)
+TEST(open, recovers_everything_after_a_clean_close)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     embed_append_numbered(log, 0, 100);
     pyr_log_close(log);
 
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
 
     struct pyr_recovery recovery;
     pyr_store_recovery(pyr_log_store(log), &recovery);
     CHECK(recovery.was_clean);
     CHECK_INT(recovery.partitions, 1);
-    CHECK_INT(recovery.bytes_cut, 0);
-    CHECK_TEXT(recovery.cut_reason, "");
+    CHECK_INT(recovery.bytes_truncated, 0);
+    CHECK_TEXT(recovery.truncate_reason, "");
     CHECK_INT(recovery.quarantined, 0);
     embed_expect_numbered(log, 0, 100);
     embed_append_numbered(log, 100, 10);
@@ -68,44 +68,44 @@ TEST(open, finds_everything_after_a_clean_close)
     pyr_log_close(log);
 }
 
-TEST(open, keeps_on_through_many_lives)
+TEST(open, keeps_records_across_many_restarts)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
 
-    for (int64_t life = 0; life < 10; life++) {
-        struct pyr_log *log = embed_open(folder, NULL);
-        embed_expect_numbered(log, 0, life * 7);
-        embed_append_numbered(log, life * 7, 7);
+    for (int64_t start = 0; start < 10; start++) {
+        struct pyr_log *log = embed_open(dir, NULL);
+        embed_expect_numbered(log, 0, start * 7);
+        embed_append_numbered(log, start * 7, 7);
         pyr_log_close(log);
     }
 
-    struct pyr_log *log = embed_open(folder, NULL);
+    struct pyr_log *log = embed_open(dir, NULL);
     embed_expect_numbered(log, 0, 70);
     pyr_log_close(log);
 }
 
 /* For example, a backup script with the wrong path must not create a new store. */
-TEST(open, with_must_exist_makes_nothing)
+TEST(open, creates_nothing_with_must_exist)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_store_options options;
     embed_store_options(&options);
     options.must_exist = true;
     struct pyr_store *store = NULL;
     struct pyr_error error;
 
-    CHECK_ERR(pyr_store_open(folder, &options, &store, &error), PYR_ERR_NOT_FOUND, error);
+    CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_NOT_FOUND, error);
 
     CHECK(store == NULL);
-    CHECK(strstr(error.message, folder) != NULL);
+    CHECK(strstr(error.message, dir) != NULL);
     struct stat info;
-    CHECK_INT(stat(folder, &info), -1);
+    CHECK_INT(stat(dir, &info), -1);
 }
 
-TEST(open, leaves_a_foreign_folder_alone)
+TEST(open, rejects_a_dir_with_unrelated_files)
 {
-    const char *folder = case_folder();
-    int fd = open(embed_path(folder, "photo.jpg"), O_CREAT | O_WRONLY, 0644);
+    const char *dir = case_dir();
+    int fd = open(embed_path(dir, "photo.jpg"), O_CREAT | O_WRONLY, 0644);
     CHECK(fd >= 0);
     (void)close(fd);
     struct pyr_store_options options;
@@ -113,14 +113,14 @@ TEST(open, leaves_a_foreign_folder_alone)
     struct pyr_store *store = NULL;
     struct pyr_error error;
 
-    CHECK_ERR(pyr_store_open(folder, &options, &store, &error), PYR_ERR_FOREIGN, error);
+    CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_FOREIGN, error);
 
-    CHECK(strstr(error.message, folder) != NULL);
-    CHECK_INT(unlink(embed_path(folder, "photo.jpg")), 0);
-    CHECK_INT(rmdir(folder), 0); /* Succeeds only if the open created nothing. */
+    CHECK(strstr(error.message, dir) != NULL);
+    CHECK_INT(unlink(embed_path(dir, "photo.jpg")), 0);
+    CHECK_INT(rmdir(dir), 0); /* Succeeds only if the open created nothing. */
 }
 
-TEST(open, names_a_path_that_cannot_be)
+TEST(open, reports_an_invalid_path)
 {
     struct pyr_error error;
     struct pyr_log *log = NULL;
@@ -140,12 +140,12 @@ TEST(open, names_a_path_that_cannot_be)
 
 TEST(open, refuses_a_second_handle_in_this_process)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     struct pyr_error error;
     struct pyr_log *second = NULL;
 
-    CHECK_ERR(pyr_log_open(folder, NULL, &second, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_log_open(dir, NULL, &second, &error), PYR_ERR_LOCKED, error);
 
     char pid[32];
     (void)snprintf(pid, sizeof pid, "%ld", (long)getpid());
@@ -153,7 +153,7 @@ TEST(open, refuses_a_second_handle_in_this_process)
     CHECK(second == NULL);
     embed_append_numbered(log, 0, 1); /* The first handle is unaffected. */
     pyr_log_close(log);
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
     pyr_log_close(log);
 }
 
@@ -168,16 +168,16 @@ static void open_and_wait(void *ctx)
 
 TEST(open, refuses_a_second_process_and_names_the_first)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     pid_t child = 0;
-    FILE *stream = embed_child(open_and_wait, bytes_of(folder), &child);
+    FILE *stream = embed_child(open_and_wait, unconst_text(dir), &child);
     char line[64] = "";
     CHECK(fgets(line, sizeof line, stream) != NULL);
     CHECK_TEXT(line, "open\n");
     struct pyr_log *log = NULL;
     struct pyr_error error;
 
-    CHECK_ERR(pyr_log_open(folder, NULL, &log, &error), PYR_ERR_LOCKED, error);
+    CHECK_ERR(pyr_log_open(dir, NULL, &log, &error), PYR_ERR_LOCKED, error);
 
     char pid[32];
     (void)snprintf(pid, sizeof pid, "%ld", (long)child);
@@ -185,16 +185,16 @@ TEST(open, refuses_a_second_process_and_names_the_first)
     CHECK_INT(kill(child, SIGKILL), 0);
     (void)embed_reap(child);
     (void)fclose(stream);
-    log = embed_open(folder, NULL); /* The lock ends with the process. */
+    log = embed_open(dir, NULL); /* The lock ends with the process. */
     pyr_log_close(log);
 }
 
 /* -- Several logs -- */
 
-TEST(open, keeps_the_logs_of_a_store_apart)
+TEST(open, keeps_the_logs_of_a_store_separate)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_store *store = embed_open_store(folder);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_store *store = embed_open_store(dir);
     struct pyr_error error;
     struct pyr_log *logs[3];
     const char *topics[] = {"orders", "orders", "Payments_2.x"};
@@ -209,7 +209,7 @@ TEST(open, keeps_the_logs_of_a_store_apart)
     }
     pyr_store_close(store);
 
-    store = embed_open_store(folder);
+    store = embed_open_store(dir);
 
     struct pyr_recovery recovery;
     pyr_store_recovery(store, &recovery);
@@ -225,7 +225,7 @@ TEST(open, keeps_the_logs_of_a_store_apart)
 
 TEST(open, refuses_a_log_that_is_open_already)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_error error;
     struct pyr_log *log = NULL;
     struct pyr_log *second = NULL;
@@ -241,18 +241,18 @@ TEST(open, refuses_a_log_that_is_open_already)
 }
 
 /* The topic name is used in a directory name, so it must not allow path traversal. */
-TEST(open, refuses_names_that_are_no_topics)
+TEST(open, rejects_invalid_topic_names)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     char too_long[300];
     memset(too_long, 'a', sizeof too_long - 1);
     too_long[sizeof too_long - 1] = '\0';
-    const char *names[] = {"", ".", "..", "a/b", "../x", "a b", "\xc3\xa4", "a\n", too_long, NULL};
+    const char *option[] = {"", ".", "..", "a/b", "../x", "a b", "\xc3\xa4", "a\n", too_long, NULL};
 
-    for (size_t index = 0; index < sizeof names / sizeof names[0]; index++) {
+    for (size_t index = 0; index < sizeof option / sizeof option[0]; index++) {
         struct pyr_error error;
         struct pyr_log *log = NULL;
-        CHECK_ERR(pyr_store_log(store, names[index], 0, NULL, &log, &error), PYR_ERR_INVALID,
+        CHECK_ERR(pyr_store_log(store, option[index], 0, NULL, &log, &error), PYR_ERR_INVALID,
                   error);
         CHECK(log == NULL);
     }
@@ -261,9 +261,9 @@ TEST(open, refuses_names_that_are_no_topics)
 }
 
 /* Kafka allows topic names of up to 249 bytes. */
-TEST(open, takes_the_longest_name)
+TEST(open, accepts_the_longest_topic_name)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     char name[250];
     memset(name, 'n', sizeof name - 1);
     name[sizeof name - 1] = '\0';
@@ -282,7 +282,7 @@ TEST(open, takes_the_longest_name)
 /* -- Options -- */
 
 struct bad_store_option {
-    const char *names; /* The option that the error message must mention. */
+    const char *option; /* The option that the error message must mention. */
     void (*spoil)(struct pyr_store_options *options);
 };
 
@@ -316,7 +316,7 @@ static void spoil_wal_files_many(struct pyr_store_options *options)
     options->wal_files_max = UINT32_MAX;
 }
 
-static void check_names(const struct pyr_error *error, const char *name)
+static void check_mentions(const struct pyr_error *error, const char *name)
 {
     if (!strstr(error->message, name)) {
         fail_msg("'%s' does not mention %s", error->message, name);
@@ -324,7 +324,7 @@ static void check_names(const struct pyr_error *error, const char *name)
 }
 
 /* No directory may be created. */
-TEST(open, names_the_store_option_that_makes_no_sense)
+TEST(open, reports_which_store_option_is_invalid)
 {
     const struct bad_store_option rows[] = {
         {"backend", spoil_backend},
@@ -334,7 +334,7 @@ TEST(open, names_the_store_option_that_makes_no_sense)
         {"wal_files_max", spoil_wal_files_few},
         {"wal_files_max", spoil_wal_files_many},
     };
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         struct pyr_store_options options;
@@ -342,15 +342,15 @@ TEST(open, names_the_store_option_that_makes_no_sense)
         rows[index].spoil(&options);
         struct pyr_store *store = NULL;
         struct pyr_error error;
-        CHECK_ERR(pyr_store_open(folder, &options, &store, &error), PYR_ERR_INVALID, error);
-        check_names(&error, rows[index].names);
+        CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
+        check_mentions(&error, rows[index].option);
         struct stat info;
-        CHECK_INT(stat(folder, &info), -1);
+        CHECK_INT(stat(dir, &info), -1);
     }
 }
 
 struct bad_log_option {
-    const char *names;
+    const char *option;
     void (*spoil)(struct pyr_log_options *options);
 };
 
@@ -367,7 +367,7 @@ static void spoil_interval(struct pyr_log_options *options)
 
 static void spoil_hand_over(struct pyr_log_options *options)
 {
-    options->hand_over_at_once = true;
+    options->write_through = true;
 }
 
 /* The store's cache is enabled, so the option could not be honored. */
@@ -386,17 +386,17 @@ static void spoil_segment_small(struct pyr_log_options *options)
     options->segment_max_size = 10;
 }
 
-TEST(open, names_the_log_option_that_makes_no_sense)
+TEST(open, reports_which_log_option_is_invalid)
 {
     const struct bad_log_option rows[] = {
         {"sync", spoil_sync},
         {"sync_interval_ms", spoil_interval},
-        {"hand_over_at_once", spoil_hand_over},
+        {"write_through", spoil_hand_over},
         {"sync_on_write", spoil_sync_on_write},
         {"compression", spoil_compression},
         {"segment_max_size", spoil_segment_small},
     };
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         struct pyr_log_options options;
@@ -406,26 +406,26 @@ TEST(open, names_the_log_option_that_makes_no_sense)
         struct pyr_error error;
         CHECK_ERR(pyr_store_log(store, "orders", 0, &options, &log, &error), PYR_ERR_INVALID,
                   error);
-        check_names(&error, rows[index].names);
+        check_mentions(&error, rows[index].option);
     }
 
     pyr_store_close(store);
 }
 
 /* Kafka's segment format is limited to 2 GiB - 1. */
-TEST(open, takes_a_segment_size_above_the_limit_as_the_limit)
+TEST(open, clamps_the_segment_limit)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.segment_max_size = UINT64_C(4) << 30;
 
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
 
     embed_append_numbered(log, 0, 3);
     pyr_log_close(log);
 }
 
-TEST(open, takes_limits_however_high)
+TEST(open, accepts_uint64_max_as_a_limit)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
@@ -433,17 +433,17 @@ TEST(open, takes_limits_however_high)
     options.segment_max_age_ms = UINT64_MAX;
     options.retention_ms = UINT64_MAX;
     options.retention_bytes = UINT64_MAX;
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
 
-    for (int64_t life = 0; life < 2; life++) {
-        struct pyr_log *log = embed_open(folder, &options);
+    for (int64_t start = 0; start < 2; start++) {
+        struct pyr_log *log = embed_open(dir, &options);
         for (int round = 0; round < 3; round++) {
             (void)embed_append(log, "kept");
         }
         struct pyr_log_stat stat;
         pyr_log_stat(log, &stat);
         CHECK_INT(stat.offset_first, 0);
-        CHECK(stat.offset_end >= 3 * (life + 1));
+        CHECK(stat.offset_end >= 3 * (start + 1));
         pyr_log_close(log);
     }
 }
@@ -453,7 +453,7 @@ TEST(open, takes_limits_however_high)
 enum { ACKS_BEFORE_KILL = 50 };
 
 /* Append forever, and print each acknowledged offset. */
-static void append_and_tell(void *ctx)
+static void append_and_print(void *ctx)
 {
     struct pyr_log *log = embed_open(ctx, NULL);
     struct pyr_log_stat stat;
@@ -465,14 +465,14 @@ static void append_and_tell(void *ctx)
     }
 }
 
-TEST(open, finds_everything_acknowledged_after_kill_9)
+TEST(open, recovers_all_acknowledged_records_after_kill_9)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     int64_t acknowledged = -1;
 
-    for (uint64_t life = 0; life < case_scale(8); life++) {
+    for (uint64_t start = 0; start < case_scale(8); start++) {
         pid_t child = 0;
-        FILE *stream = embed_child(append_and_tell, bytes_of(folder), &child);
+        FILE *stream = embed_child(append_and_print, unconst_text(dir), &child);
         char line[64];
         for (int count = 0; count < ACKS_BEFORE_KILL; count++) {
             CHECK(fgets(line, sizeof line, stream) != NULL);
@@ -485,7 +485,7 @@ TEST(open, finds_everything_acknowledged_after_kill_9)
         }
         (void)fclose(stream);
 
-        struct pyr_log *log = embed_open(folder, NULL);
+        struct pyr_log *log = embed_open(dir, NULL);
         struct pyr_log_stat stat;
         pyr_log_stat(log, &stat);
         CHECK(stat.offset_end == acknowledged + 1 || stat.offset_end == acknowledged + 2);

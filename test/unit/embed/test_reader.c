@@ -13,12 +13,12 @@
 #include "embed_case.h"
 
 /* Return a log with @count numbered records, in segments of 64 KiB. */
-static struct pyr_log *log_with(const char *folder, int64_t count)
+static struct pyr_log *open_log_with_records(const char *dir, int64_t count)
 {
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.segment_max_size = 64 << 10;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     embed_append_numbered(log, 0, count);
     return log;
 }
@@ -43,7 +43,7 @@ static int64_t next_offset(struct pyr_reader *reader)
 {
     struct pyr_record record;
     struct pyr_error error;
-    CHECK_OK(pyr_reader_next(reader, PATIENCE_MS, &record, &error), error);
+    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
     return record.offset;
 }
 
@@ -57,12 +57,12 @@ static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
 
 /* -- Positioning -- */
 
-TEST(reader, begins_at_any_offset)
+TEST(reader, starts_at_any_offset)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = log_with(folder, 40);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = open_log_with_records(dir, 40);
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         for (int64_t offset = 0; offset < 40; offset++) {
             struct pyr_reader *reader = reader_at(log, offset);
             CHECK_INT(pyr_reader_position(reader).offset, offset);
@@ -71,17 +71,17 @@ TEST(reader, begins_at_any_offset)
             pyr_reader_close(reader);
         }
         pyr_log_close(log);
-        log = embed_open(folder, NULL);
+        log = embed_open(dir, NULL);
     }
 
     pyr_log_close(log);
 }
 
 /* Both in the cache and, after a restart, in a segment. */
-TEST(reader, begins_inside_a_batch)
+TEST(reader, starts_inside_a_batch)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     struct pyr_record records[10];
     char texts[10][16];
     for (int index = 0; index < 10; index++) {
@@ -91,20 +91,20 @@ TEST(reader, begins_inside_a_batch)
     struct pyr_error error;
     CHECK_OK(pyr_log_append_batch(log, records, 10, NULL, &error), error);
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         for (int64_t offset = 0; offset < 10; offset++) {
             embed_expect_numbered(log, offset, 10);
         }
         pyr_log_close(log);
-        log = embed_open(folder, NULL);
+        log = embed_open(dir, NULL);
     }
 
     pyr_log_close(log);
 }
 
-TEST(reader, knows_first_and_end)
+TEST(reader, starts_at_read_first_and_read_end)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 5);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 5);
     struct pyr_reader *first = reader_at(log, PYR_READ_FIRST);
     struct pyr_reader *end = reader_at(log, PYR_READ_END);
     struct pyr_record record;
@@ -122,13 +122,13 @@ TEST(reader, knows_first_and_end)
 
 TEST(reader, waits_at_the_end_of_an_empty_log)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct pyr_record record;
     struct pyr_error error;
-    const int64_t places[] = {PYR_READ_FIRST, PYR_READ_END, 0};
+    const int64_t offsets[] = {PYR_READ_FIRST, PYR_READ_END, 0};
 
     for (size_t index = 0; index < 3; index++) {
-        struct pyr_reader *reader = reader_at(log, places[index]);
+        struct pyr_reader *reader = reader_at(log, offsets[index]);
         CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_TIMEOUT, error);
         CHECK_INT(pyr_reader_position(reader).offset, 0);
         pyr_reader_close(reader);
@@ -137,19 +137,19 @@ TEST(reader, waits_at_the_end_of_an_empty_log)
     pyr_log_close(log);
 }
 
-TEST(reader, refuses_places_outside_of_the_log)
+TEST(reader, rejects_offsets_outside_the_log)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 5);
-    const int64_t places[] = {6, 1000000, INT64_MAX, -3, INT64_MIN};
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 5);
+    const int64_t offsets[] = {6, 1000000, INT64_MAX, -3, INT64_MIN};
     struct pyr_reader *kept = reader_at(log, 2);
 
-    for (size_t index = 0; index < sizeof places / sizeof places[0]; index++) {
+    for (size_t index = 0; index < sizeof offsets / sizeof offsets[0]; index++) {
         struct pyr_reader *reader = NULL;
         struct pyr_error error;
-        CHECK_ERR(pyr_reader_open(log, places[index], &reader, &error), PYR_ERR_OUT_OF_RANGE,
+        CHECK_ERR(pyr_reader_open(log, offsets[index], &reader, &error), PYR_ERR_OUT_OF_RANGE,
                   error);
         CHECK(reader == NULL);
-        CHECK_ERR(pyr_reader_seek(kept, places[index], &error), PYR_ERR_OUT_OF_RANGE, error);
+        CHECK_ERR(pyr_reader_seek(kept, offsets[index], &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 
     CHECK_INT(next_offset(kept), 2); /* A failed seek does not move the reader. */
@@ -159,14 +159,14 @@ TEST(reader, refuses_places_outside_of_the_log)
 
 TEST(reader, seeks_both_ways)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 60);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 60);
     struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
-    const int64_t places[] = {59, 0, 30, 31, 29, 59, 1, 58, 0};
+    const int64_t offsets[] = {59, 0, 30, 31, 29, 59, 1, 58, 0};
     struct pyr_error error;
 
-    for (size_t index = 0; index < sizeof places / sizeof places[0]; index++) {
-        CHECK_OK(pyr_reader_seek(reader, places[index], &error), error);
-        CHECK_INT(next_offset(reader), places[index]);
+    for (size_t index = 0; index < sizeof offsets / sizeof offsets[0]; index++) {
+        CHECK_OK(pyr_reader_seek(reader, offsets[index], &error), error);
+        CHECK_INT(next_offset(reader), offsets[index]);
     }
     CHECK_OK(pyr_reader_seek(reader, PYR_READ_END, &error), error);
     CHECK_INT(pyr_reader_position(reader).offset, 60);
@@ -178,13 +178,13 @@ TEST(reader, seeks_both_ways)
 }
 
 /* The reader must fail and name the file, instead of retrying forever. */
-TEST(reader, gives_up_on_a_removed_file)
+TEST(reader, fails_on_a_deleted_segment_file)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    pyr_log_close(log_with(folder, 40));
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    pyr_log_close(open_log_with_records(dir, 40));
+    struct pyr_log *log = embed_open(dir, NULL);
     glob_t found;
-    CHECK_INT(glob(embed_path(folder, "*-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
     CHECK(found.gl_pathc > 0);
     CHECK_INT(unlink(found.gl_pathv[0]), 0);
     globfree(&found);
@@ -192,7 +192,7 @@ TEST(reader, gives_up_on_a_removed_file)
 
     struct pyr_record record;
     struct pyr_error error;
-    CHECK_INT(pyr_reader_next(reader, PATIENCE_MS, &record, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), PYR_ERR_NOT_FOUND);
     CHECK(strstr(error.message, ".log"));
 
     pyr_reader_close(reader);
@@ -200,10 +200,10 @@ TEST(reader, gives_up_on_a_removed_file)
 }
 
 /* Overwrite the log's only segment with garbage. */
-static void spoil_segment(const char *folder)
+static void corrupt_segment_file(const char *dir)
 {
     glob_t found;
-    CHECK_INT(glob(embed_path(folder, "*-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
     CHECK_INT(found.gl_pathc, 1);
     FILE *file = fopen(found.gl_pathv[0], "r+");
     CHECK(file != NULL);
@@ -218,18 +218,18 @@ static void spoil_segment(const char *folder)
 }
 
 /* A seek within the current run must not read from disk. The segment is corrupted to prove it. */
-TEST(reader, seeks_within_what_it_holds)
+TEST(reader, seeks_within_the_current_run_without_io)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     append_large(log, 20);
     pyr_log_close(log);
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
     struct pyr_reader *reader = reader_at(log, 7);
     struct pyr_record record;
     struct pyr_error error;
     CHECK_INT(next_offset(reader), 7);
-    spoil_segment(folder);
+    corrupt_segment_file(dir);
 
     CHECK_OK(pyr_reader_seek(reader, 7, &error), error);
     CHECK_INT(next_offset(reader), 7);
@@ -242,13 +242,13 @@ TEST(reader, seeks_within_what_it_holds)
     pyr_log_close(log);
 }
 
-TEST(reader, reads_little_after_a_seek_and_more_as_it_goes_on)
+TEST(reader, reads_ahead_only_when_sequential)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = embed_open(folder, NULL);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = embed_open(dir, NULL);
     append_large(log, 400);
     pyr_log_close(log);
-    log = embed_open(folder, NULL);
+    log = embed_open(dir, NULL);
     struct pyr_reader *reader = reader_at(log, 3);
     struct pyr_error error;
 
@@ -270,9 +270,9 @@ TEST(reader, reads_little_after_a_seek_and_more_as_it_goes_on)
 
 /* -- Returned data -- */
 
-TEST(reader, keeps_a_record_until_the_next_call)
+TEST(reader, keeps_a_record_valid_until_the_next_call)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 10);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 10);
     struct pyr_reader *reader = reader_at(log, 3);
     struct pyr_record record;
     struct pyr_error error;
@@ -289,8 +289,8 @@ TEST(reader, keeps_a_record_until_the_next_call)
 
 TEST(reader, reads_across_segments)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_log *log = log_with(folder, 0);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_log *log = open_log_with_records(dir, 0);
     append_large(log, 100);
     pyr_log_close(log);
     for (int use_mmap = 0; use_mmap < 2; use_mmap++) {
@@ -298,7 +298,7 @@ TEST(reader, reads_across_segments)
         pyr_log_options_init(&options);
         options.use_mmap = use_mmap == 1;
         options.segment_max_size = 64 << 10;
-        log = embed_open(folder, &options);
+        log = embed_open(dir, &options);
 
         struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
         for (int64_t offset = 0; offset < 100; offset++) {
@@ -318,7 +318,7 @@ TEST(reader, reads_across_segments)
 /* Byte 16 of each batch is Kafka's magic, 2. */
 TEST(reader, returns_whole_batches_in_kafkas_format)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 7);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 7);
     struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
     struct pyr_error error;
     int64_t records = 0;
@@ -352,9 +352,9 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
 }
 
 /* The batches must start with the one that contains the next record. */
-TEST(reader, changes_from_records_to_batches)
+TEST(reader, switches_from_records_to_batches)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 8);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 8);
     struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
     CHECK_INT(next_offset(reader), 0);
     CHECK_INT(next_offset(reader), 1);
@@ -369,13 +369,13 @@ TEST(reader, changes_from_records_to_batches)
     pyr_log_close(log);
 }
 
-TEST(reader, unpacks_what_was_packed)
+TEST(reader, decompresses_batches)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_log_options options;
     pyr_log_options_init(&options);
     options.compression = PYR_COMPRESSION_LZ4;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
 
     enum { COUNT = 200 };
     static struct pyr_record records[COUNT];
@@ -387,7 +387,7 @@ TEST(reader, unpacks_what_was_packed)
     struct pyr_error error;
     CHECK_OK(pyr_log_append_batch(log, records, COUNT, NULL, &error), error);
 
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
         for (int index = 0; index < COUNT; index++) {
             embed_expect(reader, index, texts[index]);
@@ -399,7 +399,7 @@ TEST(reader, unpacks_what_was_packed)
         CHECK(stat.segment_bytes < UINT64_C(100) * COUNT);
         pyr_reader_close(reader);
         pyr_log_close(log);
-        log = embed_open(folder, &options);
+        log = embed_open(dir, &options);
     }
 
     pyr_log_close(log);
@@ -407,9 +407,9 @@ TEST(reader, unpacks_what_was_packed)
 
 /* -- Tailing -- */
 
-TEST(tail, gives_up_when_its_time_is_up)
+TEST(tail, times_out)
 {
-    struct pyr_log *log = log_with(embed_path(case_folder(), "data"), 1);
+    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 1);
     struct pyr_reader *reader = reader_at(log, PYR_READ_END);
     struct timespec before;
     struct timespec after;
@@ -445,7 +445,7 @@ static void *follow(void *ctx)
     }
     while (follower->seen < FOLLOWED) {
         struct pyr_record record;
-        if (pyr_reader_next(reader, PATIENCE_MS, &record, NULL) != PYR_OK) {
+        if (pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, NULL) != PYR_OK) {
             break;
         }
         char text[32];
@@ -459,12 +459,12 @@ static void *follow(void *ctx)
     return NULL;
 }
 
-TEST(tail, is_followed_by_several_threads)
+TEST(tail, wakes_all_waiting_readers)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)policy);
-        struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+        struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
         struct follower followers[FOLLOWERS];
         for (size_t index = 0; index < FOLLOWERS; index++) {
             followers[index] = (struct follower){.log = log};
@@ -491,12 +491,12 @@ static void *append_later(void *ctx)
 }
 
 /* No thread waits for the append itself, so the housekeeper must flush it. */
-TEST(tail, wakes_for_an_append_that_nobody_waits_for)
+TEST(tail, wakes_for_an_asynchronous_append)
 {
     for (int policy = PYR_SYNC_ALWAYS; policy <= PYR_SYNC_OS; policy++) {
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)policy);
-        struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+        struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
         struct pyr_reader *reader = reader_at(log, PYR_READ_END);
         pthread_t thread;
         CHECK_INT(pthread_create(&thread, NULL, append_later, log), 0);
@@ -516,11 +516,11 @@ static struct pyr_log *lazy_open(enum pyr_sync sync)
     struct pyr_log_options options;
     embed_log_options(&options, sync);
     options.sync_interval_ms = 3600 * 1000; /* The sync timer never fires. */
-    return embed_open(embed_path(case_folder(), "data"), &options);
+    return embed_open(embed_path(case_dir(), "data"), &options);
 }
 
 /* EMB-6, for records that are still in the open batch. */
-TEST(reader, sees_what_was_acknowledged_before_it_asks)
+TEST(reader, sees_all_acknowledged_records)
 {
     const enum pyr_sync policies[] = {PYR_SYNC_BATCH, PYR_SYNC_OS};
 
@@ -541,7 +541,7 @@ TEST(reader, sees_what_was_acknowledged_before_it_asks)
 }
 
 /* EMB-6: PYR_READ_END, seeks and deletes all take the open batch into account. */
-TEST(reader, opens_behind_and_at_what_was_acknowledged)
+TEST(reader, positions_relative_to_acknowledged_records)
 {
     struct pyr_log *log = lazy_open(PYR_SYNC_BATCH);
     struct pyr_error error;

@@ -8,8 +8,8 @@
 
 #include "embed_case.h"
 
-/* Open a store in @folder that scrubs continuously. */
-static struct pyr_store *store_scrubbing(const char *folder)
+/* Open a store in @dir that scrubs continuously. */
+static struct pyr_store *open_scrubbing_store(const char *dir)
 {
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
@@ -17,18 +17,18 @@ static struct pyr_store *store_scrubbing(const char *folder)
     embed_store_options(&options);
     options.scrub_bytes_per_s = UINT64_C(1) << 30;
     options.scrub_interval_ms = 0;
-    CHECK_OK(pyr_store_open(folder, &options, &store, &error), error);
+    CHECK_OK(pyr_store_open(dir, &options, &store, &error), error);
     return store;
 }
 
 /* Wait for @count more scrub passes, and return the store's statistics. */
-static struct pyr_store_stat passes(struct pyr_store *store, uint64_t count)
+static struct pyr_store_stat wait_for_passes(struct pyr_store *store, uint64_t count)
 {
     struct pyr_store_stat stat;
     pyr_store_stat(store, &stat);
     uint64_t goal = stat.scrub_passes + count;
     for (int64_t waited_ms = 0; stat.scrub_passes < goal; waited_ms++) {
-        CHECK(waited_ms < PATIENCE_MS);
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(1000);
         pyr_store_stat(store, &stat);
     }
@@ -36,10 +36,10 @@ static struct pyr_store_stat passes(struct pyr_store *store, uint64_t count)
 }
 
 /* Flip a bit in the log's second segment file. */
-static void damage(const char *folder)
+static void corrupt_segment_file(const char *dir)
 {
     glob_t found;
-    CHECK_INT(glob(embed_path(folder, "events-0/*.log"), 0, NULL, &found), 0);
+    CHECK_INT(glob(embed_path(dir, "events-0/*.log"), 0, NULL, &found), 0);
     CHECK(found.gl_pathc > 2);
     int file = open(found.gl_pathv[1], O_RDWR | O_CLOEXEC);
     CHECK(file >= 0);
@@ -53,10 +53,10 @@ static void damage(const char *folder)
 }
 
 /* The scrub finds and locates the corruption before any reader does, and appends keep working. */
-TEST(scrub, tells_of_damage_in_files)
+TEST(scrub, reports_corrupt_segments)
 {
-    const char *folder = embed_path(case_folder(), "data");
-    struct pyr_store *store = store_scrubbing(folder);
+    const char *dir = embed_path(case_dir(), "data");
+    struct pyr_store *store = open_scrubbing_store(dir);
     struct pyr_log_options options;
     struct pyr_log *log = NULL;
     struct pyr_error error;
@@ -66,51 +66,52 @@ TEST(scrub, tells_of_damage_in_files)
     embed_append_numbered(log, 0, 8000);
     pyr_log_close(log);
     pyr_store_close(store); /* Closing flushes everything to synced segments. */
-    store = store_scrubbing(folder);
+    store = open_scrubbing_store(dir);
     CHECK_OK(pyr_store_log(store, "events", 0, &options, &log, &error), error);
-    struct pyr_store_stat sound = passes(store, 2);
-    CHECK_INT(sound.logs, 1);
-    CHECK_INT(sound.scrub_damages + sound.scrub_errors, 0);
-    CHECK_TEXT(sound.scrub_first, "");
+    struct pyr_store_stat clean = wait_for_passes(store, 2);
+    CHECK_INT(clean.logs, 1);
+    CHECK_INT(clean.scrub_corruptions + clean.scrub_errors, 0);
+    CHECK_TEXT(clean.scrub_first_error, "");
     struct pyr_log_stat log_stat;
     pyr_log_stat(log, &log_stat);
     CHECK(log_stat.scrub_bytes >= log_stat.bytes);
-    CHECK_INT(log_stat.damage_segment, -1);
+    CHECK_INT(log_stat.corrupt_segment, -1);
 
-    damage(folder);
-    struct pyr_store_stat stat = passes(store, 2);
+    corrupt_segment_file(dir);
+    struct pyr_store_stat stat = wait_for_passes(store, 2);
 
-    CHECK(stat.scrub_damages >= 1);
+    CHECK(stat.scrub_corruptions >= 1);
     CHECK_INT(stat.scrub_errors, 0);
-    CHECK(strstr(stat.scrub_first, "log 'events-0'") && strstr(stat.scrub_first, ".log'"));
+    CHECK(strstr(stat.scrub_first_error, "log 'events-0'") &&
+          strstr(stat.scrub_first_error, ".log'"));
     pyr_log_stat(log, &log_stat);
-    CHECK(log_stat.scrub_damages >= 1);
-    CHECK(log_stat.damage_segment > 0);
-    CHECK(log_stat.damage_offset >= log_stat.damage_segment);
+    CHECK(log_stat.scrub_corruptions >= 1);
+    CHECK(log_stat.corrupt_segment > 0);
+    CHECK(log_stat.corrupt_offset >= log_stat.corrupt_segment);
     struct pyr_reader *reader = NULL;
     struct pyr_record record;
-    CHECK_OK(pyr_reader_open(log, log_stat.damage_offset, &reader, &error), error);
-    CHECK_ERR(pyr_reader_next(reader, PATIENCE_MS, &record, &error), PYR_ERR_CORRUPT, error);
+    CHECK_OK(pyr_reader_open(log, log_stat.corrupt_offset, &reader, &error), error);
+    CHECK_ERR(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), PYR_ERR_CORRUPT, error);
     pyr_reader_close(reader);
     embed_append_numbered(log, 8000, 10);
     pyr_log_close(log);
     pyr_store_close(store);
 }
 
-TEST(scrub, refuses_a_pace_out_of_range)
+TEST(scrub, rejects_an_invalid_rate_or_interval)
 {
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
     struct pyr_error error;
     embed_store_options(&options);
     options.scrub_bytes_per_s = 1;
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
 
-    CHECK_ERR(pyr_store_open(folder, &options, &store, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
 
     CHECK(strstr(error.message, "scrub_bytes_per_s"));
     options.scrub_bytes_per_s = 0;
     options.scrub_interval_ms = UINT64_MAX;
-    CHECK_ERR(pyr_store_open(folder, &options, &store, &error), PYR_ERR_INVALID, error);
+    CHECK_ERR(pyr_store_open(dir, &options, &store, &error), PYR_ERR_INVALID, error);
     CHECK(strstr(error.message, "scrub_interval_ms"));
 }

@@ -11,15 +11,15 @@
 
 enum { LOGS = 12, WRITERS = 4, ROUNDS = 40, RECORDS = 50 };
 
-/* Open the store in @folder with @shards shards. If @error is NULL, the open must succeed. */
-static struct pyr_store *store_open(const char *folder, uint32_t shards, struct pyr_error *error)
+/* Open the store in @dir with @shards shards. If @error is NULL, the open must succeed. */
+static struct pyr_store *store_open(const char *dir, uint32_t shards, struct pyr_error *error)
 {
     struct pyr_store_options options;
     struct pyr_store *store = NULL;
     struct pyr_error local = {0};
     embed_store_options(&options);
     options.shards = shards;
-    enum pyr_err err = pyr_store_open(folder, &options, &store, error ? error : &local);
+    enum pyr_err err = pyr_store_open(dir, &options, &store, error ? error : &local);
     if (!error) {
         CHECK_OK(err, local);
     }
@@ -53,11 +53,11 @@ static void logs_close(struct pyr_log **logs)
 /* EMB-1 to EMB-3 also hold with several WALs, because the driver steps all shards. */
 TEST(shards, serve_many_threads_from_one_loop)
 {
-    struct pyr_store *store = store_open(embed_path(case_folder(), "data"), 3, NULL);
+    struct pyr_store *store = store_open(embed_path(case_dir(), "data"), 3, NULL);
     struct pyr_log *logs[LOGS];
     struct pyr_error error = {0};
     logs_open(store, logs);
-    embed_append_crowd(logs, LOGS, WRITERS, ROUNDS);
+    embed_append_concurrently(logs, LOGS, WRITERS, ROUNDS);
 
     CHECK_INT(shards_of(store), 3);
     CHECK(strstr(pyr_store_describe(store), ", 3 shards") != NULL);
@@ -71,14 +71,14 @@ TEST(shards, serve_many_threads_from_one_loop)
     pyr_store_close(store);
 }
 
-TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
+TEST(shards, reshard_from_1_to_3_to_2_without_loss)
 {
     static const uint32_t numbers[] = {1, 3, 2};
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *logs[LOGS];
 
     for (size_t at = 0; at < sizeof numbers / sizeof *numbers; at++) {
-        struct pyr_store *store = store_open(folder, numbers[at], NULL);
+        struct pyr_store *store = store_open(dir, numbers[at], NULL);
         struct pyr_recovery recovery;
         int64_t before = (int64_t)at * RECORDS;
         CHECK_INT(shards_of(store), numbers[at]);
@@ -94,7 +94,7 @@ TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
         pyr_store_close(store);
     }
 
-    struct pyr_store *store = store_open(folder, 0, NULL);
+    struct pyr_store *store = store_open(dir, 0, NULL);
     CHECK_INT(shards_of(store), 2); /* The stored number of shards overrides the default. */
     logs_open(store, logs);
     for (int index = 0; index < LOGS; index++) {
@@ -105,13 +105,13 @@ TEST(shards, change_from_1_to_3_to_2_and_lose_nothing)
 }
 
 struct victim {
-    const char *folder;
+    const char *dir;
 };
 
 static void append_and_wait(void *ctx)
 {
     const struct victim *victim = ctx;
-    struct pyr_store *store = store_open(victim->folder, 2, NULL);
+    struct pyr_store *store = store_open(victim->dir, 2, NULL);
     struct pyr_log *logs[LOGS];
     logs_open(store, logs);
     for (int index = 0; index < LOGS; index++) {
@@ -126,9 +126,9 @@ static void append_and_wait(void *ctx)
 
 /* After a kill, the WALs hold records that are in no segment. They must be replayed by the old
  * shards, and appear in the recovery report. */
-TEST(shards, change_after_a_kill_and_report_the_replay)
+TEST(shards, reshard_after_a_kill_and_report_the_replay)
 {
-    struct victim victim = {.folder = embed_path(case_folder(), "data")};
+    struct victim victim = {.dir = embed_path(case_dir(), "data")};
     pid_t child = -1;
     char line[16];
     FILE *out = embed_child(append_and_wait, &victim, &child);
@@ -137,7 +137,7 @@ TEST(shards, change_after_a_kill_and_report_the_replay)
     (void)fclose(out);
     (void)embed_reap(child);
 
-    struct pyr_store *store = store_open(victim.folder, 3, NULL);
+    struct pyr_store *store = store_open(victim.dir, 3, NULL);
 
     struct pyr_recovery recovery;
     struct pyr_log *logs[LOGS];
@@ -155,13 +155,13 @@ TEST(shards, change_after_a_kill_and_report_the_replay)
 
 TEST(shards, above_the_limit_are_refused)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     struct pyr_error error = {0};
 
-    struct pyr_store *store = store_open(folder, 65, &error);
+    struct pyr_store *store = store_open(dir, 65, &error);
 
     CHECK(!store);
     CHECK_INT(error.code, PYR_ERR_INVALID);
     CHECK(strstr(error.message, "shards: 65 is above the maximum of 64") != NULL);
-    CHECK(access(folder, F_OK) != 0);
+    CHECK(access(dir, F_OK) != 0);
 }

@@ -17,7 +17,7 @@ enum { LOGS = 16, WRITERS = 4, ROUNDS = 60 };
 /* Logs with different sync policies share one WAL, and none may starve another. */
 TEST(store, serves_many_logs_and_threads)
 {
-    struct pyr_store *store = embed_open_store(embed_path(case_folder(), "data"));
+    struct pyr_store *store = embed_open_store(embed_path(case_dir(), "data"));
     struct pyr_log *logs[LOGS];
     struct pyr_error error;
     for (int index = 0; index < LOGS; index++) {
@@ -26,7 +26,7 @@ TEST(store, serves_many_logs_and_threads)
         CHECK_OK(pyr_store_log(store, "t", (uint32_t)index, &options, &logs[index], &error), error);
         CHECK(pyr_log_store(logs[index]) == store);
     }
-    embed_append_crowd(logs, LOGS, WRITERS, ROUNDS);
+    embed_append_concurrently(logs, LOGS, WRITERS, ROUNDS);
 
     for (int index = 0; index < LOGS; index++) {
         CHECK_OK(pyr_log_sync(logs[index], &error), error);
@@ -42,11 +42,11 @@ TEST(store, serves_many_logs_and_threads)
 }
 
 /* Polls with timeouts of 0 and 1 ms. Syncing an empty log is a no-op. */
-TEST(store, waits_no_longer_than_it_is_told)
+TEST(store, honors_short_wait_timeouts)
 {
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_ALWAYS);
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), &options);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
     struct pyr_error error;
     CHECK_OK(pyr_log_sync(log, &error), error);
     struct pyr_receipt receipt = {0};
@@ -68,7 +68,7 @@ TEST(store, waits_no_longer_than_it_is_told)
 struct impatient {
     pthread_t thread;
     struct pyr_log *log;
-    atomic_bool *is_over;
+    atomic_bool *should_stop;
     enum pyr_err err;
 };
 
@@ -103,7 +103,7 @@ static void *read_impatiently(void *ctx)
     struct impatient *impatient = ctx;
     struct pyr_reader *reader = NULL;
     impatient->err = pyr_reader_open(impatient->log, PYR_READ_FIRST, &reader, NULL);
-    while (impatient->err == PYR_OK && !atomic_load(impatient->is_over)) {
+    while (impatient->err == PYR_OK && !atomic_load(impatient->should_stop)) {
         struct pyr_record record;
         enum pyr_err err = pyr_reader_next(reader, 1, &record, NULL);
         impatient->err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
@@ -113,13 +113,13 @@ static void *read_impatiently(void *ctx)
 }
 
 /* A timeout that races with the completion must not lose a wakeup or hang (EMB-3). */
-TEST(store, survives_waiters_that_give_up)
+TEST(store, survives_waiters_that_time_out)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
-    atomic_bool is_over = false;
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
+    atomic_bool should_stop = false;
     struct impatient threads[8];
     for (size_t index = 0; index < 8; index++) {
-        threads[index] = (struct impatient){.log = log, .is_over = &is_over};
+        threads[index] = (struct impatient){.log = log, .should_stop = &should_stop};
         CHECK_INT(pthread_create(&threads[index].thread, NULL,
                                  index < 5 ? append_impatiently : read_impatiently,
                                  &threads[index]),
@@ -128,7 +128,7 @@ TEST(store, survives_waiters_that_give_up)
 
     for (size_t index = 0; index < 8; index++) {
         if (index == 5) {
-            atomic_store(&is_over, true);
+            atomic_store(&should_stop, true);
         }
         CHECK_INT(pthread_join(threads[index].thread, NULL), 0);
         CHECK_INT(threads[index].err, PYR_OK);
@@ -140,9 +140,9 @@ TEST(store, survives_waiters_that_give_up)
     pyr_log_close(log);
 }
 
-TEST(store, says_the_state_of_a_log)
+TEST(store, reports_log_statistics)
 {
-    struct pyr_log *log = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), NULL);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 0);
@@ -163,10 +163,10 @@ TEST(store, says_the_state_of_a_log)
     pyr_log_close(log);
 }
 
-TEST(store, stands_beside_another_one)
+TEST(store, is_independent_of_other_stores)
 {
-    struct pyr_log *one = embed_open(embed_path(case_folder(), "data"), NULL);
-    struct pyr_log *two = embed_open(embed_path(case_folder(), "data"), NULL);
+    struct pyr_log *one = embed_open(embed_path(case_dir(), "data"), NULL);
+    struct pyr_log *two = embed_open(embed_path(case_dir(), "data"), NULL);
 
     embed_append_numbered(one, 0, 5);
     embed_append_numbered(two, 0, 3);
@@ -179,11 +179,11 @@ TEST(store, stands_beside_another_one)
 
 /* -- Background maintenance -- */
 
-/* Return the total size of the files in @folder that match @pattern. */
-static int64_t bytes_of_files(const char *folder, const char *pattern)
+/* Return the total size of the files in @dir that match @pattern. */
+static int64_t bytes_of_files(const char *dir, const char *pattern)
 {
     glob_t found;
-    int error = glob(embed_path(folder, pattern), 0, NULL, &found);
+    int error = glob(embed_path(dir, pattern), 0, NULL, &found);
     CHECK(error == 0 || error == GLOB_NOMATCH);
     int64_t bytes = 0;
     for (size_t index = 0; error == 0 && index < found.gl_pathc; index++) {
@@ -226,35 +226,35 @@ static struct pyr_kv *put_many(struct pyr_store *store, int count)
     return kv;
 }
 
-/* Check that the compacted table can be opened as of @version. If @is_read is set (the log is read
+/* Check that the compacted table can be opened as of @version. If @is_from_disk is set (the log is read
  * from disk, not from the write cache), an earlier version must fail. */
-static void check_past(struct pyr_kv *kv, int64_t version, bool is_read)
+static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
 {
-    struct pyr_kv *past = NULL;
+    struct pyr_kv *view = NULL;
     struct pyr_error error;
-    CHECK_OK(pyr_kv_open_past(kv, version, NULL, &past, &error), error);
+    CHECK_OK(pyr_kv_open_as_of(kv, version, NULL, &view, &error), error);
     struct pyr_kv_stat stat;
-    pyr_kv_stat(past, &stat);
+    pyr_kv_stat(view, &stat);
     CHECK_INT(stat.keys, 1);
-    pyr_kv_close(past);
-    if (is_read) {
-        CHECK_ERR(pyr_kv_open_past(kv, 100, NULL, &past, &error), PYR_ERR_OUT_OF_RANGE, error);
+    pyr_kv_close(view);
+    if (is_from_disk) {
+        CHECK_ERR(pyr_kv_open_as_of(kv, 100, NULL, &view, &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 }
 
 /* Retention, rolling by age and compaction all run without any API call. This takes a second or
  * two, because logs are checked once a second. */
-TEST(store, looks_after_itself)
+TEST(store, runs_retention_and_compaction_while_idle)
 {
-    char folder[256];
-    (void)snprintf(folder, sizeof folder, "%s/data", case_folder());
+    char dir[256];
+    (void)snprintf(dir, sizeof dir, "%s/data", case_dir());
     struct pyr_store_options store_options;
     struct pyr_store *store = NULL;
     struct pyr_log_options options;
     struct pyr_error error;
     embed_store_options(&store_options);
     store_options.max_buffer_time_ms = 20;
-    CHECK_OK(pyr_store_open(folder, &store_options, &store, &error), error);
+    CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
     struct pyr_log *old = NULL;
     embed_log_options(&options, PYR_SYNC_OS);
     options.segment_max_size = 32 << 10;
@@ -269,10 +269,10 @@ TEST(store, looks_after_itself)
     bool was_written = false;
     bool is_done = false;
     for (int64_t waited_ms = 0; !is_done; waited_ms += 10) {
-        CHECK(waited_ms < PATIENCE_MS);
+        CHECK(waited_ms < HANG_TIMEOUT_MS);
         (void)usleep(10000);
-        int64_t old_bytes = bytes_of_files(folder, "old-0/*.log");
-        int64_t keys_bytes = bytes_of_files(folder, "keys-0/*.log");
+        int64_t old_bytes = bytes_of_files(dir, "old-0/*.log");
+        int64_t keys_bytes = bytes_of_files(dir, "keys-0/*.log");
         was_written |= old_bytes > 100000 && keys_bytes > 100000;
         is_done = was_written && old_bytes < 40000 && keys_bytes < 70000;
     }
@@ -281,13 +281,13 @@ TEST(store, looks_after_itself)
     CHECK(stat.offset_first >= 4000);
     pyr_log_stat(pyr_kv_log(kv), &stat);
     CHECK_INT(stat.offset_end, 4000);
-    check_past(kv, 4000, false);
+    check_as_of(kv, 4000, false);
     pyr_log_close(old);
     pyr_kv_close(kv);
     pyr_store_close(store);
-    CHECK_OK(pyr_store_open(folder, &store_options, &store, &error), error);
+    CHECK_OK(pyr_store_open(dir, &store_options, &store, &error), error);
     kv = put_many(store, 0);
-    check_past(kv, 4000, true);
+    check_as_of(kv, 4000, true);
     pyr_kv_close(kv);
     pyr_store_close(store);
 }

@@ -42,24 +42,24 @@ static void expect_number(struct pyr_log *log, uint32_t number, int count)
 }
 
 /* Write a log with hundreds of segments, and read it sequentially and with seeks. */
-static void read_segments(const char *folder)
+static void read_segments(const char *dir)
 {
     enum { SEGMENTS = 300, VALUE_BYTES = 3000 };
 
     static char value[VALUE_BYTES];
     struct pyr_log_options options;
     embed_log_options(&options, PYR_SYNC_OS);
-    options.hand_over_at_once = true; /* One batch per record, and so one record per segment. */
+    options.write_through = true; /* One batch per record, and so one record per segment. */
     options.segment_max_size = 4096;
     options.use_mmap = true;
-    struct pyr_log *log = embed_open(folder, &options);
+    struct pyr_log *log = embed_open(dir, &options);
     const struct pyr_record record = {.value = value, .value_bytes = sizeof value};
     struct pyr_error error;
     for (int number = 0; number < SEGMENTS; number++) {
         CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
     }
     pyr_log_close(log);
-    log = embed_open(folder, &options);
+    log = embed_open(dir, &options);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK(stat.segments >= SEGMENTS);
@@ -84,7 +84,7 @@ static void open_many(void *ctx)
     const struct rlimit few = {.rlim_cur = 256, .rlim_max = 256};
     const uint32_t logs_count = (uint32_t)case_scale(MANY_LOGS);
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &few), 0);
-    for (int life = 0; life < 2; life++) {
+    for (int start = 0; start < 2; start++) {
         struct pyr_store *store = embed_open_store(ctx);
         struct pyr_log **logs = calloc(MANY_LOGS, sizeof(struct pyr_log *));
         CHECK(logs != NULL);
@@ -96,7 +96,7 @@ static void open_many(void *ctx)
             append_to_each(logs, logs_count);
         }
         for (uint32_t index = 0; index < logs_count; index++) {
-            expect_number(logs[index], index, 2 * (life + 1));
+            expect_number(logs[index], index, 2 * (start + 1));
         }
         for (uint32_t index = 0; index < logs_count; index++) {
             pyr_log_close(logs[index]);
@@ -109,11 +109,11 @@ static void open_many(void *ctx)
 }
 
 /* Opens, appends to and reads all logs twice, and then reads a log with more than 256 segments. */
-TEST(crowd, works_a_thousand_logs_with_256_files)
+TEST(fd_limit, serves_a_thousand_logs_with_256_descriptors)
 {
-    const char *folder = embed_path(case_folder(), "data");
+    const char *dir = embed_path(case_dir(), "data");
     pid_t child = 0;
-    FILE *stream = embed_child(open_many, bytes_of(folder), &child);
+    FILE *stream = embed_child(open_many, unconst_text(dir), &child);
 
     char line[TEXT_BYTES] = "";
     char last[TEXT_BYTES] = "";

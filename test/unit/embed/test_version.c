@@ -4,14 +4,14 @@
  */
 #include "embed_case.h"
 
-static void check_says(const char *details, const char *part)
+static void check_contains(const char *details, const char *part)
 {
     if (!strstr(details, part)) {
         fail_msg("'%s' does not contain '%s'", details, part);
     }
 }
 
-TEST(version, names_what_is_inside)
+TEST(version, lists_commit_compiler_and_libraries)
 {
     const char *details = pyr_version_details();
 
@@ -20,7 +20,7 @@ TEST(version, names_what_is_inside)
     const char *parts[] = {"commit ", "liburing ", "lz4 ",   "isal ", "xxhash ",
                            "zlib ",   "zstd",      "snappy", "posix", "uring"};
     for (size_t index = 0; index < sizeof parts / sizeof parts[0]; index++) {
-        check_says(details, parts[index]);
+        check_contains(details, parts[index]);
     }
     CHECK(strstr(details, "gcc ") || strstr(details, "clang "));
     CHECK(strchr(details, '\n') == NULL);

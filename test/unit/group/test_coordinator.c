@@ -39,9 +39,9 @@ enum {
 #define MS    UINT64_C(1000000)
 #define GROUP bytes_of_text("orders-app")
 
-enum asked { ASKED_NOTHING, ASKED_JOIN, ASKED_SYNC };
+enum pending { PENDING_NONE, PENDING_JOIN, PENDING_SYNC };
 
-struct teller {
+struct consumer {
     char label;
     char id[8];
     uint32_t ids; /* Number of member ids generated so far. */
@@ -50,50 +50,52 @@ struct teller {
     bool is_new; /* No response has been received for this id yet. */
     int32_t generation;
     int32_t generation_old;
-    bool is_chief;
-    enum asked asked;
+    bool is_leader;
+    enum pending pending;
     struct group_wait wait;
 };
 
-struct stage {
+struct fixture {
     struct io *io;
     struct coordinator *coordinator;
     uint64_t now_ns;
-    struct teller tellers[LABELS];
+    struct consumer consumers[LABELS];
     uint8_t record[RECORD_BYTES]; /* The latest committed group record. */
     size_t record_bytes;
     char trace[TRACE_BYTES];
     size_t trace_bytes;
 
     /* State for checking every response. */
-    int32_t generation_most;
+    int32_t generation_max;
     char owner[1 << 12]; /* The owner of the only partition, by generation. */
 };
 
-static void stage_begin(struct stage *stage)
+static void fixture_init(struct fixture *fixture)
 {
-    *stage = (struct stage){.now_ns = 1000 * MS};
+    *fixture = (struct fixture){.now_ns = 1000 * MS};
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &stage->io, NULL), PYR_OK);
-    CHECK_INT(coordinator_create(stage->io, 1, &stage->coordinator, NULL), PYR_OK);
+    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(coordinator_create(fixture->io, 1, &fixture->coordinator, NULL), PYR_OK);
 }
 
-static void stage_end(struct stage *stage)
+static void fixture_destroy(struct fixture *fixture)
 {
-    coordinator_destroy(stage->coordinator);
-    io_destroy(stage->io);
+    coordinator_destroy(fixture->coordinator);
+    io_destroy(fixture->io);
 }
 
-__attribute__((format(printf, 2, 3))) static void say(struct stage *stage, const char *format, ...)
+__attribute__((format(printf, 2, 3))) static void trace_printf(struct fixture *fixture,
+                                                               const char *format,
+                                                               ...)
 {
     va_list arguments;
-    char *place = stage->trace + stage->trace_bytes;
-    size_t room = sizeof stage->trace - stage->trace_bytes;
+    char *place = fixture->trace + fixture->trace_bytes;
+    size_t space = sizeof fixture->trace - fixture->trace_bytes;
     va_start(arguments, format);
-    int count = vsnprintf(place, room, format, arguments);
+    int count = vsnprintf(place, space, format, arguments);
     va_end(arguments);
-    CHECK(count > 0 && (size_t)count < room);
-    stage->trace_bytes += (size_t)count;
+    CHECK(count > 0 && (size_t)count < space);
+    fixture->trace_bytes += (size_t)count;
 }
 
 /* -- Responses -- */
@@ -108,237 +110,241 @@ static const char *reason_of(enum wire_verdict verdict)
 }
 
 /* Record the generation in a join response. */
-static void joined(struct stage *stage, struct teller *teller)
+static void on_joined(struct fixture *fixture, struct consumer *consumer)
 {
-    const struct group *group = coordinator_find(stage->coordinator, GROUP);
+    const struct group *group = coordinator_find(fixture->coordinator, GROUP);
     CHECK(group);
-    const struct group_view view = group_look(group);
-    teller->generation_old =
-        view.generation != teller->generation ? teller->generation : teller->generation_old;
-    teller->generation = view.generation;
-    teller->is_chief = bytes_equal(view.chief, bytes_of_text(teller->id));
-    CHECK(view.generation >= stage->generation_most); /* GRP-3 */
-    stage->generation_most = view.generation;
-    say(stage, " %c:%d%s", teller->label, (int)view.generation, teller->is_chief ? "*" : "");
+    const struct group_view view = group_get_description(group);
+    consumer->generation_old =
+        view.generation != consumer->generation ? consumer->generation : consumer->generation_old;
+    consumer->generation = view.generation;
+    consumer->is_leader = bytes_equal(view.leader, bytes_of_text(consumer->id));
+    CHECK(view.generation >= fixture->generation_max); /* GRP-3 */
+    fixture->generation_max = view.generation;
+    trace_printf(fixture, " %c:%d%s", consumer->label, (int)view.generation,
+                 consumer->is_leader ? "*" : "");
 }
 
 /* Record the assignment in a sync response, and check that the partition has one owner per
  * generation. */
-static void given(struct stage *stage, struct teller *teller)
+static void assigned(struct fixture *fixture, struct consumer *consumer)
 {
-    const struct group *group = coordinator_find(stage->coordinator, GROUP);
+    const struct group *group = coordinator_find(fixture->coordinator, GROUP);
     struct wire_group_member member;
-    CHECK(group && group_member_find(group, bytes_of_text(teller->id), &member));
+    CHECK(group && group_member_find(group, bytes_of_text(consumer->id), &member));
     bool is_owner = member.assignment.count > 0;
-    char *owner = &stage->owner[(size_t)teller->generation % sizeof stage->owner];
+    char *owner = &fixture->owner[(size_t)consumer->generation % sizeof fixture->owner];
     if (is_owner) {
-        CHECK(*owner == 0 || *owner == teller->label);
-        *owner = teller->label;
+        CHECK(*owner == 0 || *owner == consumer->label);
+        *owner = consumer->label;
     }
-    say(stage, " %c=%s", teller->label, is_owner ? "x" : "");
+    trace_printf(fixture, " %c=%s", consumer->label, is_owner ? "x" : "");
 }
 
-/* Deliver the response to the pending request of @teller, if it has completed. */
-static void answer(struct stage *stage, struct teller *teller)
+/* Deliver the response to the pending request of @consumer, if it has completed. */
+static void deliver_response(struct fixture *fixture, struct consumer *consumer)
 {
-    enum asked asked = teller->asked;
-    enum wire_verdict verdict = teller->wait.verdict;
-    if (asked == ASKED_NOTHING || verdict == WIRE_VERDICT_WAIT) {
+    enum pending pending = consumer->pending;
+    enum wire_verdict verdict = consumer->wait.verdict;
+    if (pending == PENDING_NONE || verdict == WIRE_VERDICT_WAIT) {
         return;
     }
-    teller->asked = ASKED_NOTHING;
-    teller->is_new = false;
+    consumer->pending = PENDING_NONE;
+    consumer->is_new = false;
     if (verdict != WIRE_VERDICT_DONE) {
-        say(stage, " %c?%s", teller->label, reason_of(verdict));
-        teller->has_id = teller->has_id && verdict != WIRE_VERDICT_NO_MEMBER;
-    } else if (asked == ASKED_JOIN) {
-        joined(stage, teller);
+        trace_printf(fixture, " %c?%s", consumer->label, reason_of(verdict));
+        consumer->has_id = consumer->has_id && verdict != WIRE_VERDICT_NO_MEMBER;
+    } else if (pending == PENDING_JOIN) {
+        on_joined(fixture, consumer);
     } else {
-        given(stage, teller);
+        assigned(fixture, consumer);
     }
 }
 
 /* Simulate committing the record of @group. */
-static void save(struct stage *stage, struct group *group)
+static void save(struct fixture *fixture, struct group *group)
 {
     size_t bytes = group_record_bytes(group);
-    CHECK(bytes <= sizeof stage->record);
+    CHECK(bytes <= sizeof fixture->record);
     CHECK(bytes_equal(group_name(group), GROUP));
-    group_record_put(group, stage->record);
-    stage->record_bytes = bytes;
-    coordinator_saved(stage->coordinator, group, stage->now_ns);
+    group_record_put(group, fixture->record);
+    fixture->record_bytes = bytes;
+    coordinator_saved(fixture->coordinator, group, fixture->now_ns);
 }
 
 /* Run the coordinator until it is idle. */
-static void settle(struct stage *stage)
+static void settle(struct fixture *fixture)
 {
     bool is_moving = true;
     while (is_moving) {
-        (void)coordinator_step(stage->coordinator, stage->now_ns);
-        struct group *group = coordinator_unsaved(stage->coordinator);
+        (void)coordinator_step(fixture->coordinator, fixture->now_ns);
+        struct group *group = coordinator_next_unsaved(fixture->coordinator);
         is_moving = group != NULL;
         if (group) {
-            save(stage, group);
+            save(fixture, group);
         }
         for (uint32_t index = 0; index < LABELS; index++) {
-            answer(stage, &stage->tellers[index]);
+            deliver_response(fixture, &fixture->consumers[index]);
         }
     }
 }
 
 /* -- Steps -- */
 
-static struct group_caller caller_of(const struct stage *stage, const struct teller *teller)
+static struct group_caller caller_of(const struct fixture *fixture, const struct consumer *consumer)
 {
-    struct group_caller who = {.group = GROUP,
-                               .member = bytes_of_text(teller->id),
-                               .generation = teller->generation,
-                               .now_ns = stage->now_ns};
-    if (islower((unsigned char)teller->label)) {
-        who.instance = (struct bytes){(const uint8_t *)&teller->label, 1};
+    struct group_caller caller = {.group = GROUP,
+                                  .member = bytes_of_text(consumer->id),
+                                  .generation = consumer->generation,
+                                  .now_ns = fixture->now_ns};
+    if (islower((unsigned char)consumer->label)) {
+        caller.instance = (struct bytes){(const uint8_t *)&consumer->label, 1};
     }
-    return who;
+    return caller;
 }
 
 /* Reload the group from its record if the coordinator has dropped it, as a node does. */
-static void recall(struct stage *stage)
+static void reload_group(struct fixture *fixture)
 {
-    if (stage->record_bytes > 0) {
-        struct bytes record = {stage->record, stage->record_bytes};
-        CHECK_INT(coordinator_load(stage->coordinator, GROUP, record, stage->now_ns, NULL), PYR_OK);
+    if (fixture->record_bytes > 0) {
+        struct bytes record = {fixture->record, fixture->record_bytes};
+        CHECK_INT(coordinator_load(fixture->coordinator, GROUP, record, fixture->now_ns, NULL),
+                  PYR_OK);
     }
 }
 
-/* Cancel the pending request of @teller, as a retrying client does. */
-static void give_up(struct stage *stage, struct teller *teller)
+/* Cancel the pending request of @consumer, as a retrying client does. */
+static void cancel_pending(struct fixture *fixture, struct consumer *consumer)
 {
-    if (teller->asked != ASKED_NOTHING) {
-        coordinator_forget(stage->coordinator, &teller->wait, stage->now_ns);
-        teller->asked = ASKED_NOTHING;
+    if (consumer->pending != PENDING_NONE) {
+        coordinator_cancel_wait(fixture->coordinator, &consumer->wait, fixture->now_ns);
+        consumer->pending = PENDING_NONE;
     }
 }
 
-static void join(struct stage *stage, struct teller *teller)
+static void join(struct fixture *fixture, struct consumer *consumer)
 {
     const struct wire_group_protocol protocols[] = {
-        {bytes_of_text("sticky"), bytes_of_text(teller->id)},
+        {bytes_of_text("sticky"), bytes_of_text(consumer->id)},
         {bytes_of_text("range"), bytes_of_text("")}};
-    if (!teller->has_id) {
-        memcpy(teller->id_old, teller->id, sizeof teller->id);
-        (void)snprintf(teller->id, sizeof teller->id, "%c%u", teller->label, teller->ids++ % 100);
-        teller->has_id = true;
-        teller->is_new = true;
+    if (!consumer->has_id) {
+        memcpy(consumer->id_old, consumer->id, sizeof consumer->id);
+        (void)snprintf(consumer->id, sizeof consumer->id, "%c%u", consumer->label,
+                       consumer->ids++ % 100);
+        consumer->has_id = true;
+        consumer->is_new = true;
     }
-    const struct group_joining joining = {
-        .who = caller_of(stage, teller),
-        .is_new = teller->is_new,
+    const struct group_join_request joining = {
+        .caller = caller_of(fixture, consumer),
+        .is_new = consumer->is_new,
         .client = bytes_of_text("teller"),
         .session_ms = SESSION_MS,
         .rebalance_ms = SESSION_MS / 2,
         .type = bytes_of_text("consumer"),
-        .protocols = islower((unsigned char)teller->label) ? &protocols[1] : protocols,
-        .protocol_count = islower((unsigned char)teller->label) ? 1 : 2};
-    give_up(stage, teller);
-    recall(stage);
-    CHECK(coordinator_join(stage->coordinator, &joining, &teller->wait));
-    teller->asked = ASKED_JOIN;
+        .protocols = islower((unsigned char)consumer->label) ? &protocols[1] : protocols,
+        .protocol_count = islower((unsigned char)consumer->label) ? 1 : 2};
+    cancel_pending(fixture, consumer);
+    reload_group(fixture);
+    CHECK(coordinator_join(fixture->coordinator, &joining, &consumer->wait));
+    consumer->pending = PENDING_JOIN;
 }
 
 /* Send a sync request. The leader assigns the partition to the last member. */
-static void sync(struct stage *stage, struct teller *teller)
+static void sync(struct fixture *fixture, struct consumer *consumer)
 {
     struct wire_group_member members[MEMBERS];
-    const struct group *group = coordinator_find(stage->coordinator, GROUP);
-    const struct group_caller who = caller_of(stage, teller);
-    struct wire_group_share share = {.member = who.member, .assignment = bytes_of_text("x")};
-    uint32_t count = group && teller->is_chief ? group_look(group).member_count : 0;
+    const struct group *group = coordinator_find(fixture->coordinator, GROUP);
+    const struct group_caller caller = caller_of(fixture, consumer);
+    struct wire_group_assignment share = {.member = caller.member,
+                                          .assignment = bytes_of_text("x")};
+    uint32_t count = group && consumer->is_leader ? group_get_description(group).member_count : 0;
     CHECK(count <= MEMBERS);
     if (count > 0) {
         group_members(group, members);
         share.member = members[count - 1].member;
     }
-    give_up(stage, teller);
-    CHECK(coordinator_sync(stage->coordinator, &who, &share, count > 0, &teller->wait));
-    teller->asked = ASKED_SYNC;
+    cancel_pending(fixture, consumer);
+    CHECK(coordinator_sync(fixture->coordinator, &caller, &share, count > 0, &consumer->wait));
+    consumer->pending = PENDING_SYNC;
 }
 
 /* Send a request that completes immediately. */
-static void call(struct stage *stage, struct teller *teller, char word)
+static void call(struct fixture *fixture, struct consumer *consumer, char word)
 {
-    struct group_caller who = caller_of(stage, teller);
+    struct group_caller caller = caller_of(fixture, consumer);
     struct group_wait wait;
     bool is_taken = false;
-    if (who.member.count == 0) {
+    if (caller.member.count == 0) {
         return; /* The member has never joined. */
     }
     switch (word) {
     case '^':
-        who.member = bytes_of_text(teller->id_old);
-        is_taken = coordinator_heartbeat(stage->coordinator, &who, &wait);
+        caller.member = bytes_of_text(consumer->id_old);
+        is_taken = coordinator_heartbeat(fixture->coordinator, &caller, &wait);
         break;
     case '.':
-        is_taken = coordinator_heartbeat(stage->coordinator, &who, &wait);
+        is_taken = coordinator_heartbeat(fixture->coordinator, &caller, &wait);
         break;
     case '-':
-        is_taken = coordinator_leave(stage->coordinator, &who, &wait);
-        teller->has_id = false;
+        is_taken = coordinator_leave(fixture->coordinator, &caller, &wait);
+        consumer->has_id = false;
         break;
     default:
-        who.generation = word == '~' ? teller->generation_old : who.generation;
-        is_taken = coordinator_commit(stage->coordinator, &who, &wait);
+        caller.generation = word == '~' ? consumer->generation_old : caller.generation;
+        is_taken = coordinator_validate_commit(fixture->coordinator, &caller, &wait);
         CHECK(word != '~' || wait.verdict != WIRE_VERDICT_DONE); /* GRP-4 */
         break;
     }
     CHECK(is_taken);
     if (wait.verdict == WIRE_VERDICT_DONE) {
-        say(stage, " %c%c", teller->label, word);
+        trace_printf(fixture, " %c%c", consumer->label, word);
     } else {
-        say(stage, " %c?%s", teller->label, reason_of(wait.verdict));
-        teller->has_id = teller->has_id && wait.verdict != WIRE_VERDICT_NO_MEMBER;
+        trace_printf(fixture, " %c?%s", consumer->label, reason_of(wait.verdict));
+        consumer->has_id = consumer->has_id && wait.verdict != WIRE_VERDICT_NO_MEMBER;
     }
 }
 
 /* Fail over to a new coordinator. Pending requests get no response. */
-static void take_over(struct stage *stage)
+static void fail_over(struct fixture *fixture)
 {
-    coordinator_clear(stage->coordinator);
+    coordinator_clear(fixture->coordinator);
     for (uint32_t index = 0; index < LABELS; index++) {
-        stage->tellers[index].asked = ASKED_NOTHING;
+        fixture->consumers[index].pending = PENDING_NONE;
     }
-    recall(stage);
+    reload_group(fixture);
 }
 
-static void act(struct stage *stage, const char *word)
+static void run_step(struct fixture *fixture, const char *word)
 {
-    struct teller *teller = &stage->tellers[(unsigned char)word[1] % LABELS];
-    teller->label = word[1];
+    struct consumer *consumer = &fixture->consumers[(unsigned char)word[1] % LABELS];
+    consumer->label = word[1];
     switch (word[0]) {
     case '+':
-        join(stage, teller);
+        join(fixture, consumer);
         break;
     case '*':
-        teller->has_id = false;
-        join(stage, teller);
+        consumer->has_id = false;
+        join(fixture, consumer);
         break;
     case '=':
-        sync(stage, teller);
+        sync(fixture, consumer);
         break;
     case '>':
-        take_over(stage);
+        fail_over(fixture);
         break;
     case '.':
     case '^':
     case '-':
     case '!':
     case '~':
-        call(stage, teller, word[0]);
+        call(fixture, consumer, word[0]);
         break;
     default:
         CHECK(isdigit((unsigned char)word[0]));
-        stage->now_ns += strtoul(word, NULL, 10) * MS;
+        fixture->now_ns += strtoul(word, NULL, 10) * MS;
         break;
     }
-    settle(stage);
+    settle(fixture);
 }
 
 /* -- Scenarios -- */
@@ -346,8 +352,8 @@ static void act(struct stage *stage, const char *word)
 static const struct {
     const char *title;
     const char *words;
-    const char *comes; /* The expected trace. */
-} stories[] = {
+    const char *expected; /* The expected trace. */
+} scenarios[] = {
     {"Members that start together rebalance once.", "+A 100 +B 100 +C 250 =B =C =A",
      " A:1* B:1 C:1 A= B= C=x"},
     {"A new member makes the others rejoin, through their heartbeats.",
@@ -380,31 +386,31 @@ static const struct {
      "+A +B 250 =B =A +C > +C +A +B =A =B =C", " A:1* B:1 A= B=x A:2* B:2 C:2 A= B= C=x"},
 };
 
-TEST(coordinator, tells_its_stories)
+TEST(coordinator, scenarios_produce_expected_traces)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     int wrong = 0;
-    for (size_t index = 0; index < sizeof stories / sizeof *stories; index++) {
+    for (size_t index = 0; index < sizeof scenarios / sizeof *scenarios; index++) {
         char words[256];
         char *rest = words;
-        stage_begin(&stage);
-        (void)snprintf(words, sizeof words, "%s", stories[index].words);
+        fixture_init(&fixture);
+        (void)snprintf(words, sizeof words, "%s", scenarios[index].words);
         for (char *word = strtok_r(rest, " ", &rest); word; word = strtok_r(rest, " ", &rest)) {
-            act(&stage, word);
+            run_step(&fixture, word);
         }
-        if (strcmp(stage.trace, stories[index].comes) != 0) {
-            print_message("# %s\n# actual   %s\n# expected %s\n", stories[index].title, stage.trace,
-                          stories[index].comes);
+        if (strcmp(fixture.trace, scenarios[index].expected) != 0) {
+            print_message("# %s\n# actual   %s\n# expected %s\n", scenarios[index].title,
+                          fixture.trace, scenarios[index].expected);
         }
-        wrong += strcmp(stage.trace, stories[index].comes) != 0;
-        stage_end(&stage);
+        wrong += strcmp(fixture.trace, scenarios[index].expected) != 0;
+        fixture_destroy(&fixture);
     }
     CHECK_INT(wrong, 0);
 }
 
 /* -- Random walks -- */
 
-static void wander(struct stage *stage, struct prng *prng)
+static void random_step(struct fixture *fixture, struct prng *prng)
 {
     static const char labels[] = "ABCde";
     static const char words[] = "+++===..!!~~^*-";
@@ -416,205 +422,208 @@ static void wander(struct stage *stage, struct prng *prng)
     } else if (chance == 5) {
         (void)snprintf(word, sizeof word, ">");
     }
-    act(stage, word);
-    stage->trace_bytes = 0;
+    run_step(fixture, word);
+    fixture->trace_bytes = 0;
 }
 
 /* After every response of a random walk, check that generations increase, that the partition has
  * one owner per generation, and that stale requests are rejected. At the end, check that the group
  * still becomes stable. */
-TEST(coordinator, never_gives_one_partition_to_two)
+TEST(coordinator, never_assigns_a_partition_twice)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     static const char *const end[] = {"20000", "20000", "+A",  "+B", "+C", "+A",
                                       "+B",    "+C",    "250", "=A", "=B", "=C"};
     for (uint64_t seed = 1; seed <= case_scale(300); seed++) {
         struct prng prng = prng_of(seed, 0);
-        stage_begin(&stage);
+        fixture_init(&fixture);
         for (int step = 0; step < 300; step++) {
-            wander(&stage, &prng);
+            random_step(&fixture, &prng);
         }
         for (uint32_t index = 0; index < LABELS; index++) {
-            give_up(&stage, &stage.tellers[index]);
+            cancel_pending(&fixture, &fixture.consumers[index]);
         }
         for (size_t index = 0; index < sizeof end / sizeof *end; index++) {
-            act(&stage, end[index]);
+            run_step(&fixture, end[index]);
         }
-        const struct group *group = coordinator_find(stage.coordinator, GROUP);
-        if (!group || group_look(group).state != GROUP_STATE_STABLE) {
-            print_message("# seed %llu ends: %s\n", (unsigned long long)seed, stage.trace);
+        const struct group *group = coordinator_find(fixture.coordinator, GROUP);
+        if (!group || group_get_description(group).state != GROUP_STATE_STABLE) {
+            print_message("# seed %llu ends: %s\n", (unsigned long long)seed, fixture.trace);
         }
         CHECK(group);
-        CHECK_INT(group_look(group).state, GROUP_STATE_STABLE);
-        stage_end(&stage);
+        CHECK_INT(group_get_description(group).state, GROUP_STATE_STABLE);
+        fixture_destroy(&fixture);
     }
 }
 
 /* -- Memory limits -- */
 
 /* Save all pending group records and return the verdict of @wait. */
-static enum wire_verdict saved(struct stage *stage, const struct group_wait *wait)
+static enum wire_verdict save_all(struct fixture *fixture, const struct group_wait *wait)
 {
     struct group *group = NULL;
-    stage->now_ns += 250 * MS;
-    (void)coordinator_step(stage->coordinator, stage->now_ns);
-    while ((group = coordinator_unsaved(stage->coordinator)) != NULL) {
-        coordinator_saved(stage->coordinator, group, stage->now_ns);
+    fixture->now_ns += 250 * MS;
+    (void)coordinator_step(fixture->coordinator, fixture->now_ns);
+    while ((group = coordinator_next_unsaved(fixture->coordinator)) != NULL) {
+        coordinator_saved(fixture->coordinator, group, fixture->now_ns);
     }
     return wait->verdict;
 }
 
-/* Join and sync as the only member of group @name, with the metadata @said and the assignment
- * @given. Returns the last verdict. */
-static enum wire_verdict go_alone(struct stage *stage,
-                                  struct bytes name,
-                                  struct bytes said,
-                                  struct bytes given)
+/* Join and sync as the only member of group @name, with the metadata @metadata and the assignment
+ * @assigned. Returns the last verdict. */
+static enum wire_verdict join_and_sync_alone(struct fixture *fixture,
+                                             struct bytes name,
+                                             struct bytes metadata,
+                                             struct bytes assigned)
 {
-    const struct wire_group_protocol protocol = {bytes_of_text("range"), said};
-    const struct wire_group_share share = {bytes_of_text("m"), given};
+    const struct wire_group_protocol protocol = {bytes_of_text("range"), metadata};
+    const struct wire_group_assignment share = {bytes_of_text("m"), assigned};
     struct group_wait wait;
-    struct group_joining joining = {
-        .who = {.group = name, .member = bytes_of_text("m"), .now_ns = stage->now_ns},
+    struct group_join_request joining = {
+        .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture->now_ns},
         .is_new = true,
         .session_ms = GROUP_SESSION_MS_MAX,
         .rebalance_ms = SESSION_MS,
         .type = bytes_of_text("consumer"),
         .protocols = &protocol,
         .protocol_count = 1};
-    CHECK(coordinator_join(stage->coordinator, &joining, &wait));
+    CHECK(coordinator_join(fixture->coordinator, &joining, &wait));
     if (wait.verdict != WIRE_VERDICT_WAIT) {
         return wait.verdict;
     }
-    CHECK_INT(saved(stage, &wait), WIRE_VERDICT_DONE);
-    joining.who.now_ns = stage->now_ns;
-    joining.who.generation = group_look(coordinator_find(stage->coordinator, name)).generation;
-    CHECK(coordinator_sync(stage->coordinator, &joining.who, &share, 1, &wait));
-    return wait.verdict == WIRE_VERDICT_WAIT ? saved(stage, &wait) : wait.verdict;
+    CHECK_INT(save_all(fixture, &wait), WIRE_VERDICT_DONE);
+    joining.caller.now_ns = fixture->now_ns;
+    joining.caller.generation =
+        group_get_description(coordinator_find(fixture->coordinator, name)).generation;
+    CHECK(coordinator_sync(fixture->coordinator, &joining.caller, &share, 1, &wait));
+    return wait.verdict == WIRE_VERDICT_WAIT ? save_all(fixture, &wait) : wait.verdict;
 }
 
 /* A rejoining member's old metadata does not count against the limit. */
-TEST(coordinator, has_room_for_who_is_in)
+TEST(coordinator, lets_a_member_rejoin_near_the_limit)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     static const uint8_t text[GROUP_BYTES_MAX];
-    stage_begin(&stage);
+    fixture_init(&fixture);
 
     for (uint32_t round = 0; round < 3; round++) {
-        CHECK_INT(go_alone(&stage, GROUP, (struct bytes){text, GROUP_BYTES_MAX * 3 / 4},
-                           (struct bytes){text, GROUP_BYTES_MAX / 8}),
+        CHECK_INT(join_and_sync_alone(&fixture, GROUP,
+                                      (struct bytes){text, GROUP_BYTES_MAX * 3 / 4},
+                                      (struct bytes){text, GROUP_BYTES_MAX / 8}),
                   WIRE_VERDICT_DONE);
     }
-    stage_end(&stage);
+    fixture_destroy(&fixture);
 }
 
 /* The total limit applies even when each group is within its own limit. */
-TEST(coordinator, has_an_end_for_what_all_are_given)
+TEST(coordinator, limits_total_assignment_bytes)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     static const uint8_t text[GROUP_BYTES_MAX];
 
     enum { FIT = OFFSETS_BYTES_MAX / (GROUP_BYTES_MAX / 2) };
 
-    stage_begin(&stage);
+    fixture_init(&fixture);
 
     for (uint32_t number = 1; number <= FIT; number++) {
         const uint8_t name = (uint8_t)number;
-        enum wire_verdict verdict = go_alone(&stage, (struct bytes){&name, 1}, (struct bytes){0},
-                                             (struct bytes){text, GROUP_BYTES_MAX / 2});
+        enum wire_verdict verdict =
+            join_and_sync_alone(&fixture, (struct bytes){&name, 1}, (struct bytes){0},
+                                (struct bytes){text, GROUP_BYTES_MAX / 2});
         CHECK_INT(verdict, number < FIT ? WIRE_VERDICT_DONE : WIRE_VERDICT_FULL);
     }
-    stage_end(&stage);
+    fixture_destroy(&fixture);
 }
 
 /* The member and group structs count against the limit too. */
-TEST(coordinator, has_an_end_for_members_without_a_word)
+TEST(coordinator, limits_members_without_metadata)
 {
     enum { LEAST_BYTES = 256 };
-    static struct stage stage;
+    static struct fixture fixture;
     static struct group_wait waits[OFFSETS_BYTES_MAX / LEAST_BYTES];
     const struct wire_group_protocol protocol = {bytes_of_text("r"), {0}};
     uint32_t count = 0;
     enum wire_verdict verdict = WIRE_VERDICT_WAIT;
-    stage_begin(&stage);
+    fixture_init(&fixture);
 
     while (verdict == WIRE_VERDICT_WAIT && count < sizeof waits / sizeof *waits) {
         const struct bytes name = {(const uint8_t *)&count, sizeof count};
-        const struct group_joining joining = {
-            .who = {.group = name, .member = bytes_of_text("m"), .now_ns = stage.now_ns},
+        const struct group_join_request joining = {
+            .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture.now_ns},
             .is_new = true,
             .session_ms = SESSION_MS,
             .type = bytes_of_text("t"),
             .protocols = &protocol,
             .protocol_count = 1};
-        CHECK(coordinator_join(stage.coordinator, &joining, &waits[count]));
+        CHECK(coordinator_join(fixture.coordinator, &joining, &waits[count]));
         verdict = waits[count++].verdict;
     }
 
     CHECK_INT(verdict, WIRE_VERDICT_FULL);
-    stage_end(&stage);
+    fixture_destroy(&fixture);
 }
 
 /* -- Records -- */
 
-/* Set up @stage with a saved group of three members. */
-static void stage_record(struct stage *stage)
+/* Set up @fixture with a saved group of three members. */
+static void fixture_init_with_record(struct fixture *fixture)
 {
     static const char *const words[] = {"+A", "+b", "+C", "250", "=A", "=b", "=C"};
-    stage_begin(stage);
+    fixture_init(fixture);
     for (size_t index = 0; index < sizeof words / sizeof *words; index++) {
-        act(stage, words[index]);
+        run_step(fixture, words[index]);
     }
-    CHECK(stage->record_bytes > GROUP_RECORD_HEAD_BYTES);
+    CHECK(fixture->record_bytes > GROUP_RECORD_HEAD_BYTES);
 }
 
 /* A corrupt record either loads or fails cleanly, and whatever loads is encoded back
  * identically. */
-TEST(group_record, may_hold_anything)
+TEST(group_record, survives_bit_flips_and_truncation)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     static uint8_t again[RECORD_BYTES];
     uint32_t taken = 0;
-    stage_record(&stage);
-    for (size_t bit = 0; bit < stage.record_bytes * 8; bit++) {
-        struct bytes record = {stage.record, stage.record_bytes};
-        coordinator_clear(stage.coordinator);
-        stage.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
-        if (coordinator_load(stage.coordinator, GROUP, record, stage.now_ns, NULL) == PYR_OK) {
-            const struct group *group = coordinator_find(stage.coordinator, GROUP);
+    fixture_init_with_record(&fixture);
+    for (size_t bit = 0; bit < fixture.record_bytes * 8; bit++) {
+        struct bytes record = {fixture.record, fixture.record_bytes};
+        coordinator_clear(fixture.coordinator);
+        fixture.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
+        if (coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL) == PYR_OK) {
+            const struct group *group = coordinator_find(fixture.coordinator, GROUP);
             CHECK_INT(group_record_bytes(group), record.count);
             group_record_put(group, again);
             CHECK_BYTES(again, record.data, record.count);
             taken++;
         }
-        stage.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
+        fixture.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
     }
     CHECK(taken > 0);
-    coordinator_clear(stage.coordinator);
-    for (size_t count = 0; count < stage.record_bytes; count++) {
-        struct bytes record = {stage.record, count};
-        CHECK_INT(coordinator_load(stage.coordinator, GROUP, record, stage.now_ns, NULL),
+    coordinator_clear(fixture.coordinator);
+    for (size_t count = 0; count < fixture.record_bytes; count++) {
+        struct bytes record = {fixture.record, count};
+        CHECK_INT(coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL),
                   PYR_ERR_CORRUPT);
     }
-    CHECK_INT(coordinator_groups(stage.coordinator), 0);
-    stage_end(&stage);
+    CHECK_INT(coordinator_group_count(fixture.coordinator), 0);
+    fixture_destroy(&fixture);
 }
 
 /* A failed allocation must not leave a partially loaded group. */
 TEST(group_record, is_loaded_whole_or_not_at_all)
 {
-    static struct stage stage;
+    static struct fixture fixture;
     enum pyr_err err = PYR_ERR_NO_MEMORY;
-    stage_record(&stage);
-    struct bytes record = {stage.record, stage.record_bytes};
+    fixture_init_with_record(&fixture);
+    struct bytes record = {fixture.record, fixture.record_bytes};
     for (uint64_t nth = 1; err != PYR_OK; nth++) {
-        coordinator_clear(stage.coordinator);
-        io_testing_fail_allocation(stage.io, nth);
-        err = coordinator_load(stage.coordinator, GROUP, record, stage.now_ns, NULL);
-        io_testing_fail_allocation(stage.io, 0);
+        coordinator_clear(fixture.coordinator);
+        io_testing_fail_allocation(fixture.io, nth);
+        err = coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL);
+        io_testing_fail_allocation(fixture.io, 0);
         CHECK(err == PYR_OK || err == PYR_ERR_NO_MEMORY);
-        CHECK_INT(coordinator_groups(stage.coordinator), err == PYR_OK);
+        CHECK_INT(coordinator_group_count(fixture.coordinator), err == PYR_OK);
         CHECK(nth < 100);
     }
-    stage_end(&stage);
+    fixture_destroy(&fixture);
 }

@@ -16,7 +16,7 @@
 enum { LOG_BYTES = 8 * 1024 * 1024, GROUPS = 6, PARTITIONS = 12 };
 
 /* A partition of `__offsets`: its log and the applied state. */
-struct desk {
+struct fixture {
     struct io *io;
     struct offsets *offsets;
     uint8_t *memory;
@@ -26,40 +26,41 @@ struct desk {
     int64_t now_ms;
 };
 
-static void make_desk(struct desk *desk)
+static void fixture_init(struct fixture *fixture)
 {
-    *desk = (struct desk){.now_ms = 1000};
+    *fixture = (struct fixture){.now_ms = 1000};
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &desk->io, NULL), PYR_OK);
-    CHECK_INT(offsets_create(desk->io, 1, &desk->offsets, NULL), PYR_OK);
-    desk->memory = malloc(OFFSETS_BATCH_BYTES_MAX);
-    desk->log = malloc(LOG_BYTES);
+    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(offsets_create(fixture->io, 1, &fixture->offsets, NULL), PYR_OK);
+    fixture->memory = malloc(OFFSETS_BATCH_BYTES_MAX);
+    fixture->log = malloc(LOG_BYTES);
 }
 
-static void free_desk(struct desk *desk)
+static void fixture_destroy(struct fixture *fixture)
 {
-    offsets_destroy(desk->offsets);
-    io_destroy(desk->io);
-    free(desk->memory);
-    free(desk->log);
+    offsets_destroy(fixture->offsets);
+    io_destroy(fixture->io);
+    free(fixture->memory);
+    free(fixture->log);
 }
 
 /* Append and apply @batch if its condition holds. Returns whether it does. */
-static bool append(struct desk *desk, const struct offsets_batch *batch)
+static bool append(struct fixture *fixture, const struct offsets_batch *batch)
 {
     if (!batch->batch.data) {
         return true;
     }
-    if (batch->expected_end >= 0 && batch->expected_end != desk->log_end) {
+    if (batch->expected_end >= 0 && batch->expected_end != fixture->log_end) {
         return false;
     }
-    uint8_t *place = desk->log + desk->log_bytes;
-    CHECK(desk->log_bytes + batch->batch.count <= LOG_BYTES);
+    uint8_t *place = fixture->log + fixture->log_bytes;
+    CHECK(fixture->log_bytes + batch->batch.count <= LOG_BYTES);
     memcpy(place, batch->batch.data, batch->batch.count);
-    batch_set_offset_and_epoch((struct bytes_mut){place, batch->batch.count}, desk->log_end, 1);
-    desk->log_bytes += batch->batch.count;
-    CHECK_INT(offsets_fold(desk->offsets, (struct bytes){place, batch->batch.count}, NULL), PYR_OK);
-    desk->log_end = offsets_end(desk->offsets);
+    batch_set_offset_and_epoch((struct bytes_mut){place, batch->batch.count}, fixture->log_end, 1);
+    fixture->log_bytes += batch->batch.count;
+    CHECK_INT(offsets_apply(fixture->offsets, (struct bytes){place, batch->batch.count}, NULL),
+              PYR_OK);
+    fixture->log_end = offsets_end(fixture->offsets);
     return true;
 }
 
@@ -68,28 +69,28 @@ static struct group_offset row_of(int32_t partition, int64_t offset)
     return (struct group_offset){.topic = {{9}}, .partition = partition, .offset = offset};
 }
 
-static void commit(struct desk *desk, const char *group, int32_t partition, int64_t offset)
+static void commit(struct fixture *fixture, const char *group, int32_t partition, int64_t offset)
 {
     struct group_offset row = row_of(partition, offset);
     row.metadata = bytes_of_text("host 7");
     struct group_commit wanted = {.group = bytes_of_text(group),
                                   .rows = &row,
                                   .row_count = 1,
-                                  .now_ms = desk->now_ms};
+                                  .now_ms = fixture->now_ms};
     struct offsets_batch batch;
-    CHECK_INT(offsets_commit(desk->offsets, &wanted,
-                             (struct bytes_mut){desk->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
+    CHECK_INT(offsets_commit(fixture->offsets, &wanted,
+                             (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
                              NULL),
               PYR_OK);
-    CHECK(append(desk, &batch));
+    CHECK(append(fixture, &batch));
 }
 
 /* Build the batch that expires a group idle for @idle_ms. */
-static struct offsets_batch expire(struct desk *desk, int64_t idle_ms)
+static struct offsets_batch expire(struct fixture *fixture, int64_t idle_ms)
 {
     struct offsets_batch batch;
-    CHECK_INT(offsets_expire(desk->offsets, desk->now_ms, idle_ms,
-                             (struct bytes_mut){desk->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
+    CHECK_INT(offsets_expire(fixture->offsets, fixture->now_ms, idle_ms,
+                             (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
                              NULL),
               PYR_OK);
     return batch;
@@ -104,79 +105,79 @@ static int64_t offset_of(const struct offsets *offsets, const char *group, int32
 
 /* -- Cases -- */
 
-TEST(offsets, are_what_was_committed_last)
+TEST(offsets, returns_the_latest_commit)
 {
-    struct desk desk;
-    make_desk(&desk);
-    commit(&desk, "app", 3, 10);
-    commit(&desk, "app", 3, 20);
-    commit(&desk, "app", 1, 5);
-    commit(&desk, "apple", 3, 99);
+    struct fixture fixture;
+    fixture_init(&fixture);
+    commit(&fixture, "app", 3, 10);
+    commit(&fixture, "app", 3, 20);
+    commit(&fixture, "app", 1, 5);
+    commit(&fixture, "apple", 3, 99);
 
-    CHECK_INT(offset_of(desk.offsets, "app", 3), 20);
-    CHECK_INT(offset_of(desk.offsets, "app", 2), -1);
-    CHECK_INT(offset_of(desk.offsets, "apple", 3), 99);
+    CHECK_INT(offset_of(fixture.offsets, "app", 3), 20);
+    CHECK_INT(offset_of(fixture.offsets, "app", 2), -1);
+    CHECK_INT(offset_of(fixture.offsets, "apple", 3), 99);
     struct group_offset row = {.partition = -1};
-    CHECK(offsets_next(desk.offsets, bytes_of_text("app"), &row));
+    CHECK(offsets_next(fixture.offsets, bytes_of_text("app"), &row));
     CHECK_INT(row.partition, 1);
     CHECK(bytes_equal(row.metadata, bytes_of_text("host 7")));
-    CHECK(offsets_next(desk.offsets, bytes_of_text("app"), &row));
+    CHECK(offsets_next(fixture.offsets, bytes_of_text("app"), &row));
     CHECK_INT(row.partition, 3);
-    CHECK(!offsets_next(desk.offsets, bytes_of_text("app"), &row));
-    CHECK_INT(offsets_groups(desk.offsets), 2);
-    free_desk(&desk);
+    CHECK(!offsets_next(fixture.offsets, bytes_of_text("app"), &row));
+    CHECK_INT(offsets_group_count(fixture.offsets), 2);
+    fixture_destroy(&fixture);
 }
 
 /* An active group must not lose its offset in a partition that has been idle (GRP-2). */
-TEST(offsets, are_forgotten_with_their_group_only)
+TEST(offsets, expire_only_with_their_whole_group)
 {
-    struct desk desk;
-    make_desk(&desk);
-    commit(&desk, "app", 1, 10);
-    commit(&desk, "gone", 1, 10);
-    commit(&desk, "gone", 2, 10);
-    desk.now_ms += 1000;
-    commit(&desk, "app", 2, 10);
+    struct fixture fixture;
+    fixture_init(&fixture);
+    commit(&fixture, "app", 1, 10);
+    commit(&fixture, "gone", 1, 10);
+    commit(&fixture, "gone", 2, 10);
+    fixture.now_ms += 1000;
+    commit(&fixture, "app", 2, 10);
 
-    struct offsets_batch early = expire(&desk, 1001);
+    struct offsets_batch early = expire(&fixture, 1001);
     CHECK(!early.batch.data);
-    struct offsets_batch batch = expire(&desk, 1000);
-    CHECK(append(&desk, &batch));
+    struct offsets_batch batch = expire(&fixture, 1000);
+    CHECK(append(&fixture, &batch));
 
-    CHECK_INT(offset_of(desk.offsets, "gone", 1), -1);
-    CHECK_INT(offset_of(desk.offsets, "gone", 2), -1);
-    CHECK_INT(offset_of(desk.offsets, "app", 1), 10);
-    CHECK_INT(offsets_groups(desk.offsets), 1);
-    batch = expire(&desk, 1000);
+    CHECK_INT(offset_of(fixture.offsets, "gone", 1), -1);
+    CHECK_INT(offset_of(fixture.offsets, "gone", 2), -1);
+    CHECK_INT(offset_of(fixture.offsets, "app", 1), 10);
+    CHECK_INT(offsets_group_count(fixture.offsets), 1);
+    batch = expire(&fixture, 1000);
     CHECK(!batch.batch.data);
-    free_desk(&desk);
+    fixture_destroy(&fixture);
 }
 
 /* A group that commits while it is being expired keeps its offsets (GRP-2). */
-TEST(offsets, of_a_group_that_wakes_up_are_kept)
+TEST(offsets, survive_expiry_racing_with_a_commit)
 {
-    struct desk desk;
-    make_desk(&desk);
-    commit(&desk, "app", 1, 10);
-    commit(&desk, "app", 2, 10);
-    desk.now_ms += 1000;
-    struct offsets_batch batch = expire(&desk, 1000);
+    struct fixture fixture;
+    fixture_init(&fixture);
+    commit(&fixture, "app", 1, 10);
+    commit(&fixture, "app", 2, 10);
+    fixture.now_ms += 1000;
+    struct offsets_batch batch = expire(&fixture, 1000);
     uint8_t *copy = malloc(batch.batch.count);
     memcpy(copy, batch.batch.data, batch.batch.count);
     batch.batch.data = copy;
 
-    commit(&desk, "app", 1, 11);
+    commit(&fixture, "app", 1, 11);
 
-    CHECK(!append(&desk, &batch));
-    CHECK_INT(offset_of(desk.offsets, "app", 2), 10);
+    CHECK(!append(&fixture, &batch));
+    CHECK_INT(offset_of(fixture.offsets, "app", 2), 10);
     free(copy);
-    free_desk(&desk);
+    fixture_destroy(&fixture);
 }
 
-TEST(offsets_commit, says_what_is_wrong)
+TEST(offsets_commit, reports_invalid_requests)
 {
-    struct desk desk;
-    make_desk(&desk);
+    struct fixture fixture;
+    fixture_init(&fixture);
     struct group_offset good = row_of(1, 1);
     struct group_offset bad = row_of(1, -5);
     static const uint8_t zero[] = {'a', 0};
@@ -196,17 +197,17 @@ TEST(offsets_commit, says_what_is_wrong)
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         struct offsets_batch batch;
         struct pyr_error error = {0};
-        CHECK_INT(offsets_commit(desk.offsets, &cases[index].commit,
-                                 (struct bytes_mut){desk.memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
-                                 &error),
+        CHECK_INT(offsets_commit(fixture.offsets, &cases[index].commit,
+                                 (struct bytes_mut){fixture.memory, OFFSETS_BATCH_BYTES_MAX},
+                                 &batch, &error),
                   PYR_ERR_INVALID);
         CHECK_TEXT(error.message, cases[index].message);
     }
-    free_desk(&desk);
+    fixture_destroy(&fixture);
 }
 
 /* Commit @count partitions from @first on, with @metadata, for the group "large". */
-static enum pyr_err commit_many(struct desk *desk,
+static enum pyr_err commit_many(struct fixture *fixture,
                                 int32_t first,
                                 int32_t count,
                                 struct bytes metadata)
@@ -223,41 +224,41 @@ static enum pyr_err commit_many(struct desk *desk,
                                         .now_ms = 1};
     struct offsets_batch batch;
     enum pyr_err err =
-        offsets_commit(desk->offsets, &wanted,
-                       (struct bytes_mut){desk->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
+        offsets_commit(fixture->offsets, &wanted,
+                       (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL);
     if (err == PYR_OK) {
-        desk->log_bytes = 0; /* The log is not read again. */
-        CHECK(append(desk, &batch));
+        fixture->log_bytes = 0; /* The log is not read again. */
+        CHECK(append(fixture, &batch));
     }
     return err;
 }
 
 /* A full table accepts updates, but neither new partitions nor larger metadata. Running out of
  * space would break all groups. */
-TEST(offsets_commit, adds_nothing_where_there_is_no_room)
+TEST(offsets_commit, rejects_growth_when_full)
 {
     static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
     const struct bytes metadata = {text, sizeof text};
     const struct bytes less = {text, 9};
-    struct desk desk;
-    make_desk(&desk);
-    CHECK_INT(commit_many(&desk, 0, 100, less), PYR_OK);
+    struct fixture fixture;
+    fixture_init(&fixture);
+    CHECK_INT(commit_many(&fixture, 0, 100, less), PYR_OK);
     int32_t first = 100;
-    while (!offsets_is_full(desk.offsets)) {
-        CHECK_INT(commit_many(&desk, first, 100, metadata), PYR_OK);
+    while (!offsets_is_full(fixture.offsets)) {
+        CHECK_INT(commit_many(&fixture, first, 100, metadata), PYR_OK);
         first += 100;
     }
 
-    CHECK_INT(commit_many(&desk, first, 1, less), PYR_ERR_BUSY);
-    CHECK_INT(commit_many(&desk, 0, 100, metadata), PYR_ERR_BUSY);
-    CHECK_INT(commit_many(&desk, 0, 100, less), PYR_OK);
-    CHECK_INT(commit_many(&desk, 100, 100, metadata), PYR_OK);
-    free_desk(&desk);
+    CHECK_INT(commit_many(&fixture, first, 1, less), PYR_ERR_BUSY);
+    CHECK_INT(commit_many(&fixture, 0, 100, metadata), PYR_ERR_BUSY);
+    CHECK_INT(commit_many(&fixture, 0, 100, less), PYR_OK);
+    CHECK_INT(commit_many(&fixture, 100, 100, metadata), PYR_OK);
+    fixture_destroy(&fixture);
 }
 
 /* Concurrent commits are validated against the same state, so a group can grow beyond what one
  * batch can delete. It must still expire, or it would block the expiry of other groups. */
-TEST(offsets, are_forgotten_however_many_there_are)
+TEST(offsets, expire_even_if_one_batch_is_too_small)
 {
     enum { ROWS = 16000, COMMITS = 3 };
 
@@ -265,8 +266,8 @@ TEST(offsets, are_forgotten_however_many_there_are)
     static struct group_offset rows[ROWS];
     struct offsets_batch batches[COMMITS];
     struct bytes_mut memory[COMMITS];
-    struct desk desk;
-    make_desk(&desk);
+    struct fixture fixture;
+    fixture_init(&fixture);
     memset(name, 'g', GROUP_NAME_BYTES_MAX);
     for (int32_t number = 0; number < COMMITS; number++) {
         for (int32_t index = 0; index < ROWS; index++) {
@@ -278,22 +279,22 @@ TEST(offsets, are_forgotten_however_many_there_are)
                                             .now_ms = 1};
         memory[number] =
             (struct bytes_mut){malloc(OFFSETS_BATCH_BYTES_MAX), OFFSETS_BATCH_BYTES_MAX};
-        CHECK_INT(offsets_commit(desk.offsets, &wanted, memory[number], &batches[number], NULL),
+        CHECK_INT(offsets_commit(fixture.offsets, &wanted, memory[number], &batches[number], NULL),
                   PYR_OK);
     }
     for (int32_t number = 0; number < COMMITS; number++) {
-        desk.log_bytes = 0;
-        CHECK(append(&desk, &batches[number]));
+        fixture.log_bytes = 0;
+        CHECK(append(&fixture, &batches[number]));
         free(memory[number].data);
     }
 
-    for (int32_t tries = 0; tries < COMMITS && offsets_groups(desk.offsets) > 0; tries++) {
-        struct offsets_batch batch = expire(&desk, 0);
-        desk.log_bytes = 0;
-        CHECK(append(&desk, &batch));
+    for (int32_t tries = 0; tries < COMMITS && offsets_group_count(fixture.offsets) > 0; tries++) {
+        struct offsets_batch batch = expire(&fixture, 0);
+        fixture.log_bytes = 0;
+        CHECK(append(&fixture, &batch));
     }
-    CHECK_INT(offsets_groups(desk.offsets), 0);
-    free_desk(&desk);
+    CHECK_INT(offsets_group_count(fixture.offsets), 0);
+    fixture_destroy(&fixture);
 }
 
 /* -- Against a model -- */
@@ -307,7 +308,7 @@ static const char *const groups[GROUPS] = {"a", "ab", "abc", "b", "b b", "c"};
 
 /* Expire the longest-idle group in @model if it has been idle for 5,000 ms. Returns whether it
  * did. */
-static bool forget(struct model *model, int64_t now_ms)
+static bool model_expire(struct model *model, int64_t now_ms)
 {
     int32_t oldest = -1;
     for (int32_t group = 0; group < GROUPS; group++) {
@@ -326,7 +327,7 @@ static bool forget(struct model *model, int64_t now_ms)
     return true;
 }
 
-static void check_alike(const struct offsets *offsets, const struct model *model)
+static void check_matches_model(const struct offsets *offsets, const struct model *model)
 {
     for (int32_t group = 0; group < GROUPS; group++) {
         for (int32_t partition = 0; partition < PARTITIONS; partition++) {
@@ -337,122 +338,122 @@ static void check_alike(const struct offsets *offsets, const struct model *model
 }
 
 /* A new leader that applies the whole log in one call must reach the same state (GRP-1). */
-TEST(offsets, are_the_same_for_all_who_fold_the_log)
+TEST(offsets, are_identical_on_every_replica)
 {
-    struct desk desk;
-    make_desk(&desk);
+    struct fixture fixture;
+    fixture_init(&fixture);
     struct prng prng = prng_of(4, 0);
     struct model model;
     memset(&model, 0, sizeof model);
     memset(model.offsets, -1, sizeof model.offsets);
-    uint32_t forgotten = 0;
+    uint32_t expired = 0;
     for (int64_t step = 0; step < (int64_t)case_scale(5000); step++) {
-        desk.now_ms += prng_between(&prng, 1, 400);
+        fixture.now_ms += prng_between(&prng, 1, 400);
         int32_t group = (int32_t)prng_below(&prng, prng_chance(&prng, 1, 9) ? GROUPS : 2);
         int32_t partition = (int32_t)prng_below(&prng, PARTITIONS);
         if (prng_chance(&prng, 1, 5)) {
-            struct offsets_batch batch = expire(&desk, 5000);
-            bool is_due = forget(&model, desk.now_ms);
+            struct offsets_batch batch = expire(&fixture, 5000);
+            bool is_due = model_expire(&model, fixture.now_ms);
             CHECK_INT(batch.batch.data != NULL, is_due);
-            CHECK(append(&desk, &batch));
-            forgotten += is_due;
+            CHECK(append(&fixture, &batch));
+            expired += is_due;
         } else {
-            commit(&desk, groups[group], partition, step);
+            commit(&fixture, groups[group], partition, step);
             model.offsets[group][partition] = step;
-            model.time_ms[group] = desk.now_ms;
+            model.time_ms[group] = fixture.now_ms;
         }
     }
     struct offsets *late = NULL;
-    CHECK_INT(offsets_create(desk.io, 2, &late, NULL), PYR_OK);
+    CHECK_INT(offsets_create(fixture.io, 2, &late, NULL), PYR_OK);
 
-    CHECK_INT(offsets_fold(late, (struct bytes){desk.log, desk.log_bytes}, NULL), PYR_OK);
+    CHECK_INT(offsets_apply(late, (struct bytes){fixture.log, fixture.log_bytes}, NULL), PYR_OK);
 
-    check_alike(desk.offsets, &model);
-    check_alike(late, &model);
-    CHECK_INT(offsets_groups(late), offsets_groups(desk.offsets));
-    CHECK(forgotten > 0);
+    check_matches_model(fixture.offsets, &model);
+    check_matches_model(late, &model);
+    CHECK_INT(offsets_group_count(late), offsets_group_count(fixture.offsets));
+    CHECK(expired > 0);
     offsets_destroy(late);
-    free_desk(&desk);
+    fixture_destroy(&fixture);
 }
 
 /* Wrong offsets are worse than none. */
-TEST(offsets_fold, takes_nothing_more_after_a_bad_record)
+TEST(offsets_apply, fails_permanently_after_a_bad_record)
 {
-    struct desk desk;
-    make_desk(&desk);
+    struct fixture fixture;
+    fixture_init(&fixture);
     struct builder builder;
-    builder_init(&builder, (struct bytes_mut){desk.memory, 4096});
+    builder_init(&builder, (struct bytes_mut){fixture.memory, 4096});
     struct record record = {.key = bytes_of_text("\001short"), .value = bytes_of_text("x")};
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     batch_set_offset_and_epoch(batch, 0, 1);
     struct bytes data = {batch.data, batch.count};
 
-    enum pyr_err bad = offsets_fold(desk.offsets, data, NULL);
-    enum pyr_err next = offsets_fold(desk.offsets, data, NULL);
+    enum pyr_err bad = offsets_apply(fixture.offsets, data, NULL);
+    enum pyr_err next = offsets_apply(fixture.offsets, data, NULL);
 
     CHECK_INT(bad, PYR_ERR_CORRUPT);
     CHECK_INT(next, PYR_ERR_FAILED);
-    free_desk(&desk);
+    fixture_destroy(&fixture);
 }
 
 /* -- Membership records -- */
 
 /* Store a header-only membership record for @group with @members members. */
-static void keep_members(struct desk *desk, const char *group, uint32_t members)
+static void store_members(struct fixture *fixture, const char *group, uint32_t members)
 {
     uint8_t record[GROUP_RECORD_HEAD_BYTES + 8] = {1, members > 0 ? 3 : 0, 1, 0, 0,
                                                    0, (uint8_t)members};
     struct offsets_batch batch;
-    CHECK_INT(offsets_keep_members(
-                  bytes_of_text(group), (struct bytes){record, sizeof record}, desk->now_ms,
-                  (struct bytes_mut){desk->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL),
+    CHECK_INT(offsets_store_members(
+                  bytes_of_text(group), (struct bytes){record, sizeof record}, fixture->now_ms,
+                  (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL),
               PYR_OK);
-    CHECK(append(desk, &batch));
+    CHECK(append(fixture, &batch));
 }
 
 /* A group that reads idle topics may commit nothing for months. It expires only once it has no
  * members (GRP-2). */
 TEST(offsets, stay_while_a_group_has_members)
 {
-    struct desk desk;
+    struct fixture fixture;
     struct bytes record;
-    make_desk(&desk);
-    commit(&desk, "quiet", 1, 42);
-    keep_members(&desk, "quiet", 2);
+    fixture_init(&fixture);
+    commit(&fixture, "quiet", 1, 42);
+    store_members(&fixture, "quiet", 2);
 
-    desk.now_ms += 2000;
-    struct offsets_batch batch = expire(&desk, 1000);
-    CHECK(append(&desk, &batch));
-    CHECK_INT(offset_of(desk.offsets, "quiet", 1), 42);
-    batch = expire(&desk, 1000);
+    fixture.now_ms += 2000;
+    struct offsets_batch batch = expire(&fixture, 1000);
+    CHECK(append(&fixture, &batch));
+    CHECK_INT(offset_of(fixture.offsets, "quiet", 1), 42);
+    batch = expire(&fixture, 1000);
     CHECK(!batch.batch.data); /* Its idle time has just been restarted. */
 
-    keep_members(&desk, "quiet", 0);
-    desk.now_ms += 2000;
-    batch = expire(&desk, 1000);
-    CHECK(append(&desk, &batch));
-    CHECK_INT(offset_of(desk.offsets, "quiet", 1), -1);
-    CHECK(!offsets_members(desk.offsets, bytes_of_text("quiet"), &record));
-    CHECK_INT(offsets_groups(desk.offsets), 0);
-    free_desk(&desk);
+    store_members(&fixture, "quiet", 0);
+    fixture.now_ms += 2000;
+    batch = expire(&fixture, 1000);
+    CHECK(append(&fixture, &batch));
+    CHECK_INT(offset_of(fixture.offsets, "quiet", 1), -1);
+    CHECK(!offsets_members(fixture.offsets, bytes_of_text("quiet"), &record));
+    CHECK_INT(offsets_group_count(fixture.offsets), 0);
+    fixture_destroy(&fixture);
 }
 
 /* The listing includes groups with only offsets and groups with only members. */
-TEST(offsets, name_all_groups_in_order)
+TEST(offsets, lists_all_groups_in_order)
 {
-    struct desk desk;
+    struct fixture fixture;
     struct bytes name = {0};
-    make_desk(&desk);
-    keep_members(&desk, "b", 1);
-    commit(&desk, "c", 1, 1);
-    commit(&desk, "a", 1, 1);
+    fixture_init(&fixture);
+    store_members(&fixture, "b", 1);
+    commit(&fixture, "c", 1, 1);
+    commit(&fixture, "a", 1, 1);
 
     for (const char *label = "abc"; *label; label++) {
-        CHECK(offsets_group_next(desk.offsets, &name));
+        CHECK(offsets_group_next(fixture.offsets, &name));
         CHECK_INT(name.count, 1);
         CHECK_INT(name.data[0], *label);
     }
-    CHECK(!offsets_group_next(desk.offsets, &name));
-    free_desk(&desk);
+    CHECK(!offsets_group_next(fixture.offsets, &name));
+    fixture_destroy(&fixture);
 }

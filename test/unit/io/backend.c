@@ -9,18 +9,18 @@
 #include "base/limits.h"
 #include "lib/case.h"
 
-const char *seam_path(const char *folder, const char *name)
+const char *backend_path(const char *dir, const char *name)
 {
     static char paths[4][PATH_BYTES_MAX];
     static size_t turn;
 
     char *path = paths[turn++ % 4];
-    int count = snprintf(path, PATH_BYTES_MAX, "%s/%s", folder, name);
+    int count = snprintf(path, PATH_BYTES_MAX, "%s/%s", dir, name);
     CHECK(count > 0 && count < PATH_BYTES_MAX);
     return path;
 }
 
-struct io_loop *seam_loop(struct io *io, const struct seam_options *options)
+struct io_loop *backend_loop(struct io *io, const struct backend_options *options)
 {
     struct io_loop *loop = NULL;
     struct io_loop_options loop_options = {.ops_max = 8,
@@ -31,7 +31,7 @@ struct io_loop *seam_loop(struct io *io, const struct seam_options *options)
     return loop;
 }
 
-void seam_drain(struct io_loop *loop)
+void backend_drain(struct io_loop *loop)
 {
     while (io_loop_pending(loop) > 0) {
         io_loop_wait(loop, IO_TIME_NEVER);

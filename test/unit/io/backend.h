@@ -11,36 +11,36 @@
 #include "io/io.h"
 
 /* Optional settings for a test's I/O environment. */
-struct seam_options {
+struct backend_options {
     bool without_direct;
     bool without_dsync;
     uint32_t block_bytes;
-    bool helps_while_waiting; /* For seam_loop. */
+    bool helps_while_waiting; /* For backend_loop. */
 };
 
 /** Create an environment of the implementation under test. */
-struct io *seam_create(const struct seam_options *options);
+struct io *backend_create(const struct backend_options *options);
 
 /** Return an empty directory in @io. The caller must not free the string. */
-const char *seam_folder(struct io *io);
+const char *backend_dir(struct io *io);
 
-/** Return the path of @name below @folder, in one of a few rotating buffers. */
-const char *seam_path(const char *folder, const char *name);
+/** Return the path of @name below @dir, in one of a few rotating buffers. */
+const char *backend_path(const char *dir, const char *name);
 
 /** Create an event loop on @io. */
-struct io_loop *seam_loop(struct io *io, const struct seam_options *options);
+struct io_loop *backend_loop(struct io *io, const struct backend_options *options);
 
 /** Wait and dispatch until nothing is pending on @loop. */
-void seam_drain(struct io_loop *loop);
+void backend_drain(struct io_loop *loop);
 
 /* Under the thread sanitizer a forked child may not start threads. */
 #ifdef __SANITIZE_THREAD__
-#define SEAM_CAN_FORK false
+#define BACKEND_CAN_FORK false
 #else
-#define SEAM_CAN_FORK true
+#define BACKEND_CAN_FORK true
 #endif
 
 /** Return whether this implementation runs jobs and loops on real threads. */
-bool seam_is_real(void);
+bool backend_is_real(void);
 
 #endif /* IO_BACKEND_H */

@@ -6,7 +6,7 @@
 #include "lib/case.h"
 #include "sim/io/io.h"
 
-struct io *seam_create(const struct seam_options *options)
+struct io *backend_create(const struct backend_options *options)
 {
     static struct sim_disk *disks[4];
     static size_t turn;
@@ -20,13 +20,13 @@ struct io *seam_create(const struct seam_options *options)
                                                    .block_bytes = options->block_bytes}));
 }
 
-const char *seam_folder(struct io *io)
+const char *backend_dir(struct io *io)
 {
     (void)io;
     return "";
 }
 
-bool seam_is_real(void)
+bool backend_is_real(void)
 {
     return false;
 }

@@ -5,7 +5,7 @@
 #include "backend.h"
 #include "lib/case.h"
 
-struct io *seam_create(const struct seam_options *options)
+struct io *backend_create(const struct backend_options *options)
 {
     struct io *io = NULL;
     struct pyr_error error = {0};
@@ -24,13 +24,13 @@ struct io *seam_create(const struct seam_options *options)
     return io;
 }
 
-const char *seam_folder(struct io *io)
+const char *backend_dir(struct io *io)
 {
     (void)io;
-    return case_folder();
+    return case_dir();
 }
 
-bool seam_is_real(void)
+bool backend_is_real(void)
 {
     return true;
 }

@@ -24,9 +24,9 @@ static struct io_file *open_new(struct io *io, const char *path)
     return file;
 }
 
-static struct bytes text(const char *letters)
+static struct bytes text(const char *string)
 {
-    return bytes_of_text(letters);
+    return bytes_of_text(string);
 }
 
 static bool holds(struct io *io, struct io_file *file, int64_t position, const char *expected)
@@ -40,15 +40,15 @@ static bool holds(struct io *io, struct io_file *file, int64_t position, const c
 
 /* -- Opening -- */
 
-TEST(io_open, makes_a_file_only_once_when_exclusive)
+TEST(io_open, creates_a_file_only_once_when_exclusive)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
     struct io_file *again = NULL;
 
-    struct io_file *file = open_new(io, seam_path(folder, "a"));
+    struct io_file *file = open_new(io, backend_path(dir, "a"));
     int error =
-        io_open(io, seam_path(folder, "a"), RW | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &again);
+        io_open(io, backend_path(dir, "a"), RW | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &again);
 
     CHECK_INT(error, EEXIST);
     CHECK(!again);
@@ -56,10 +56,10 @@ TEST(io_open, makes_a_file_only_once_when_exclusive)
     io_destroy(io);
 }
 
-TEST(io_open, takes_the_existing_file_without_exclusive)
+TEST(io_open, opens_the_existing_file_without_exclusive)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "a");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "a");
     struct io_file *file = open_new(io, path);
     CHECK_INT(io_write_whole(io, file, text("kept"), 0, false), 0);
     io_close(io, file);
@@ -71,24 +71,24 @@ TEST(io_open, takes_the_existing_file_without_exclusive)
     io_destroy(io);
 }
 
-TEST(io_open, reports_what_is_missing_or_a_folder)
+TEST(io_open, rejects_missing_paths_and_directories)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
     struct io_file *file = NULL;
 
-    CHECK_INT(io_open(io, seam_path(folder, "none"), IO_OPEN_READ, &file), ENOENT);
-    CHECK_INT(io_open(io, seam_path(folder, "none/deeper"), RW | IO_OPEN_CREATE, &file), ENOENT);
-    CHECK_INT(io_open(io, folder, IO_OPEN_READ, &file), EISDIR);
+    CHECK_INT(io_open(io, backend_path(dir, "none"), IO_OPEN_READ, &file), ENOENT);
+    CHECK_INT(io_open(io, backend_path(dir, "none/deeper"), RW | IO_OPEN_CREATE, &file), ENOENT);
+    CHECK_INT(io_open(io, dir, IO_OPEN_READ, &file), EISDIR);
 
     CHECK(!file);
     io_destroy(io);
 }
 
-TEST(io_open, refuses_direct_where_there_is_none_and_makes_no_file)
+TEST(io_open, creates_no_file_if_direct_io_is_unsupported)
 {
-    struct io *io = seam_create(&(struct seam_options){.without_direct = true});
-    const char *path = seam_path(seam_folder(io), "a");
+    struct io *io = backend_create(&(struct backend_options){.without_direct = true});
+    const char *path = backend_path(backend_dir(io), "a");
     struct io_file *file = NULL;
     struct io_stat stat;
 
@@ -100,10 +100,10 @@ TEST(io_open, refuses_direct_where_there_is_none_and_makes_no_file)
 
 /* -- Reading and writing -- */
 
-TEST(io_write_at, gives_back_what_was_written_and_ends_at_the_files_end)
+TEST(io_write_at, reads_back_data_up_to_the_end_of_the_file)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     int64_t bytes = 0;
 
     CHECK_INT(io_write_whole(io, file, text("hello world"), 0, false), 0);
@@ -119,23 +119,23 @@ TEST(io_write_at, gives_back_what_was_written_and_ends_at_the_files_end)
 }
 
 /* The read returns everything up to the end of the file, or EAGAIN. */
-TEST(io_read_resident, gives_all_that_there_is_or_nothing)
+TEST(io_read_hosted, reads_everything_or_nothing)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     CHECK_INT(io_write_whole(io, file, text("what was written"), 0, false), 0);
     char found[64] = {0};
     size_t count = 99;
 
     struct bytes_mut span = {(uint8_t *)found, sizeof found};
 
-    int error = io_read_resident(io, file, span, 5, &count);
+    int error = io_read_hosted(io, file, span, 5, &count);
 
     CHECK(error == 0 || error == EAGAIN);
     if (error == 0) {
         CHECK_INT(count, 11);
         CHECK(memcmp(found, "was written", 11) == 0);
-        CHECK_INT(io_read_resident(io, file, span, 16, &count), 0);
+        CHECK_INT(io_read_hosted(io, file, span, 16, &count), 0);
         CHECK_INT(count, 0);
     }
     io_close(io, file);
@@ -144,8 +144,8 @@ TEST(io_read_resident, gives_all_that_there_is_or_nothing)
 
 TEST(io_write_at, leaves_zeros_in_a_gap)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     uint8_t data[10] = {0};
     size_t count = 0;
 
@@ -162,8 +162,8 @@ TEST(io_write_at, leaves_zeros_in_a_gap)
 TEST(io_write_at, writes_direct_and_durable_with_and_without_the_flag)
 {
     for (int without = 0; without < 2; without++) {
-        struct io *io = seam_create(&(struct seam_options){.without_dsync = without == 1});
-        const char *path = seam_path(seam_folder(io), "a");
+        struct io *io = backend_create(&(struct backend_options){.without_dsync = without == 1});
+        const char *path = backend_path(backend_dir(io), "a");
         struct io_file *file = NULL;
         if (io_open(io, path, RW | IO_OPEN_CREATE | IO_OPEN_DIRECT, &file) == EINVAL) {
             io_destroy(io);
@@ -188,10 +188,10 @@ TEST(io_write_at, writes_direct_and_durable_with_and_without_the_flag)
     }
 }
 
-TEST(io_truncate, cuts_and_extends_with_zeros)
+TEST(io_truncate, shortens_and_extends_with_zeros)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     CHECK_INT(io_write_whole(io, file, text("abcdef"), 0, false), 0);
 
     CHECK_INT(io_truncate(io, file, 3), 0);
@@ -210,10 +210,10 @@ TEST(io_truncate, cuts_and_extends_with_zeros)
     io_destroy(io);
 }
 
-TEST(io_allocate, makes_room_and_never_shrinks)
+TEST(io_allocate, extends_and_never_shrinks)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     int64_t bytes = 0;
 
     int error = io_allocate(io, file, 65536);
@@ -231,34 +231,34 @@ TEST(io_allocate, makes_room_and_never_shrinks)
 
 TEST(io_map, shows_the_files_bytes)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_file *file = open_new(io, seam_path(seam_folder(io), "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
     CHECK_INT(io_write_whole(io, file, text("mapped"), 0, false), 0);
     const uint8_t *data = NULL;
 
     CHECK_INT(io_map(io, file, 6, &data), 0);
 
     CHECK_BYTES(data, "mapped", 6);
-    CHECK(io_map_is_resident(io, (struct bytes){data + 2, 3}));
+    CHECK(io_map_is_hosted(io, (struct bytes){data + 2, 3}));
     io_unmap(io, data, 6);
     io_close(io, file);
     io_destroy(io);
 }
 
 /* More entries than the initial capacity of a listing. */
-TEST(io_list, gives_every_entry_of_a_large_folder)
+TEST(io_list, gives_every_entry_of_a_large_directory)
 {
     enum { FILES = 300 };
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
     struct io_entries entries;
     char name[16];
     for (int number = 0; number < FILES; number++) {
         (void)snprintf(name, sizeof name, "%03d", number * 7 % FILES);
-        io_close(io, open_new(io, seam_path(folder, name)));
+        io_close(io, open_new(io, backend_path(dir, name)));
     }
 
-    CHECK_INT(io_list(io, folder, &entries), 0);
+    CHECK_INT(io_list(io, dir, &entries), 0);
 
     CHECK_INT(entries.count, FILES);
     for (int number = 0; number < FILES; number++) {
@@ -271,106 +271,106 @@ TEST(io_list, gives_every_entry_of_a_large_folder)
 
 /* -- Names -- */
 
-TEST(io_list, is_sorted_and_tells_kinds)
+TEST(io_list, is_sorted_and_reports_kinds)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
     struct io_entries entries;
-    io_close(io, open_new(io, seam_path(folder, "b")));
-    io_close(io, open_new(io, seam_path(folder, "a")));
-    CHECK_INT(io_make_folder(io, seam_path(folder, "c")), 0);
-    io_close(io, open_new(io, seam_path(folder, "c/below")));
+    io_close(io, open_new(io, backend_path(dir, "b")));
+    io_close(io, open_new(io, backend_path(dir, "a")));
+    CHECK_INT(io_create_dir(io, backend_path(dir, "c")), 0);
+    io_close(io, open_new(io, backend_path(dir, "c/below")));
 
-    CHECK_INT(io_list(io, folder, &entries), 0);
+    CHECK_INT(io_list(io, dir, &entries), 0);
 
     CHECK_INT(entries.count, 3);
     CHECK_TEXT(entries.rows[0].name, "a");
     CHECK_TEXT(entries.rows[1].name, "b");
     CHECK_TEXT(entries.rows[2].name, "c");
     CHECK_INT(entries.rows[1].kind, IO_KIND_FILE);
-    CHECK_INT(entries.rows[2].kind, IO_KIND_FOLDER);
+    CHECK_INT(entries.rows[2].kind, IO_KIND_DIR);
     io_entries_free(io, &entries);
-    CHECK_INT(io_list(io, seam_path(folder, "none"), &entries), ENOENT);
-    CHECK_INT(io_list(io, seam_path(folder, "a"), &entries), ENOTDIR);
+    CHECK_INT(io_list(io, backend_path(dir, "none"), &entries), ENOENT);
+    CHECK_INT(io_list(io, backend_path(dir, "a"), &entries), ENOTDIR);
     io_destroy(io);
 }
 
 TEST(io_rename, replaces_and_keeps_open_files_alive)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
-    struct io_file *old = open_new(io, seam_path(folder, "b"));
-    struct io_file *new = open_new(io, seam_path(folder, "a"));
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
+    struct io_file *old = open_new(io, backend_path(dir, "b"));
+    struct io_file *new = open_new(io, backend_path(dir, "a"));
     CHECK_INT(io_write_whole(io, old, text("old"), 0, false), 0);
     CHECK_INT(io_write_whole(io, new, text("new"), 0, false), 0);
 
-    CHECK_INT(io_rename(io, seam_path(folder, "a"), seam_path(folder, "b")), 0);
-    CHECK_INT(io_sync_folder(io, folder), 0);
+    CHECK_INT(io_rename(io, backend_path(dir, "a"), backend_path(dir, "b")), 0);
+    CHECK_INT(io_sync_dir(io, dir), 0);
 
     struct io_file *named = NULL;
-    CHECK_INT(io_open(io, seam_path(folder, "b"), IO_OPEN_READ, &named), 0);
+    CHECK_INT(io_open(io, backend_path(dir, "b"), IO_OPEN_READ, &named), 0);
     CHECK(holds(io, named, 0, "new"));
     CHECK(holds(io, old, 0, "old"));
-    CHECK_INT(io_rename(io, seam_path(folder, "a"), seam_path(folder, "b")), ENOENT);
+    CHECK_INT(io_rename(io, backend_path(dir, "a"), backend_path(dir, "b")), ENOENT);
     io_close(io, named);
     io_close(io, old);
     io_close(io, new);
     io_destroy(io);
 }
 
-TEST(io_remove, takes_files_and_empty_folders_only)
+TEST(io_remove, removes_only_files_and_empty_directories)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
-    CHECK_INT(io_make_folder(io, seam_path(folder, "c")), 0);
-    CHECK_INT(io_make_folder(io, seam_path(folder, "c")), EEXIST);
-    io_close(io, open_new(io, seam_path(folder, "c/a")));
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
+    CHECK_INT(io_create_dir(io, backend_path(dir, "c")), 0);
+    CHECK_INT(io_create_dir(io, backend_path(dir, "c")), EEXIST);
+    io_close(io, open_new(io, backend_path(dir, "c/a")));
 
-    CHECK_INT(io_remove(io, seam_path(folder, "c")), ENOTEMPTY);
-    CHECK_INT(io_remove(io, seam_path(folder, "c/a")), 0);
-    CHECK_INT(io_remove(io, seam_path(folder, "c/a")), ENOENT);
-    CHECK_INT(io_remove(io, seam_path(folder, "c")), 0);
+    CHECK_INT(io_remove(io, backend_path(dir, "c")), ENOTEMPTY);
+    CHECK_INT(io_remove(io, backend_path(dir, "c/a")), 0);
+    CHECK_INT(io_remove(io, backend_path(dir, "c/a")), ENOENT);
+    CHECK_INT(io_remove(io, backend_path(dir, "c")), 0);
 
     struct io_stat stat;
-    CHECK_INT(io_stat(io, seam_path(folder, "c"), &stat), ENOENT);
+    CHECK_INT(io_stat(io, backend_path(dir, "c"), &stat), ENOENT);
     io_destroy(io);
 }
 
 /* Deleting a partition relies on this: its directory is renamed first. */
-TEST(io_rename, moves_a_folder_with_its_files)
+TEST(io_rename, moves_a_directory_with_its_files)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
-    CHECK_INT(io_make_folder(io, seam_path(folder, "c")), 0);
-    io_close(io, open_new(io, seam_path(folder, "c/a")));
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
+    CHECK_INT(io_create_dir(io, backend_path(dir, "c")), 0);
+    io_close(io, open_new(io, backend_path(dir, "c/a")));
 
-    CHECK_INT(io_rename(io, seam_path(folder, "c"), seam_path(folder, "d")), 0);
+    CHECK_INT(io_rename(io, backend_path(dir, "c"), backend_path(dir, "d")), 0);
 
     struct io_stat stat;
-    CHECK_INT(io_stat(io, seam_path(folder, "d/a"), &stat), 0);
-    CHECK_INT(io_stat(io, seam_path(folder, "c/a"), &stat), ENOENT);
+    CHECK_INT(io_stat(io, backend_path(dir, "d/a"), &stat), 0);
+    CHECK_INT(io_stat(io, backend_path(dir, "c/a"), &stat), ENOENT);
     io_destroy(io);
 }
 
 /* The block size override lets tests simulate a device with large blocks. */
-TEST(io_stat, tells_kind_length_mode_owner_and_block)
+TEST(io_stat, reports_kind_length_mode_owner_and_block_bytes)
 {
-    struct io *io = seam_create(&(struct seam_options){.block_bytes = 16384});
-    const char *folder = seam_folder(io);
-    struct io_file *file = open_new(io, seam_path(folder, "a"));
+    struct io *io = backend_create(&(struct backend_options){.block_bytes = 16384});
+    const char *dir = backend_dir(io);
+    struct io_file *file = open_new(io, backend_path(dir, "a"));
     CHECK_INT(io_write_whole(io, file, text("12345"), 0, false), 0);
     struct io_stat stat;
     uint64_t space = 0;
 
-    CHECK_INT(io_stat(io, seam_path(folder, "a"), &stat), 0);
+    CHECK_INT(io_stat(io, backend_path(dir, "a"), &stat), 0);
     CHECK_INT(stat.kind, IO_KIND_FILE);
     CHECK_INT(stat.bytes, 5);
     CHECK_INT(stat.mode, 0600);
     CHECK_INT(stat.block_bytes, 16384);
     CHECK(stat.is_own);
-    CHECK_INT(io_stat(io, folder, &stat), 0);
-    CHECK_INT(stat.kind, IO_KIND_FOLDER);
-    CHECK_INT(io_space(io, folder, &space), 0);
+    CHECK_INT(io_stat(io, dir, &stat), 0);
+    CHECK_INT(stat.kind, IO_KIND_DIR);
+    CHECK_INT(io_space(io, dir, &space), 0);
     CHECK(space > 0);
     io_close(io, file);
     io_destroy(io);
@@ -381,8 +381,8 @@ TEST(io_stat, tells_kind_length_mode_owner_and_block)
 /* The lock also excludes a second handle in the same process. */
 TEST(io_lock, keeps_a_second_handle_out_and_names_the_holder)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "lock");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "lock");
     struct io_file *lock = NULL;
     struct io_file *second = NULL;
     int64_t holder = -1;
@@ -402,9 +402,9 @@ TEST(io_lock, keeps_a_second_handle_out_and_names_the_holder)
 /* -- Memory and seeds -- */
 
 /* An injected allocation failure happens once and leaks nothing. IO-9 */
-TEST(io_alloc, fails_the_nth_time_when_told)
+TEST(io_alloc, fails_at_the_injected_allocation)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
+    struct io *io = backend_create(&(struct backend_options){0});
 
     io_testing_fail_allocation(io, 2);
     void *first = io_alloc(io, 100, 64);
@@ -421,9 +421,9 @@ TEST(io_alloc, fails_the_nth_time_when_told)
     io_destroy(io);
 }
 
-TEST(io_alloc_raw, gives_large_pages_that_are_counted_and_fail_when_told)
+TEST(io_alloc_raw, counts_huge_pages_and_injects_failures)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
+    struct io *io = backend_create(&(struct backend_options){0});
     size_t count = IO_LARGE_PAGE_BYTES + BLOCK_BYTES;
 
     io_testing_fail_allocation(io, 2);
@@ -446,8 +446,8 @@ TEST(io_alloc_raw, gives_large_pages_that_are_counted_and_fail_when_told)
 
 TEST(io_open, reports_no_memory_and_leaks_nothing)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "a");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "a");
     struct io_file *file = NULL;
 
     io_testing_fail_allocation(io, 1);
@@ -461,8 +461,8 @@ TEST(io_open, reports_no_memory_and_leaks_nothing)
 /* The same seed yields the same subsystem seeds, so runs are repeatable. */
 TEST(io_random_seed, follows_from_the_environments_seed)
 {
-    struct io *one = seam_create(&(struct seam_options){0});
-    struct io *two = seam_create(&(struct seam_options){0});
+    struct io *one = backend_create(&(struct backend_options){0});
+    struct io *two = backend_create(&(struct backend_options){0});
 
     uint64_t first = io_random_seed(one);
 

@@ -28,7 +28,7 @@ enum {
 
 struct device {
     char name[32]; /* "loop7". */
-    char folder[256];
+    char dir[256];
 };
 
 /* Run `command` and return its first line of output, or an empty string on failure. */
@@ -52,13 +52,13 @@ static const char *run(const char *command)
 static void device_destroy(const struct device *device)
 {
     char command[COMMAND_BYTES];
-    (void)umount2(device->folder, MNT_DETACH);
+    (void)umount2(device->dir, MNT_DETACH);
     (void)snprintf(command, sizeof command, "losetup -d /dev/%s 2>/dev/null && echo", device->name);
     (void)run(command);
 }
 
 /* Create a loop device with ext4. Return NULL, or the reason for failure. */
-static const char *device_create(const char *folder, struct device *device)
+static const char *device_create(const char *dir, struct device *device)
 {
     char command[COMMAND_BYTES];
     if (geteuid() != 0) {
@@ -67,17 +67,17 @@ static const char *device_create(const char *folder, struct device *device)
     (void)snprintf(command, sizeof command,
                    "truncate -s 64M '%s/image' && mkfs.ext4 -q '%s/image' 2>/dev/null && "
                    "losetup --find --show '%s/image' 2>/dev/null",
-                   folder, folder, folder);
+                   dir, dir, dir);
     const char *path = run(command);
     if (strncmp(path, "/dev/loop", 9) != 0) {
         return "no loop device can be made here";
     }
     (void)snprintf(device->name, sizeof device->name, "%s", path + strlen("/dev/"));
-    (void)snprintf(device->folder, sizeof device->folder, "%s/mount", folder);
+    (void)snprintf(device->dir, sizeof device->dir, "%s/mount", dir);
     (void)snprintf(
         command, sizeof command,
         "mkdir '%s' && mount /dev/%s '%s' 2>/dev/null && cat /sys/block/%s/queue/write_cache",
-        device->folder, device->name, device->folder, device->name);
+        device->dir, device->name, device->dir, device->name);
     const char *cache = run(command);
     if (strcmp(cache, "write back") != 0) {
         device_destroy(device);
@@ -104,11 +104,11 @@ static void ignore_completion(struct io_op *op)
 
 /* Write `WRITES` blocks, one at a time, durably, into a file that was written before. Return 0 or
  * the first error. */
-static int write_durably(struct io *io, struct io_loop *loop, const char *folder, bool by_loop)
+static int write_durably(struct io *io, struct io_loop *loop, const char *dir, bool by_loop)
 {
     struct io_file *file = NULL;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_DIRECT;
-    int error = io_open(io, seam_path(folder, "a"), flags, &file);
+    int error = io_open(io, backend_path(dir, "a"), flags, &file);
     if (error != 0) {
         return error;
     }
@@ -124,7 +124,7 @@ static int write_durably(struct io *io, struct io_loop *loop, const char *folder
                            .complete = ignore_completion};
         if (by_loop) {
             io_submit(loop, &op);
-            seam_drain(loop);
+            backend_drain(loop);
             error = op.error;
         } else {
             error = io_write_whole(io, file, (struct bytes){data, BLOCK_BYTES}, position, true);
@@ -136,10 +136,10 @@ static int write_durably(struct io *io, struct io_loop *loop, const char *folder
 }
 
 /* Fill the file, so that the measured writes change no file metadata. */
-static int fill_file(struct io *io, const char *folder)
+static int fill_file(struct io *io, const char *dir)
 {
     struct io_file *file = NULL;
-    int error = io_open(io, seam_path(folder, "a"), IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    int error = io_open(io, backend_path(dir, "a"), IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (error != 0) {
         return error;
     }
@@ -155,14 +155,14 @@ static int fill_file(struct io *io, const char *folder)
 
 /* Return the increase in the device's flush counter, or -1 on error. */
 static long count_flushes(const struct device *device,
-                          const struct seam_options *options,
+                          const struct backend_options *options,
                           bool by_loop)
 {
-    struct io *io = seam_create(options);
-    struct io_loop *loop = seam_loop(io, options);
-    int error = fill_file(io, device->folder);
+    struct io *io = backend_create(options);
+    struct io_loop *loop = backend_loop(io, options);
+    int error = fill_file(io, device->dir);
     long before = device_flushes(device);
-    error = error != 0 ? error : write_durably(io, loop, device->folder, by_loop);
+    error = error != 0 ? error : write_durably(io, loop, device->dir, by_loop);
     long after = device_flushes(device);
     io_loop_destroy(loop);
     io_destroy(io);
@@ -173,16 +173,16 @@ static long count_flushes(const struct device *device,
 TEST(device, counts_a_flush_for_every_durable_write)
 {
     struct device device = {{0}, {0}};
-    const char *reason = device_create(case_folder(), &device);
+    const char *reason = device_create(case_dir(), &device);
     if (reason) {
         case_skip(reason);
     }
 
-    long on_loop = count_flushes(&device, &(struct seam_options){0}, true);
+    long on_loop = count_flushes(&device, &(struct backend_options){0}, true);
     long helping =
-        count_flushes(&device, &(struct seam_options){.helps_while_waiting = true}, true);
-    long blocking = count_flushes(&device, &(struct seam_options){0}, false);
-    long without = count_flushes(&device, &(struct seam_options){.without_dsync = true}, true);
+        count_flushes(&device, &(struct backend_options){.helps_while_waiting = true}, true);
+    long blocking = count_flushes(&device, &(struct backend_options){0}, false);
+    long without = count_flushes(&device, &(struct backend_options){.without_dsync = true}, true);
     device_destroy(&device);
 
     CHECK(on_loop >= WRITES);

@@ -22,11 +22,11 @@ struct fixture {
     uint8_t *data;
 };
 
-static struct fixture fixture_create(const struct seam_options *options)
+static struct fixture fixture_create(const struct backend_options *options)
 {
-    struct fixture fixture = {.io = seam_create(options)};
-    fixture.loop = seam_loop(fixture.io, options);
-    const char *path = seam_path(seam_folder(fixture.io), "a");
+    struct fixture fixture = {.io = backend_create(options)};
+    fixture.loop = backend_loop(fixture.io, options);
+    const char *path = backend_path(backend_dir(fixture.io), "a");
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
     CHECK_INT(io_open(fixture.io, path, flags, &fixture.file), 0);
     fixture.data = io_alloc(fixture.io, (size_t)16 * BLOCK_BYTES, BLOCK_BYTES);
@@ -68,7 +68,7 @@ TEST(io_submit, completes_each_operation_once_and_only_in_dispatch)
 {
     for (int helps = 0; helps < 2; helps++) {
         struct fixture fixture =
-            fixture_create(&(struct seam_options){.helps_while_waiting = helps});
+            fixture_create(&(struct backend_options){.helps_while_waiting = helps});
 
         enum { OPS = 40 };
         struct io_op ops[OPS];
@@ -90,7 +90,7 @@ TEST(io_submit, completes_each_operation_once_and_only_in_dispatch)
         io_loop_flush(fixture.loop);
         io_loop_wait(fixture.loop, IO_TIME_NEVER);
         CHECK_INT(count, 0);
-        seam_drain(fixture.loop);
+        backend_drain(fixture.loop);
 
         CHECK_INT(count, OPS);
         uint8_t back[OPS];
@@ -105,7 +105,7 @@ TEST(io_submit, completes_each_operation_once_and_only_in_dispatch)
 
 TEST(io_submit, reads_and_syncs)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     CHECK_INT(io_write_whole(fixture.io, fixture.file, bytes_of_text("read me"), 0, false), 0);
     int count = 0;
     struct io_op read = {.kind = IO_OP_READ,
@@ -122,7 +122,7 @@ TEST(io_submit, reads_and_syncs)
 
     io_submit(fixture.loop, &read);
     io_submit(fixture.loop, &sync);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(count, 2);
     CHECK_INT(read.error, 0);
@@ -134,13 +134,13 @@ TEST(io_submit, reads_and_syncs)
 
 TEST(io_submit, reports_the_kernels_error_in_the_operation)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     struct io_file *read_only = NULL;
-    const char *folder = seam_folder(fixture.io);
+    const char *dir = backend_dir(fixture.io);
     struct io_file *made = NULL;
-    CHECK_INT(io_open(fixture.io, seam_path(folder, "b"), IO_OPEN_WRITE | IO_OPEN_CREATE, &made),
+    CHECK_INT(io_open(fixture.io, backend_path(dir, "b"), IO_OPEN_WRITE | IO_OPEN_CREATE, &made),
               0);
-    CHECK_INT(io_open(fixture.io, seam_path(folder, "b"), IO_OPEN_READ, &read_only), 0);
+    CHECK_INT(io_open(fixture.io, backend_path(dir, "b"), IO_OPEN_READ, &read_only), 0);
     int count = 0;
     struct io_op op = {.kind = IO_OP_WRITE,
                        .is_durable = true,
@@ -151,7 +151,7 @@ TEST(io_submit, reports_the_kernels_error_in_the_operation)
                        .ctx = &count};
 
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(count, 1);
     CHECK_INT(op.error, EBADF);
@@ -178,7 +178,7 @@ static void chain_complete(struct io_op *op)
 /* An operation may be reused for the next one inside its own completion. */
 TEST(io_submit, may_be_called_inside_complete)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){.helps_while_waiting = true});
+    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
     struct chain chain = {.loop = fixture.loop, .left = 5};
     struct io_op op = {.kind = IO_OP_WRITE,
                        .file = fixture.file,
@@ -188,7 +188,7 @@ TEST(io_submit, may_be_called_inside_complete)
                        .ctx = &chain};
 
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(chain.left, 0);
     int64_t bytes = 0;
@@ -205,7 +205,7 @@ static void transfer_done(struct io_transfer *transfer)
 
 TEST(io_transfer, moves_all_bytes_and_stops_at_the_end_of_the_file)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     int count = 0;
     memset(fixture.data, 'x', (size_t)3 * BLOCK_BYTES);
     struct io_transfer write = {.kind = IO_OP_WRITE,
@@ -221,9 +221,9 @@ TEST(io_transfer, moves_all_bytes_and_stops_at_the_end_of_the_file)
     read.position = BLOCK_BYTES;
 
     io_transfer_start(fixture.loop, &write);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
     io_transfer_start(fixture.loop, &read);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(count, 2);
     CHECK_INT(write.error, 0);
@@ -246,7 +246,7 @@ struct numbered_timer {
     int number;
 };
 
-static void note_fire(struct io_timer *timer)
+static void record_fire(struct io_timer *timer)
 {
     struct order *order = timer->ctx;
     order->fired[order->count++] = container_of(timer, struct numbered_timer, timer)->number;
@@ -255,14 +255,14 @@ static void note_fire(struct io_timer *timer)
 /* IO-6. Equal deadlines fire in start order. */
 TEST(io_timer, fires_in_order_of_deadline_and_never_early)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     struct order order = {.count = 0};
     struct numbered_timer timers[4];
     uint64_t start_ns = io_now_mono_ns(fixture.io);
     const uint64_t after_ms[4] = {3, 1, 3, 2};
     for (int index = 0; index < 4; index++) {
         timers[index] =
-            (struct numbered_timer){.timer = {.fire = note_fire, .ctx = &order}, .number = index};
+            (struct numbered_timer){.timer = {.fire = record_fire, .ctx = &order}, .number = index};
         io_timer_start(fixture.loop, &timers[index].timer, start_ns + after_ms[index] * NS_PER_MS);
     }
     io_timer_stop(fixture.loop, &timers[3].timer);
@@ -282,7 +282,7 @@ TEST(io_timer, fires_in_order_of_deadline_and_never_early)
 
 TEST(io_timer, can_be_moved_and_stopped_twice)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     int count = 0;
     struct io_timer timer = {.fire = count_fire, .ctx = &count};
 
@@ -305,7 +305,7 @@ TEST(io_loop_wait, returns_at_its_deadline_with_nothing_to_do)
 {
     for (int helps = 0; helps < 2; helps++) {
         struct fixture fixture =
-            fixture_create(&(struct seam_options){.helps_while_waiting = helps});
+            fixture_create(&(struct backend_options){.helps_while_waiting = helps});
         uint64_t start_ns = io_now_mono_ns(fixture.io);
 
         while (io_now_mono_ns(fixture.io) < start_ns + 2 * NS_PER_MS) {
@@ -320,7 +320,7 @@ TEST(io_loop_wait, returns_at_its_deadline_with_nothing_to_do)
 /* A wake-up before the wait is not lost, and counts for one wait. IO-5 */
 TEST(io_loop_wake, makes_the_next_wait_return)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     uint64_t start_ns = io_now_mono_ns(fixture.io);
 
     io_loop_wake(fixture.loop);
@@ -335,7 +335,7 @@ TEST(io_loop_wake, makes_the_next_wait_return)
 
 TEST(io_job, runs_then_is_done_in_dispatch)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     int ran = 0;
     struct io_job jobs[5];
     for (int index = 0; index < 5; index++) {
@@ -345,7 +345,7 @@ TEST(io_job, runs_then_is_done_in_dispatch)
     struct io_job *job = &jobs[0];
     io_job_start(fixture.loop, job);
     CHECK_INT(io_loop_pending(fixture.loop), 1);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(ran, 2);
     fixture_destroy(&fixture);
@@ -354,38 +354,38 @@ TEST(io_job, runs_then_is_done_in_dispatch)
 /* -- Mail -- */
 
 struct mail {
-    int letters[8];
+    int items[8];
     int count;
 };
 
-static void receive(struct io_mailbox *mailbox, void *letter)
+static void receive(struct io_mailbox *mailbox, void *msg)
 {
     struct mail *mail = mailbox->ctx;
-    mail->letters[mail->count++] = *(int *)letter;
+    mail->items[mail->count++] = *(int *)msg;
 }
 
 /* IO-7, IO-8. */
 TEST(io_mailbox, delivers_in_order_and_refuses_when_full)
 {
-    struct fixture fixture = fixture_create(&(struct seam_options){0});
+    struct fixture fixture = fixture_create(&(struct backend_options){0});
     struct mail mail = {.count = 0};
     struct io_mailbox mailbox;
-    int letters[5] = {10, 11, 12, 13, 14};
+    int items[5] = {10, 11, 12, 13, 14};
     CHECK_INT(io_mailbox_init(&mailbox, fixture.loop, 4, receive, &mail), 0);
 
     for (int index = 0; index < 4; index++) {
-        CHECK(io_mailbox_post(&mailbox, &letters[index]));
+        CHECK(io_mailbox_post(&mailbox, &items[index]));
     }
-    CHECK(!io_mailbox_post(&mailbox, &letters[4]));
+    CHECK(!io_mailbox_post(&mailbox, &items[4]));
     io_loop_wait(fixture.loop, IO_TIME_NEVER);
     CHECK_INT(io_loop_dispatch(fixture.loop), 4);
-    CHECK(io_mailbox_post(&mailbox, &letters[4]));
+    CHECK(io_mailbox_post(&mailbox, &items[4]));
     while (io_loop_dispatch(fixture.loop) > 0) {
     }
 
     CHECK_INT(mail.count, 5);
     for (int index = 0; index < 5; index++) {
-        CHECK_INT(mail.letters[index], 10 + index);
+        CHECK_INT(mail.items[index], 10 + index);
     }
     io_mailbox_deinit(&mailbox);
     fixture_destroy(&fixture);

@@ -38,10 +38,11 @@ struct fixture {
 
 static struct fixture fixture_create(bool helps)
 {
-    const struct seam_options options = {.helps_while_waiting = helps};
-    struct fixture fixture = {.io = seam_create(&options)};
-    fixture.loop = seam_loop(fixture.io, &options);
-    CHECK_INT(io_open(fixture.io, seam_path(seam_folder(fixture.io), "a"), RW, &fixture.file), 0);
+    const struct backend_options options = {.helps_while_waiting = helps};
+    struct fixture fixture = {.io = backend_create(&options)};
+    fixture.loop = backend_loop(fixture.io, &options);
+    CHECK_INT(io_open(fixture.io, backend_path(backend_dir(fixture.io), "a"), RW, &fixture.file),
+              0);
     fixture.data = io_alloc(fixture.io, (size_t)256 * BLOCK_BYTES, BLOCK_BYTES);
     CHECK(fixture.data);
     return fixture;
@@ -79,8 +80,8 @@ static struct io_op write_op(struct fixture *fixture, int64_t block, int *count)
 TEST(file_posix, makes_exact_modes_under_any_umask)
 {
     static const mode_t masks[] = {0, 022, 0777};
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_folder(io);
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
 
     for (size_t index = 0; index < 3; index++) {
         char name[32];
@@ -90,24 +91,24 @@ TEST(file_posix, makes_exact_modes_under_any_umask)
         struct stat info;
         mode_t before = umask(masks[index]);
         (void)snprintf(name, sizeof name, "f%zu", index);
-        int made = io_make_folder(io, seam_path(folder, name));
+        int made = io_create_dir(io, backend_path(dir, name));
         (void)snprintf(name, sizeof name, "f%zu/a", index);
-        int opened = io_open(io, seam_path(folder, name), RW, &file);
+        int opened = io_open(io, backend_path(dir, name), RW, &file);
         (void)snprintf(name, sizeof name, "f%zu/lock", index);
-        int locked = io_lock(io, seam_path(folder, name), &holder, &lock);
+        int locked = io_lock(io, backend_path(dir, name), &holder, &lock);
         mode_t after = umask(before);
 
         CHECK_INT(made, 0);
         CHECK_INT(opened, 0);
         CHECK_INT(locked, 0);
         CHECK_INT(after, masks[index]);
-        CHECK_INT(stat(seam_path(folder, name), &info), 0);
+        CHECK_INT(stat(backend_path(dir, name), &info), 0);
         CHECK_INT(info.st_mode & 07777, 0600);
         (void)snprintf(name, sizeof name, "f%zu/a", index);
-        CHECK_INT(stat(seam_path(folder, name), &info), 0);
+        CHECK_INT(stat(backend_path(dir, name), &info), 0);
         CHECK_INT(info.st_mode & 07777, 0600);
         (void)snprintf(name, sizeof name, "f%zu", index);
-        CHECK_INT(stat(seam_path(folder, name), &info), 0);
+        CHECK_INT(stat(backend_path(dir, name), &info), 0);
         CHECK_INT(info.st_mode & 07777, 0700);
         io_close(io, lock);
         io_close(io, file);
@@ -133,10 +134,10 @@ TEST(file_posix, closes_every_descriptor_on_exec)
 }
 
 /* Opening a FIFO would block forever. */
-TEST(file_posix, refuses_what_is_not_a_plain_file)
+TEST(file_posix, rejects_non_regular_files)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "fifo");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "fifo");
     struct io_file *file = NULL;
     CHECK_INT(mkfifo(path, 0600), 0);
 
@@ -167,7 +168,7 @@ TEST(pool, blocks_all_signals)
     struct mask_job job = {.job = {.run = read_mask, .done = ignore_done}};
 
     io_job_start(fixture.loop, &job.job);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(sigismember(&job.blocked, SIGTERM), 1);
     CHECK_INT(sigismember(&job.blocked, SIGXFSZ), 1);
@@ -190,7 +191,7 @@ static int write_above_the_limit(void)
 
     io_submit(fixture.loop, &below);
     io_submit(fixture.loop, &above);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
     is_good = is_good && below.error == 0 && above.error == EFBIG;
     is_good = is_good && io_write_at(fixture.io, fixture.file, span, 3 * (int64_t)BLOCK_BYTES, true,
                                      &moved) == EFBIG;
@@ -203,7 +204,7 @@ static int write_above_the_limit(void)
 
 TEST(file_posix, takes_a_file_size_limit_for_a_full_disk)
 {
-    if (!SEAM_CAN_FORK) {
+    if (!BACKEND_CAN_FORK) {
         case_skip("the thread sanitizer has no threads after fork");
     }
     pid_t child = fork();
@@ -221,16 +222,16 @@ TEST(file_posix, takes_a_file_size_limit_for_a_full_disk)
 /* The lock reports its holder and is released when that process exits. */
 TEST(io_lock, is_held_across_processes)
 {
-    if (!SEAM_CAN_FORK) {
+    if (!BACKEND_CAN_FORK) {
         case_skip("the thread sanitizer has no threads after fork");
     }
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "lock");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "lock");
     int ready[2];
     CHECK_INT(pipe(ready), 0);
     pid_t child = fork();
     if (child == 0) {
-        struct io *own = seam_create(&(struct seam_options){0});
+        struct io *own = backend_create(&(struct backend_options){0});
         struct io_file *lock = NULL;
         int64_t holder = 0;
         char byte = io_lock(own, path, &holder, &lock) == 0 ? 'y' : 'n';
@@ -309,7 +310,7 @@ TEST(io_loop_wake, is_never_lost)
     }
 }
 
-enum { POSTERS = 4, LETTERS = 5000 };
+enum { POSTERS = 4, MSGS = 5000 };
 
 struct post_box {
     struct io_mailbox mailbox;
@@ -318,30 +319,30 @@ struct post_box {
     bool is_in_order;
 };
 
-struct letter {
+struct msg {
     int poster;
     int number;
 };
 
 struct poster {
     struct post_box *box;
-    struct letter *letters;
+    struct msg *msgs;
 };
 
 static void receive(struct io_mailbox *mailbox, void *content)
 {
     struct post_box *box = mailbox->ctx;
-    const struct letter *letter = content;
-    box->is_in_order = box->is_in_order && box->next[letter->poster] == letter->number;
-    box->next[letter->poster]++;
+    const struct msg *msg = content;
+    box->is_in_order = box->is_in_order && box->next[msg->poster] == msg->number;
+    box->next[msg->poster]++;
     box->count++;
 }
 
 static void *post_all(void *ctx)
 {
     struct poster *poster = ctx;
-    for (int index = 0; index < LETTERS; index++) {
-        while (!io_mailbox_post(&poster->box->mailbox, &poster->letters[index])) {
+    for (int index = 0; index < MSGS; index++) {
+        while (!io_mailbox_post(&poster->box->mailbox, &poster->msgs[index])) {
             (void)sched_yield();
         }
     }
@@ -350,24 +351,24 @@ static void *post_all(void *ctx)
 
 /* Many senders and one sleeping loop: each item arrives once, in its sender's order. IO-5, IO-7,
  * IO-8 */
-TEST(io_mailbox, delivers_every_letter_of_many_threads)
+TEST(io_mailbox, delivers_every_item_from_many_threads)
 {
-    static struct letter letters[POSTERS][LETTERS];
+    static struct msg msgs[POSTERS][MSGS];
     struct fixture fixture = fixture_create(true);
     struct post_box box = {.is_in_order = true};
     CHECK_INT(io_mailbox_init(&box.mailbox, fixture.loop, 16, receive, &box), 0);
     pthread_t threads[POSTERS];
     struct poster posters[POSTERS];
     for (int index = 0; index < POSTERS; index++) {
-        for (int number = 0; number < LETTERS; number++) {
-            letters[index][number] = (struct letter){index, number};
+        for (int number = 0; number < MSGS; number++) {
+            msgs[index][number] = (struct msg){index, number};
         }
-        posters[index] = (struct poster){&box, letters[index]};
+        posters[index] = (struct poster){&box, msgs[index]};
         CHECK_INT(pthread_create(&threads[index], NULL, post_all, &posters[index]), 0);
     }
 
     uint64_t end_ns = io_now_mono_ns(fixture.io) + 30 * NS_PER_S;
-    while (box.count < POSTERS * LETTERS && io_now_mono_ns(fixture.io) < end_ns) {
+    while (box.count < POSTERS * MSGS && io_now_mono_ns(fixture.io) < end_ns) {
         io_loop_wait(fixture.loop, end_ns);
         (void)io_loop_dispatch(fixture.loop);
     }
@@ -376,7 +377,7 @@ TEST(io_mailbox, delivers_every_letter_of_many_threads)
         CHECK_INT(pthread_join(threads[index], NULL), 0);
     }
 
-    CHECK_INT(count, POSTERS * LETTERS);
+    CHECK_INT(count, POSTERS * MSGS);
     CHECK(box.is_in_order);
     io_mailbox_deinit(&box.mailbox);
     fixture_destroy(&fixture);
@@ -525,7 +526,7 @@ TEST(io_submit, survives_the_end_of_the_submitting_thread)
         CHECK_INT(pthread_create(&thread, NULL, submit_and_leave, &leaver), 0);
         CHECK_INT(pthread_join(thread, NULL), 0);
 
-        seam_drain(fixture.loop);
+        backend_drain(fixture.loop);
 
         CHECK_INT(leaver.count, LEFT_BEHIND);
         for (int index = 0; index < LEFT_BEHIND; index++) {
@@ -543,7 +544,7 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, NULL, submit_and_leave, &leaver), 0);
     CHECK_INT(pthread_join(thread, NULL), 0);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
     struct waker waker = {.loop = fixture.loop};
     CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
     uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
@@ -640,7 +641,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
         io_loop_wait(fixture.loop, end_ns);
         feeder.taken += read(pipe_fds[0], &byte, 1) == 1;
         if (must_write) {
-            seam_drain(fixture.loop);
+            backend_drain(fixture.loop);
         }
     }
     CHECK_INT(pthread_join(thread, NULL), 0);
@@ -665,10 +666,10 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
 /* -- Memory -- */
 
 /* Any allocation while creating a loop may fail without a leak. IO-9 */
-TEST(io_alloc, may_fail_at_every_place)
+TEST(io_alloc, survives_any_allocation_failure)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    const char *path = seam_path(seam_folder(io), "a");
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "a");
     int error = ENOMEM;
     uint64_t nth = 0;
 

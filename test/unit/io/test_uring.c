@@ -84,11 +84,11 @@ struct fixture {
 
 static struct fixture fixture_create(void)
 {
-    struct fixture fixture = {.io = seam_create(&(struct seam_options){0})};
+    struct fixture fixture = {.io = backend_create(&(struct backend_options){0})};
     memset(&kernel, 0, sizeof kernel);
-    fixture.loop = seam_loop(fixture.io, &(struct seam_options){0});
+    fixture.loop = backend_loop(fixture.io, &(struct backend_options){0});
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
-    const char *path = seam_path(seam_folder(fixture.io), "a");
+    const char *path = backend_path(backend_dir(fixture.io), "a");
     CHECK_INT(io_open(fixture.io, path, flags, &fixture.file), 0);
     fixture.data = io_alloc(fixture.io, (size_t)4 * BLOCK_BYTES, BLOCK_BYTES);
     memset(fixture.data, 'x', (size_t)4 * BLOCK_BYTES);
@@ -130,7 +130,7 @@ static bool file_is_whole(struct fixture *fixture)
 }
 
 /* While the kernel rejects submissions, the operation waits and the caller sees no error. */
-TEST(uring, submits_again_what_the_kernel_did_not_take)
+TEST(uring, retries_a_rejected_submission)
 {
     static const int refusals[] = {-EAGAIN, -EBUSY, -EINTR};
     for (size_t index = 0; index < 3; index++) {
@@ -140,7 +140,7 @@ TEST(uring, submits_again_what_the_kernel_did_not_take)
         kernel.submit_count = 5;
 
         io_submit(fixture.loop, &op);
-        seam_drain(fixture.loop);
+        backend_drain(fixture.loop);
 
         CHECK_INT(kernel.submit_count, 0);
         CHECK_INT(fixture.count, 1);
@@ -151,7 +151,7 @@ TEST(uring, submits_again_what_the_kernel_did_not_take)
 }
 
 /* A deferred or canceled operation is resubmitted and completes once. IO-1 */
-TEST(uring, issues_again_what_was_put_off)
+TEST(uring, resubmits_after_a_transient_error)
 {
     static const int results[] = {-EAGAIN, -EINTR, -ECANCELED};
     for (size_t index = 0; index < 3; index++) {
@@ -161,7 +161,7 @@ TEST(uring, issues_again_what_was_put_off)
         kernel.result_count = 3;
 
         io_submit(fixture.loop, &op);
-        seam_drain(fixture.loop);
+        backend_drain(fixture.loop);
 
         CHECK_INT(fixture.count, 1);
         CHECK_INT(op.error, 0);
@@ -171,7 +171,7 @@ TEST(uring, issues_again_what_was_put_off)
     }
 }
 
-TEST(uring, reports_what_is_put_off_again_and_again)
+TEST(uring, gives_up_after_repeated_transient_errors)
 {
     struct fixture fixture = fixture_create();
     struct io_op op = write_op(&fixture);
@@ -179,7 +179,7 @@ TEST(uring, reports_what_is_put_off_again_and_again)
     kernel.result_count = 1000;
 
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(fixture.count, 1);
     CHECK_INT(op.error, EAGAIN);
@@ -195,7 +195,7 @@ TEST(uring, reports_an_error_of_the_device_at_once)
     kernel.result_count = 1;
 
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(fixture.count, 1);
     CHECK_INT(op.error, EIO);
@@ -204,7 +204,7 @@ TEST(uring, reports_an_error_of_the_device_at_once)
 }
 
 /* Without RWF_DSYNC a durable write completes only after a separate sync. IO-2 */
-TEST(uring, syncs_by_hand_where_the_flag_is_refused)
+TEST(uring, falls_back_to_fdatasync)
 {
     struct fixture fixture = fixture_create();
     struct io_op op = write_op(&fixture);
@@ -212,10 +212,10 @@ TEST(uring, syncs_by_hand_where_the_flag_is_refused)
     kernel.result_count = 1;
 
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
     CHECK_INT(kernel.completions, 3); /* Refused, written, synced. */
     io_submit(fixture.loop, &op);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
     CHECK_INT(kernel.completions, 5); /* Written, synced. */
 
     CHECK_INT(op.error, 0);
@@ -245,7 +245,7 @@ TEST(uring, resumes_short_writes_before_it_reports)
     kernel.cut_count = 2;
 
     io_transfer_start(fixture.loop, &transfer);
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(fixture.count, 1);
     CHECK_INT(transfer.error, 0);
@@ -269,7 +269,7 @@ TEST(uring, takes_more_operations_than_its_rings_hold)
     }
     io_loop_flush(fixture.loop);
 
-    seam_drain(fixture.loop);
+    backend_drain(fixture.loop);
 
     CHECK_INT(fixture.count, OPS);
     CHECK_INT(kernel.completions, OPS);
@@ -312,11 +312,11 @@ static void count_job(struct io_job *job)
  * can report the error and close. IO-1 */
 TEST(uring, fails_every_operation_when_the_ring_dies)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    struct io_loop *loop = seam_loop(io, &(struct seam_options){0});
+    struct io *io = backend_create(&(struct backend_options){0});
+    struct io_loop *loop = backend_loop(io, &(struct backend_options){0});
     struct io_file *file = NULL;
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
-    CHECK_INT(io_open(io, seam_path(seam_folder(io), "a"), flags, &file), 0);
+    CHECK_INT(io_open(io, backend_path(backend_dir(io), "a"), flags, &file), 0);
     uint8_t data[512] = {0};
 
     enum { OPS = 20 };
@@ -337,9 +337,9 @@ TEST(uring, fails_every_operation_when_the_ring_dies)
                                     .ctx = &count};
         io_submit(loop, &ops[index]);
     }
-    seam_drain(loop);
+    backend_drain(loop);
     io_job_start(loop, &job);
-    seam_drain(loop);
+    backend_drain(loop);
     io_timer_start(loop, &timer, io_now_mono_ns(io) + 1000000);
     while (fired == 0) {
         io_loop_wait(loop, IO_TIME_NEVER);
@@ -423,7 +423,7 @@ TEST(io_create, falls_back_to_posix_where_io_uring_is_refused)
         {ENOMEM, "posix (io_uring: Cannot allocate memory)"},
     };
 
-    if (!SEAM_CAN_FORK) {
+    if (!BACKEND_CAN_FORK) {
         case_skip("the thread sanitizer has no threads after fork");
     }
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {

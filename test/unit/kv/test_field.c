@@ -22,10 +22,11 @@ static void expect(enum kv_field_kind kind, const char *path, const char *json, 
     uint8_t found[KV_FIELD_BYTES_MAX];
     uint8_t wanted[KV_FIELD_BYTES_MAX];
     size_t wanted_bytes = 0;
-    size_t bytes = kv_field_of(&field, bytes_of(json), found);
+    size_t bytes = kv_field_extract(&field, bytes_of(json), found);
     if (given) {
-        CHECK_INT(kv_field_given(&field, bytes_of(given), false, wanted, &wanted_bytes, NULL),
-                  PYR_OK);
+        CHECK_INT(
+            kv_field_encode_bound(&field, bytes_of(given), false, wanted, &wanted_bytes, NULL),
+            PYR_OK);
     }
     CHECK_INT(bytes, wanted_bytes);
     CHECK_BYTES(found, wanted, bytes);
@@ -75,19 +76,19 @@ TEST(kv_field, is_found_in_json)
 /* Check that the encodings of @given ascend, whatever byte is appended to them. */
 static void expect_ascending(enum kv_field_kind kind, const struct bytes *given, size_t count)
 {
-    static const uint8_t behind[] = {0, 1, 0x7f, 0xff};
+    static const uint8_t suffixes[] = {0, 1, 0x7f, 0xff};
     const struct kv_field field = {.kind = kind, .path = bytes_of("a")};
     uint8_t keys[2][KV_FIELD_BYTES_MAX + 1];
     size_t bytes[2] = {0};
     for (size_t index = 0; index + 1 < count; index++) {
         for (size_t side = 0; side < 2; side++) {
-            CHECK_INT(
-                kv_field_given(&field, given[index + side], false, keys[side], &bytes[side], NULL),
-                PYR_OK);
+            CHECK_INT(kv_field_encode_bound(&field, given[index + side], false, keys[side],
+                                            &bytes[side], NULL),
+                      PYR_OK);
         }
         for (size_t pair = 0; pair < 16; pair++) {
-            keys[0][bytes[0]] = behind[pair / 4];
-            keys[1][bytes[1]] = behind[pair % 4];
+            keys[0][bytes[0]] = suffixes[pair / 4];
+            keys[1][bytes[1]] = suffixes[pair % 4];
             CHECK(kv_compare((struct bytes){keys[0], bytes[0] + 1},
                              (struct bytes){keys[1], bytes[1] + 1}) < 0);
         }
@@ -95,7 +96,7 @@ static void expect_ascending(enum kv_field_kind kind, const struct bytes *given,
 }
 
 /* KV-16. */
-TEST(kv_field, keeps_the_order)
+TEST(kv_field, encoding_preserves_order)
 {
     static const char *const numbers[] = {
         "-1e300", "-12346", "-12345.6", "-12345", "-2",     "-1.5",   "-1.25",
@@ -120,34 +121,36 @@ TEST(kv_field, keeps_the_order)
     expect_ascending(KV_FIELD_TEXT, texts, sizeof texts / sizeof texts[0]);
 }
 
-TEST(kv_field, knows_its_limits)
+TEST(kv_field, rejects_bad_numbers_and_truncates_long_text)
 {
     struct kv_field field = {.kind = KV_FIELD_NUMBER, .path = bytes_of("a")};
-    static const char *const odd[] = {"", "-", "one", "1x", "1e", ".5", "1e99999", "1 "};
+    static const char *const invalid[] = {"", "-", "one", "1x", "1e", ".5", "1e99999", "1 "};
     uint8_t out[KV_FIELD_BYTES_MAX];
     size_t bytes = 0;
-    for (size_t index = 0; index < sizeof odd / sizeof odd[0]; index++) {
-        CHECK_INT(kv_field_given(&field, bytes_of(odd[index]), false, out, &bytes, NULL),
+    for (size_t index = 0; index < sizeof invalid / sizeof invalid[0]; index++) {
+        CHECK_INT(kv_field_encode_bound(&field, bytes_of(invalid[index]), false, out, &bytes, NULL),
                   PYR_ERR_INVALID);
     }
-    CHECK_INT(kv_field_given(&field, bytes_of("1"), true, out, &bytes, NULL), PYR_ERR_INVALID);
+    CHECK_INT(kv_field_encode_bound(&field, bytes_of("1"), true, out, &bytes, NULL),
+              PYR_ERR_INVALID);
 
     static uint8_t zeros[2 * KV_TEXT_BYTES_MAX];
     field.kind = KV_FIELD_TEXT;
-    CHECK_INT(kv_field_given(&field, (struct bytes){zeros, sizeof zeros}, false, out, &bytes, NULL),
+    CHECK_INT(kv_field_encode_bound(&field, (struct bytes){zeros, sizeof zeros}, false, out, &bytes,
+                                    NULL),
               PYR_OK);
     CHECK_INT(bytes, KV_FIELD_BYTES_MAX);
     field = (struct kv_field){.kind = KV_FIELD_BYTES, .first = 3, .bytes = 2};
-    CHECK_INT(kv_field_of(&field, bytes_of("abcd"), out), 0);
-    CHECK_INT(kv_field_of(&field, bytes_of("abcde"), out), 2);
+    CHECK_INT(kv_field_extract(&field, bytes_of("abcd"), out), 0);
+    CHECK_INT(kv_field_extract(&field, bytes_of("abcde"), out), 2);
     CHECK_BYTES(out, "de", 2);
     field.first = SIZE_MAX;
-    CHECK_INT(kv_field_of(&field, bytes_of("abcde"), out), 0);
+    CHECK_INT(kv_field_extract(&field, bytes_of("abcde"), out), 0);
 }
 
-TEST(kv_field, reads_any_bytes)
+TEST(kv_field, parses_random_bytes_safely)
 {
-    static const char signs[] = "{}[]\":,\\ua0-.e1 ";
+    static const char alphabet[] = "{}[]\":,\\ua0-.e1 ";
     struct prng prng = prng_of(1, 0);
     uint8_t out[KV_FIELD_BYTES_MAX];
     for (uint64_t turn = 0; turn < case_scale(20000); turn++) {
@@ -155,12 +158,12 @@ TEST(kv_field, reads_any_bytes)
         /* Trimmed to the exact size below, so that ASan detects overreads. */
         uint8_t *value = malloc(count + 1);
         for (size_t index = 0; index < count; index++) {
-            value[index] = (uint8_t)signs[prng_below(&prng, sizeof signs - 1)];
+            value[index] = (uint8_t)alphabet[prng_below(&prng, sizeof alphabet - 1)];
         }
         const struct kv_field field = {.kind = turn % 2 == 0 ? KV_FIELD_TEXT : KV_FIELD_NUMBER,
                                        .path = bytes_of("a")};
         value = realloc(value, count > 0 ? count : 1);
-        CHECK(kv_field_of(&field, (struct bytes){value, count}, out) <= sizeof out);
+        CHECK(kv_field_extract(&field, (struct bytes){value, count}, out) <= sizeof out);
         free(value);
     }
 }

@@ -9,34 +9,34 @@
 #include "lib/case.h"
 
 /* Check that @rows matches @map, both by iteration and by lookup. */
-static void check_alike(const struct kv_rows *rows, const struct kv_map *map)
+static void check_matches_map(const struct kv_local_table *rows, const struct kv_map *map)
 {
     struct kv_view view = {0};
-    const struct kv_entry *entry = kv_rows_after(rows, view.key);
+    const struct kv_entry *entry = kv_local_table_after(rows, view.key);
     while (kv_map_after(map, view.key, &view)) {
-        CHECK(entry && entry == kv_rows_get(rows, view.key));
+        CHECK(entry && entry == kv_local_table_get(rows, view.key));
         CHECK(entry && bytes_equal(kv_entry_value(entry), view.value));
         CHECK(entry && kv_entry_version(entry) == view.version);
-        entry = kv_rows_after(rows, view.key);
+        entry = kv_local_table_after(rows, view.key);
     }
     CHECK(!entry);
 }
 
 /* Apply @change to @rows with the @nth allocation failing, and to @map if that succeeded. */
-static bool change_both(struct kv_rows *rows,
+static bool change_both(struct kv_local_table *rows,
                         struct kv_map *map,
                         const struct kv_change *change,
                         int64_t version,
                         uint64_t nth)
 {
     io_testing_fail_allocation(map->io, nth);
-    enum pyr_err err = kv_rows_apply(rows, change, version, NULL);
+    enum pyr_err err = kv_local_table_apply(rows, change, version, NULL);
     io_testing_fail_allocation(map->io, 0);
     if (err != PYR_OK) {
         CHECK_INT(err, PYR_ERR_NO_MEMORY);
     } else if (change->is_deletion) {
         (void)kv_map_delete(map, change->key);
-        CHECK(!kv_rows_get(rows, change->key));
+        CHECK(!kv_local_table_get(rows, change->key));
     } else {
         CHECK_INT(kv_map_put(map, change->key, change->value, version, NULL), PYR_OK);
     }
@@ -45,7 +45,7 @@ static bool change_both(struct kv_rows *rows,
 
 /* The test writes ten times the memory limit, so overwritten values must be freed. A failed
  * allocation must change nothing. */
-TEST(kv_rows, are_what_a_map_says)
+TEST(kv_local_table, matches_the_map_model)
 {
     enum { KEYS = 40, STEPS = 30000 };
 
@@ -53,11 +53,11 @@ TEST(kv_rows, are_what_a_map_says)
     struct io *io = NULL;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
     struct prng prng = prng_of(1, 0);
-    struct kv_rows rows;
+    struct kv_local_table rows;
     struct kv_map map;
-    kv_rows_init(&rows, io, 1, 2 * MIB);
+    kv_local_table_init(&rows, io, 1, 2 * MIB);
     kv_map_init(&map, io, 1, UINT64_MAX);
-    uint64_t refused = 0;
+    uint64_t failures = 0;
 
     for (int64_t step = 0; step < STEPS; step++) {
         uint8_t key = (uint8_t)prng_below(&prng, KEYS);
@@ -65,19 +65,19 @@ TEST(kv_rows, are_what_a_map_says)
                                          .value = {value, 512 * prng_below(&prng, 5)},
                                          .is_deletion = prng_chance(&prng, 1, 3)};
         for (uint64_t nth = 1; !change_both(&rows, &map, &change, step / 3, nth); nth++) {
-            CHECK(++refused < 100);
-            check_alike(&rows, &map);
+            CHECK(++failures < 100);
+            check_matches_map(&rows, &map);
         }
-        check_alike(&rows, &map);
+        check_matches_map(&rows, &map);
     }
     for (uint8_t key = 0; key < (uint8_t)KEYS; key++) {
         const struct kv_change change = {.key = {&key, 1}, .is_deletion = true};
         CHECK(change_both(&rows, &map, &change, STEPS, 0));
     }
 
-    CHECK(refused > 0);
+    CHECK(failures > 0);
     CHECK_INT(rows.bytes, 0);
-    kv_rows_clear(&rows);
+    kv_local_table_clear(&rows);
     CHECK_INT(io_testing_allocations_live(io), 0);
     io_destroy(io);
 }

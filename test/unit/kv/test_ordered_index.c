@@ -52,16 +52,16 @@ static void change(struct kv_table *table, int64_t number, bool is_deletion, int
     struct kv_entry *entry = NULL;
     CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
     kv_table_confirm(table, entry, version);
-    kv_table_show(table, version + 1);
-    kv_table_settle(table);
+    kv_table_publish(table, version + 1);
+    kv_table_prune(table);
 }
 
 /* Return the nearest existing number on the given @side of @number, or -1. */
-static int64_t nearest(const bool *is_there, int64_t number, enum kv_side side)
+static int64_t nearest(const bool *exists, int64_t number, enum kv_seek_mode side)
 {
-    int64_t step = side == KV_SIDE_BEFORE ? -1 : 1;
-    number += side == KV_SIDE_AT_OR_AFTER ? 0 : step;
-    while (number >= 0 && number < KEYS && !is_there[number]) {
+    int64_t step = side == KV_SEEK_BEFORE ? -1 : 1;
+    number += side == KV_SEEK_AT_OR_AFTER ? 0 : step;
+    while (number >= 0 && number < KEYS && !exists[number]) {
         number += step;
     }
     return number < KEYS ? number : -1;
@@ -69,24 +69,24 @@ static int64_t nearest(const bool *is_there, int64_t number, enum kv_side side)
 
 /* Check all three seek modes at random keys, and some steps from there. */
 static void check_around(struct kv_table *table,
-                         struct kv_seat *seat,
-                         const bool *is_there,
+                         struct kv_reader_slot *seat,
+                         const bool *exists,
                          struct prng *prng)
 {
-    for (int look = 0; look < 20; look++) {
+    for (int probe = 0; probe < 20; probe++) {
         int64_t number = (int64_t)prng_below(prng, KEYS);
         uint8_t data[12];
         struct bytes key = key_of(number, data);
         struct kv_cursor cursor;
-        for (int side = KV_SIDE_AT_OR_AFTER; side <= KV_SIDE_BEFORE; side++) {
+        for (int side = KV_SEEK_AT_OR_AFTER; side <= KV_SEEK_BEFORE; side++) {
             const struct kv_entry *entry =
-                kv_table_seek(table, seat, key, (enum kv_side)side, &cursor);
-            CHECK_INT(number_of(entry), nearest(is_there, number, (enum kv_side)side));
+                kv_table_seek(table, seat, key, (enum kv_seek_mode)side, &cursor);
+            CHECK_INT(number_of(entry), nearest(exists, number, (enum kv_seek_mode)side));
         }
-        int64_t at = number_of(kv_table_seek(table, seat, key, KV_SIDE_AFTER, &cursor));
+        int64_t at = number_of(kv_table_seek(table, seat, key, KV_SEEK_AFTER, &cursor));
         for (int step = 0; step < 100 && at >= 0; step++) {
             bool is_back = prng_chance(prng, 1, 3);
-            int64_t wanted = nearest(is_there, at, is_back ? KV_SIDE_BEFORE : KV_SIDE_AFTER);
+            int64_t wanted = nearest(exists, at, is_back ? KV_SEEK_BEFORE : KV_SEEK_AFTER);
             at = number_of(kv_table_step(table, seat, &cursor, is_back));
             CHECK_INT(at, wanted);
         }
@@ -94,12 +94,12 @@ static void check_around(struct kv_table *table,
 }
 
 /* Keys are inserted and deleted both sequentially and at random (KV-11). */
-TEST(kv_order, leads_to_the_nearest_key)
+TEST(kv_order, seeks_to_the_nearest_key)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io);
-    struct kv_seat *seat = kv_table_join(table);
-    bool *is_there = calloc(KEYS, sizeof *is_there);
+    struct kv_reader_slot *seat = kv_table_add_reader(table);
+    bool *exists = calloc(KEYS, sizeof *exists);
     struct prng prng = prng_of(3, 0);
     int64_t version = 0;
     for (uint64_t round = 0; round < case_scale(60); round++) {
@@ -109,26 +109,26 @@ TEST(kv_order, leads_to_the_nearest_key)
         for (int64_t index = 0; index < 3000; index++) {
             int64_t number = is_run ? (first + index) % KEYS : (int64_t)prng_below(&prng, KEYS);
             change(table, number, is_deletion, version++);
-            is_there[number] = !is_deletion;
+            exists[number] = !is_deletion;
         }
-        check_around(table, seat, is_there, &prng);
+        check_around(table, seat, exists, &prng);
     }
-    free(is_there);
+    free(exists);
     kv_table_destroy(table);
     io_destroy(io);
 }
 
 /* KV-12. */
-TEST(kv_order, steps_to_what_was_put_since)
+TEST(kv_order, cursor_sees_writes_made_after_the_seek)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *seat = kv_table_add_reader(table);
     change(table, 10, false, 0);
     change(table, 20, false, 1);
     uint8_t data[12];
     struct kv_cursor cursor;
-    CHECK(kv_table_seek(table, seat, key_of(10, data), KV_SIDE_AT_OR_AFTER, &cursor));
+    CHECK(kv_table_seek(table, seat, key_of(10, data), KV_SEEK_AT_OR_AFTER, &cursor));
 
     change(table, 15, false, 2);
     CHECK_INT(number_of(kv_table_step(table, seat, &cursor, false)), 15);
@@ -142,13 +142,13 @@ TEST(kv_order, steps_to_what_was_put_since)
 }
 
 /* The table is used as a queue. Empty leaves must be freed, or the tree would grow forever. */
-TEST(kv_order, keeps_nothing_of_keys_that_are_gone)
+TEST(kv_order, frees_empty_leaves)
 {
     enum { WINDOW = 1000, ROUNDS = 100000 };
 
     struct io *io = make_io();
     struct kv_table *table = make_table(io);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *seat = kv_table_add_reader(table);
     int64_t version = 0;
     struct kv_table_stat early = {0};
     struct kv_table_stat late;
@@ -165,7 +165,7 @@ TEST(kv_order, keeps_nothing_of_keys_that_are_gone)
     struct kv_cursor cursor;
     CHECK_INT(number_of(kv_table_last(table, seat, &cursor)), ROUNDS - 1);
     const struct kv_entry *first =
-        kv_table_seek(table, seat, (struct bytes){0}, KV_SIDE_AFTER, &cursor);
+        kv_table_seek(table, seat, (struct bytes){0}, KV_SEEK_AFTER, &cursor);
     CHECK_INT(number_of(first), ROUNDS - WINDOW);
     CHECK_INT(late.keys, WINDOW);
     CHECK(late.bytes <= early.bytes + (128 << 10));

@@ -17,18 +17,18 @@
 
 enum { READERS = 3, KEYS = 500, CHANGES = 60000, VALUE_WORDS_MAX = 40, GROUP = 24 };
 
-struct scene {
+struct shared {
     struct kv_table *table;
-    _Atomic uint64_t looks; /* Iterations completed by all readers. */
-    atomic_bool is_over;
+    _Atomic uint64_t iterations; /* Iterations completed by all readers. */
+    atomic_bool should_stop;
 };
 
 struct reader {
     pthread_t thread;
-    struct scene *scene;
-    struct kv_seat *seat;
+    struct shared *shared;
+    struct kv_reader_slot *slot;
     int64_t versions[KEYS]; /* The newest version seen of each key. */
-    const char *mistake;
+    const char *error;
 };
 
 /* Every word of a value encodes its key and version. Keys below KEYS / 2 are never deleted. */
@@ -38,21 +38,21 @@ static uint64_t word_of(uint64_t key, int64_t version)
 }
 
 /* Validate @entry, and record any error in @reader. */
-static void look_at(struct reader *reader, uint64_t key, const struct kv_entry *entry)
+static void check_entry(struct reader *reader, uint64_t key, const struct kv_entry *entry)
 {
     if (!entry) {
-        reader->mistake = key < KEYS / 2 ? "an existing key was not found" : reader->mistake;
+        reader->error = key < KEYS / 2 ? "an existing key was not found" : reader->error;
         return;
     }
     int64_t version = kv_entry_version(entry);
     if (version < reader->versions[key]) {
-        reader->mistake = "a version is older than one seen before";
+        reader->error = "a version is older than one seen before";
     }
     reader->versions[key] = version;
     struct bytes value = kv_entry_value(entry);
     for (size_t at = 0; at < value.count; at += sizeof(uint64_t)) {
         if (kv_load64(value.data + at) != word_of(key, version)) {
-            reader->mistake = "a value differs from the one written";
+            reader->error = "a value differs from the one written";
         }
     }
 }
@@ -60,35 +60,35 @@ static void look_at(struct reader *reader, uint64_t key, const struct kv_entry *
 /* Scan all keys. Each permanent key must appear once, in order (KV-12). */
 static void scan(struct reader *reader, bool is_back)
 {
-    const struct kv_table *table = reader->scene->table;
+    const struct kv_table *table = reader->shared->table;
     struct kv_cursor cursor;
     const struct kv_entry *entry =
-        is_back ? kv_table_last(table, reader->seat, &cursor)
-                : kv_table_seek(table, reader->seat, (struct bytes){0}, KV_SIDE_AFTER, &cursor);
+        is_back ? kv_table_last(table, reader->slot, &cursor)
+                : kv_table_seek(table, reader->slot, (struct bytes){0}, KV_SEEK_AFTER, &cursor);
     uint64_t seen = 0;
     uint64_t last = is_back ? UINT64_MAX : 0;
-    for (bool is_first = true; entry && !reader->mistake; is_first = false) {
+    for (bool is_first = true; entry && !reader->error; is_first = false) {
         uint64_t key = get_be64(entry->data);
         if (!is_first && (is_back ? key >= last : key <= last)) {
-            reader->mistake = "a scan is out of order";
+            reader->error = "a scan is out of order";
         }
         last = key;
         seen += key < KEYS / 2;
         if (key < KEYS) {
-            look_at(reader, key, entry);
+            check_entry(reader, key, entry);
         }
-        entry = kv_table_step(table, reader->seat, &cursor, is_back);
+        entry = kv_table_step(table, reader->slot, &cursor, is_back);
     }
-    if (!reader->mistake && seen != KEYS / 2) {
-        reader->mistake = "a scan missed an existing key";
+    if (!reader->error && seen != KEYS / 2) {
+        reader->error = "a scan missed an existing key";
     }
 }
 
-static void *read_on(void *ctx)
+static void *reader_main(void *ctx)
 {
     struct reader *reader = ctx;
-    struct prng prng = prng_of((uint64_t)(uintptr_t)reader->seat, 1);
-    while (!atomic_load(&reader->scene->is_over) && !reader->mistake) {
+    struct prng prng = prng_of((uint64_t)(uintptr_t)reader->slot, 1);
+    while (!atomic_load(&reader->shared->should_stop) && !reader->error) {
         uint64_t keys[GROUP];
         uint8_t names[GROUP][sizeof(uint64_t)];
         struct bytes wanted[GROUP];
@@ -97,18 +97,18 @@ static void *read_on(void *ctx)
             keys[index] = prng_below(&prng, KEYS);
             put_be64(names[index], keys[index]);
             wanted[index] = (struct bytes){names[index], sizeof names[index]};
-            look_at(reader, keys[index],
-                    kv_table_get(reader->scene->table, reader->seat, wanted[index]));
+            check_entry(reader, keys[index],
+                        kv_table_get(reader->shared->table, reader->slot, wanted[index]));
         }
-        (void)kv_table_get_many(reader->scene->table, reader->seat, wanted, GROUP, entries);
+        (void)kv_table_get_many(reader->shared->table, reader->slot, wanted, GROUP, entries);
         for (size_t index = 0; index < GROUP; index++) {
-            look_at(reader, keys[index], entries[index]);
+            check_entry(reader, keys[index], entries[index]);
         }
         scan(reader, prng_chance(&prng, 1, 2));
         if (prng_chance(&prng, 1, 8)) {
-            kv_table_rest(reader->seat);
+            kv_table_release(reader->slot);
         }
-        (void)atomic_fetch_add(&reader->scene->looks, 1);
+        (void)atomic_fetch_add(&reader->shared->iterations, 1);
     }
     return NULL;
 }
@@ -132,13 +132,13 @@ static void change_key(struct kv_table *table, struct prng *prng, int64_t versio
     CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
     kv_table_confirm(table, entry, version);
     if (version < KEYS || prng_chance(prng, 1, 3)) {
-        kv_table_show(table, version + 1);
-        kv_table_settle(table);
+        kv_table_publish(table, version + 1);
+        kv_table_prune(table);
     }
 }
 
 /* KV-6, KV-7, KV-9. */
-TEST(kv_readers, see_whole_and_newest_values_beside_a_writer)
+TEST(kv_readers, see_intact_values_during_concurrent_writes)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
@@ -147,36 +147,36 @@ TEST(kv_readers, see_whole_and_newest_values_beside_a_writer)
                                                    .seed = 3,
                                                    .bytes_max = 64 << 20,
                                                    .is_ordered = true};
-    struct scene scene = {.looks = 0};
-    CHECK_INT(kv_table_create(&table_options, &scene.table, NULL), PYR_OK);
+    struct shared shared = {.iterations = 0};
+    CHECK_INT(kv_table_create(&table_options, &shared.table, NULL), PYR_OK);
     struct prng prng = prng_of(9, 0);
     int64_t version = 0;
     for (; version < KEYS; version++) {
-        change_key(scene.table, &prng, version);
+        change_key(shared.table, &prng, version);
     }
     struct reader *readers = calloc(READERS, sizeof *readers);
     for (int index = 0; index < READERS; index++) {
-        readers[index].scene = &scene;
-        readers[index].seat = kv_table_join(scene.table);
-        CHECK_INT(pthread_create(&readers[index].thread, NULL, read_on, &readers[index]), 0);
+        readers[index].shared = &shared;
+        readers[index].slot = kv_table_add_reader(shared.table);
+        CHECK_INT(pthread_create(&readers[index].thread, NULL, reader_main, &readers[index]), 0);
     }
 
     int64_t changes = (int64_t)case_scale(CHANGES);
-    while (version < changes || atomic_load(&scene.looks) < 100) {
-        change_key(scene.table, &prng, version++);
+    while (version < changes || atomic_load(&shared.iterations) < 100) {
+        change_key(shared.table, &prng, version++);
     }
-    atomic_store(&scene.is_over, true);
+    atomic_store(&shared.should_stop, true);
 
     for (int index = 0; index < READERS; index++) {
         CHECK_INT(pthread_join(readers[index].thread, NULL), 0);
-        if (readers[index].mistake) {
-            print_error("%s\n", readers[index].mistake);
+        if (readers[index].error) {
+            print_error("%s\n", readers[index].error);
         }
-        CHECK(!readers[index].mistake);
-        kv_table_leave(scene.table, readers[index].seat);
+        CHECK(!readers[index].error);
+        kv_table_remove_reader(shared.table, readers[index].slot);
     }
     free(readers);
-    kv_table_destroy(scene.table);
+    kv_table_destroy(shared.table);
     io_destroy(io);
 }
 
@@ -190,32 +190,32 @@ static const struct kv_entry *find_one(const struct reader *reader, int turn)
     struct kv_cursor cursor;
     const struct kv_entry *entry = NULL;
     if (turn == 0) {
-        return kv_table_get(reader->scene->table, reader->seat, wanted);
+        return kv_table_get(reader->shared->table, reader->slot, wanted);
     }
     if (turn == 1) {
-        (void)kv_table_get_many(reader->scene->table, reader->seat, &wanted, 1, &entry);
+        (void)kv_table_get_many(reader->shared->table, reader->slot, &wanted, 1, &entry);
         return entry;
     }
-    return kv_table_seek(reader->scene->table, reader->seat, wanted, KV_SIDE_AT_OR_AFTER, &cursor);
+    return kv_table_seek(reader->shared->table, reader->slot, wanted, KV_SEEK_AT_OR_AFTER, &cursor);
 }
 
-static void *look_for_one(void *ctx)
+static void *single_key_reader_main(void *ctx)
 {
     struct reader *reader = ctx;
-    for (int turn = 0; !atomic_load(&reader->scene->is_over) && !reader->mistake; turn++) {
+    for (int turn = 0; !atomic_load(&reader->shared->should_stop) && !reader->error; turn++) {
         const struct kv_entry *entry = find_one(reader, turn % 3);
         if (!entry) {
-            reader->mistake = "a key that always exists was not found";
+            reader->error = "a key that always exists was not found";
         } else if (kv_entry_version(entry) % 3 != 2) {
-            reader->mistake = "an intermediate version of a batch was visible";
+            reader->error = "an intermediate version of a batch was visible";
         }
-        (void)atomic_fetch_add(&reader->scene->looks, 1);
+        (void)atomic_fetch_add(&reader->shared->iterations, 1);
     }
     return NULL;
 }
 
 /* A key that is put, deleted and put again in one batch must always be visible (KV-9, KV-10). */
-TEST(kv_readers, see_nothing_between_changes_made_together)
+TEST(kv_readers, never_see_part_of_a_batch)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
@@ -224,43 +224,44 @@ TEST(kv_readers, see_nothing_between_changes_made_together)
                                                    .seed = 3,
                                                    .bytes_max = 64 << 20,
                                                    .is_ordered = true};
-    struct scene scene = {.looks = 0};
-    CHECK_INT(kv_table_create(&table_options, &scene.table, NULL), PYR_OK);
+    struct shared shared = {.iterations = 0};
+    CHECK_INT(kv_table_create(&table_options, &shared.table, NULL), PYR_OK);
     struct reader *readers = calloc(READERS, sizeof *readers);
     int64_t rounds = (int64_t)case_scale(CHANGES);
-    for (int64_t round = 0; round < rounds || atomic_load(&scene.looks) < 100; round++) {
+    for (int64_t round = 0; round < rounds || atomic_load(&shared.iterations) < 100; round++) {
         static const uint8_t key[16] = {1};
         struct kv_entry *entries[3];
         for (int64_t index = 0; index < 3; index++) {
             const struct kv_change change = {.key = {key, sizeof key}, .is_deletion = index == 1};
-            CHECK_INT(kv_table_stage(scene.table, &change, &entries[index], NULL), PYR_OK);
+            CHECK_INT(kv_table_stage(shared.table, &change, &entries[index], NULL), PYR_OK);
         }
         for (int64_t index = 0; index < 3; index++) {
-            kv_table_confirm(scene.table, entries[index], 3 * round + index);
+            kv_table_confirm(shared.table, entries[index], 3 * round + index);
         }
-        kv_table_show(scene.table, 3 * round + 3);
-        kv_table_settle(scene.table);
+        kv_table_publish(shared.table, 3 * round + 3);
+        kv_table_prune(shared.table);
         for (int index = 0; index < READERS && round == 0; index++) {
-            readers[index].scene = &scene;
-            readers[index].seat = kv_table_join(scene.table);
-            CHECK_INT(pthread_create(&readers[index].thread, NULL, look_for_one, &readers[index]),
+            readers[index].shared = &shared;
+            readers[index].slot = kv_table_add_reader(shared.table);
+            CHECK_INT(pthread_create(&readers[index].thread, NULL, single_key_reader_main,
+                                     &readers[index]),
                       0);
         }
     }
-    atomic_store(&scene.is_over, true);
+    atomic_store(&shared.should_stop, true);
     for (int index = 0; index < READERS; index++) {
         CHECK_INT(pthread_join(readers[index].thread, NULL), 0);
-        if (readers[index].mistake) {
-            print_error("%s\n", readers[index].mistake);
+        if (readers[index].error) {
+            print_error("%s\n", readers[index].error);
         }
-        CHECK(!readers[index].mistake);
+        CHECK(!readers[index].error);
     }
     free(readers);
-    kv_table_destroy(scene.table);
+    kv_table_destroy(shared.table);
     io_destroy(io);
 }
 
-TEST(kv_readers, take_seats_and_give_them_back)
+TEST(kv_readers, slots_are_limited_and_reusable)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
@@ -268,75 +269,75 @@ TEST(kv_readers, take_seats_and_give_them_back)
     const struct kv_table_options table_options = {.io = io, .seed = 3, .bytes_max = 1 << 20};
     struct kv_table *table = NULL;
     CHECK_INT(kv_table_create(&table_options, &table, NULL), PYR_OK);
-    struct kv_seat *seats[KV_READERS_MAX];
+    struct kv_reader_slot *slots[KV_READERS_MAX];
     for (int index = 0; index < KV_READERS_MAX; index++) {
-        seats[index] = kv_table_join(table);
-        CHECK(seats[index]);
+        slots[index] = kv_table_add_reader(table);
+        CHECK(slots[index]);
     }
 
-    CHECK(!kv_table_join(table));
-    kv_table_leave(table, seats[100]);
-    CHECK(kv_table_join(table) == seats[100]);
+    CHECK(!kv_table_add_reader(table));
+    kv_table_remove_reader(table, slots[100]);
+    CHECK(kv_table_add_reader(table) == slots[100]);
     kv_table_destroy(table);
     io_destroy(io);
 }
 
 /* Objects are aligned and do not overlap, and freed slabs serve other size classes (KV-5). */
-TEST(kv_pool, uses_its_memory_again)
+TEST(kv_pool, reuses_freed_memory)
 {
-    enum { PLACES = 4000, ROUNDS = 5 };
+    enum { OBJECTS = 4000, ROUNDS = 5 };
 
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
     CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
     struct kv_pool pool;
     kv_pool_init(&pool, io, (uint64_t)8 << 20);
-    uint8_t **places = calloc(PLACES, sizeof *places);
+    uint8_t **objects = calloc(OBJECTS, sizeof *objects);
     uint64_t bytes_first = 0;
     for (uint64_t round = 0; round < ROUNDS; round++) {
         size_t bytes = 1000 >> round;
-        for (size_t index = 0; index < PLACES; index++) {
-            places[index] = kv_pool_take(&pool, bytes, false);
-            CHECK(places[index] && (uintptr_t)places[index] % 16 == 0);
-            memset(places[index], (int)(index % 251), bytes);
+        for (size_t index = 0; index < OBJECTS; index++) {
+            objects[index] = kv_pool_alloc(&pool, bytes, false);
+            CHECK(objects[index] && (uintptr_t)objects[index] % 16 == 0);
+            memset(objects[index], (int)(index % 251), bytes);
         }
-        for (size_t index = 0; index < PLACES; index++) {
-            CHECK_INT(places[index][0], index % 251);
-            CHECK_INT(places[index][bytes - 1], index % 251);
-            kv_pool_give(&pool, places[index]);
+        for (size_t index = 0; index < OBJECTS; index++) {
+            CHECK_INT(objects[index][0], index % 251);
+            CHECK_INT(objects[index][bytes - 1], index % 251);
+            kv_pool_free(&pool, objects[index]);
         }
         bytes_first = round == 0 ? pool.bytes : bytes_first;
         CHECK_INT(pool.bytes, bytes_first);
     }
-    void *large = kv_pool_take(&pool, 1 << 20, false);
+    void *large = kv_pool_alloc(&pool, 1 << 20, false);
     CHECK(large);
-    CHECK(!kv_pool_take(&pool, 4 << 20, false));
-    kv_pool_give(&pool, large);
+    CHECK(!kv_pool_alloc(&pool, 4 << 20, false));
+    kv_pool_free(&pool, large);
     CHECK_INT(pool.bytes, bytes_first);
-    free(places);
+    free(objects);
     kv_pool_deinit(&pool);
     io_destroy(io);
 }
 
 /* Prefaulted memory is used first, and never exceeds the limit (KV-5). */
-TEST(kv_pool, uses_what_was_made_ready)
+TEST(kv_pool, uses_prefaulted_memory)
 {
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
     CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
     struct kv_pool pool;
     kv_pool_init(&pool, io, (uint64_t)9 << 20);
-    CHECK(kv_pool_take(&pool, 100, false));
-    kv_pool_warm(&pool, (uint64_t)3 << 20);
+    CHECK(kv_pool_alloc(&pool, 100, false));
+    kv_pool_prefault(&pool, (uint64_t)3 << 20);
     uint64_t bytes = pool.bytes;
     CHECK_INT(bytes, ((uint64_t)4 << 20) + KV_UNIT_BYTES);
-    for (int place = 0; place < 4000; place++) {
-        CHECK(kv_pool_take(&pool, 1000, false));
+    for (int index = 0; index < 4000; index++) {
+        CHECK(kv_pool_alloc(&pool, 1000, false));
     }
     CHECK_INT(pool.bytes, bytes);
-    kv_pool_warm(&pool, UINT64_MAX);
+    kv_pool_prefault(&pool, UINT64_MAX);
     CHECK_INT(pool.bytes, ((uint64_t)8 << 20) + KV_UNIT_BYTES);
-    kv_pool_warm(&pool, 1);
+    kv_pool_prefault(&pool, 1);
     CHECK_INT(pool.bytes, ((uint64_t)8 << 20) + KV_UNIT_BYTES);
     kv_pool_deinit(&pool);
     io_destroy(io);
@@ -344,7 +345,7 @@ TEST(kv_pool, uses_what_was_made_ready)
 
 /* A large write reserves once per change. If reserving walked the spare blocks, this test would
  * time out. */
-TEST(kv_queue, knows_its_room)
+TEST(kv_queue, reserves_in_constant_time)
 {
     enum { ROWS = 2000000 };
 

@@ -36,7 +36,7 @@ static void free_tape(struct tape *tape)
     free(tape);
 }
 
-static struct bytes whole(const struct tape *tape)
+static struct bytes tape_bytes(const struct tape *tape)
 {
     return (struct bytes){tape->data, tape->used};
 }
@@ -68,7 +68,7 @@ static void add_one(struct tape *tape, const char *key, const char *value)
     struct builder builder;
     begin_batch(tape, &builder);
     add_record(&builder, key, value);
-    add_batch(tape, builder_seal(&builder, &BATCH_STAMP_NONE), 1);
+    add_batch(tape, builder_seal(&builder, &BATCH_IDENTITY_NONE), 1);
 }
 
 static void add_control(struct tape *tape)
@@ -76,7 +76,7 @@ static void add_control(struct tape *tape)
     struct builder builder;
     begin_batch(tape, &builder);
     CHECK_INT(builder_add_control(&builder, 1, bytes_of_text("x"), 5, NULL), PYR_OK);
-    add_batch(tape, builder_seal(&builder, &BATCH_STAMP_NONE), 1);
+    add_batch(tape, builder_seal(&builder, &BATCH_IDENTITY_NONE), 1);
 }
 
 /* Check that @key has @value and @version in @map, or does not exist if @value is NULL. */
@@ -93,7 +93,7 @@ static void check_key(const struct kv_map *map, const char *key, const char *val
 /* -- Cases -- */
 
 /* The last record of a key wins. A null value deletes the key, but an empty one does not. */
-TEST(kv_replay, folds_what_records_say)
+TEST(kv_replay, applies_puts_and_tombstones)
 {
     struct tape *tape = make_tape();
     add_one(tape, "a", "1");
@@ -108,7 +108,7 @@ TEST(kv_replay, folds_what_records_say)
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, whole(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
 
     CHECK_INT(end, 8);
     CHECK_INT(map.count, 2);
@@ -120,7 +120,7 @@ TEST(kv_replay, folds_what_records_say)
 }
 
 /* Replicas replay the same log in different chunks, and must reach the same state (KV-4). */
-TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
+TEST(kv_replay, is_independent_of_chunking)
 {
     struct tape *tape = make_tape();
     struct prng prng = prng_of(7, 0);
@@ -134,7 +134,7 @@ TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
             (void)snprintf(key, sizeof key, "%d", (int)prng_below(&prng, 50));
             add_record(&builder, key, prng_chance(&prng, 1, 3) ? NULL : "some value");
         }
-        add_batch(tape, builder_seal(&builder, &BATCH_STAMP_NONE), count);
+        add_batch(tape, builder_seal(&builder, &BATCH_IDENTITY_NONE), count);
         ends[batch] = tape->used;
     }
 
@@ -144,7 +144,7 @@ TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
     kv_map_init(&pieces, tape->io, 2, UINT64_MAX);
     int64_t end_at_once = 0;
     int64_t end_pieces = 0;
-    CHECK_INT(kv_map_replay(&at_once, whole(tape), &end_at_once, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&at_once, tape_bytes(tape), &end_at_once, NULL), PYR_OK);
     for (int32_t first = 0; first < 300;) {
         int32_t last = first + (int32_t)prng_below(&prng, 20);
         last = last < 300 ? last : 299;
@@ -173,7 +173,7 @@ TEST(kv_replay, comes_to_the_same_however_the_log_is_cut)
 }
 
 /* KV-4, KV-10. */
-TEST(kv_replay, gives_a_table_what_it_gives_a_map)
+TEST(kv_replay, builds_the_same_table_and_map)
 {
     struct tape *tape = make_tape();
     struct prng prng = prng_of(11, 0);
@@ -193,15 +193,15 @@ TEST(kv_replay, gives_a_table_what_it_gives_a_map)
 
     int64_t map_end = 0;
     int64_t table_end = 0;
-    CHECK_INT(kv_map_replay(&map, whole(tape), &map_end, NULL), PYR_OK);
-    CHECK_INT(kv_table_replay(table, whole(tape), &table_end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &map_end, NULL), PYR_OK);
+    CHECK_INT(kv_table_replay(table, tape_bytes(tape), &table_end, NULL), PYR_OK);
 
     CHECK_INT(table_end, map_end);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *seat = kv_table_add_reader(table);
     struct kv_cursor cursor;
     struct kv_view view;
     const struct kv_entry *entry =
-        kv_table_seek(table, seat, (struct bytes){0}, KV_SIDE_AT_OR_AFTER, &cursor);
+        kv_table_seek(table, seat, (struct bytes){0}, KV_SEEK_AT_OR_AFTER, &cursor);
     for (bool is_there = kv_map_seek(&map, (struct bytes){0}, &view); is_there;
          is_there = kv_map_next(&map, &view)) {
         CHECK(entry && bytes_equal(kv_entry_key(entry), view.key));
@@ -214,7 +214,7 @@ TEST(kv_replay, gives_a_table_what_it_gives_a_map)
     free_tape(tape);
 }
 
-TEST(kv_replay, unpacks_what_is_packed)
+TEST(kv_replay, decompresses_batches)
 {
     struct tape *tape = make_tape();
     uint8_t memory[4096];
@@ -226,20 +226,21 @@ TEST(kv_replay, unpacks_what_is_packed)
     add_record(&builder, "a", value);
     add_record(&builder, "b", value);
     size_t bytes = 0;
-    uint8_t *workspace = calloc(1, compress_pack_workspace_bytes());
-    uint8_t *packed = tape->data + tape->used;
-    CHECK_INT(compress_pack(builder_records(&builder),
-                            (struct bytes_mut){workspace, compress_pack_workspace_bytes()},
-                            (struct bytes_mut){packed + BATCH_HEADER_BYTES, 4096}, &bytes, NULL),
+    uint8_t *workspace = calloc(1, compress_encode_workspace_bytes());
+    uint8_t *compressed = tape->data + tape->used;
+    CHECK_INT(compress_encode(builder_records(&builder),
+                              (struct bytes_mut){workspace, compress_encode_workspace_bytes()},
+                              (struct bytes_mut){compressed + BATCH_HEADER_BYTES, 4096}, &bytes,
+                              NULL),
               PYR_OK);
-    struct bytes_mut batch = {packed, BATCH_HEADER_BYTES + bytes};
-    builder_seal_packed(&builder, &BATCH_STAMP_NONE, BATCH_CODEC_LZ4, batch);
+    struct bytes_mut batch = {compressed, BATCH_HEADER_BYTES + bytes};
+    builder_seal_compressed(&builder, &BATCH_IDENTITY_NONE, BATCH_CODEC_LZ4, batch);
     add_batch(tape, batch, 2);
 
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, whole(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
 
     CHECK_INT(end, 2);
     check_key(&map, "a", value, 0);
@@ -250,7 +251,7 @@ TEST(kv_replay, unpacks_what_is_packed)
 }
 
 /* The error gives the offset, and the earlier batches are applied. */
-TEST(kv_replay, stops_at_a_damaged_batch)
+TEST(kv_replay, stops_at_a_corrupt_batch)
 {
     struct tape *tape = make_tape();
     add_one(tape, "a", "1");
@@ -261,7 +262,7 @@ TEST(kv_replay, stops_at_a_damaged_batch)
     kv_map_init(&map, tape->io, 1, UINT64_MAX);
     int64_t end = 0;
     struct pyr_error error = {0};
-    CHECK_INT(kv_map_replay(&map, whole(tape), &end, &error), PYR_ERR_CORRUPT);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, &error), PYR_ERR_CORRUPT);
 
     CHECK_INT(end, 1);
     CHECK(strstr(error.message, "replay failed at offset 1: ") == error.message);
@@ -271,7 +272,7 @@ TEST(kv_replay, stops_at_a_damaged_batch)
     free_tape(tape);
 }
 
-TEST(kv_replay, can_be_tried_again_when_there_is_room)
+TEST(kv_replay, can_be_retried_after_the_map_was_full)
 {
     struct tape *tape = make_tape();
     add_one(tape, "a", "1");
@@ -279,11 +280,11 @@ TEST(kv_replay, can_be_tried_again_when_there_is_room)
     struct kv_map map;
     kv_map_init(&map, tape->io, 1, 60);
     int64_t end = 0;
-    CHECK_INT(kv_map_replay(&map, whole(tape), &end, NULL), PYR_ERR_NO_MEMORY);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_ERR_NO_MEMORY);
     int64_t end_full = end;
 
     map.bytes_max = UINT64_MAX;
-    CHECK_INT(kv_map_replay(&map, whole(tape), &end, NULL), PYR_OK);
+    CHECK_INT(kv_map_replay(&map, tape_bytes(tape), &end, NULL), PYR_OK);
 
     CHECK(end_full < 2);
     CHECK_INT(end, 2);

@@ -29,7 +29,7 @@ static void put_text(struct kv_map *map, const char *key, const char *value, int
 enum { MODEL_KEYS = 300 };
 
 struct model {
-    bool is_there[MODEL_KEYS];
+    bool exists[MODEL_KEYS];
     int64_t versions[MODEL_KEYS];
     size_t value_bytes[MODEL_KEYS];
     char keys[MODEL_KEYS][8];
@@ -49,24 +49,24 @@ static void make_model(struct model *model)
     }
 }
 
-static void check_alike(const struct kv_map *map, const struct model *model)
+static void check_matches_model(const struct kv_map *map, const struct model *model)
 {
     struct kv_view view;
-    bool is_there = kv_map_seek(map, (struct bytes){0}, &view);
+    bool exists = kv_map_seek(map, (struct bytes){0}, &view);
     uint64_t count = 0;
     for (int32_t place = 0; place < MODEL_KEYS; place++) {
         int32_t number = model->sorted[place];
-        if (!model->is_there[number]) {
+        if (!model->exists[number]) {
             continue;
         }
-        CHECK(is_there);
+        CHECK(exists);
         CHECK(bytes_equal(view.key, bytes_of_text(model->keys[number])));
         CHECK_INT(view.version, model->versions[number]);
         CHECK_INT(view.value.count, model->value_bytes[number]);
         count++;
-        is_there = kv_map_next(map, &view);
+        exists = kv_map_next(map, &view);
     }
-    CHECK(!is_there);
+    CHECK(!exists);
     CHECK_INT(map->count, count);
 }
 
@@ -78,16 +78,16 @@ static void check_around(const struct kv_map *map, const struct model *model, in
         place++;
     }
     int32_t before = place - 1;
-    while (before >= 0 && !model->is_there[model->sorted[before]]) {
+    while (before >= 0 && !model->exists[model->sorted[before]]) {
         before--;
     }
     int32_t after = place + 1;
-    while (after < MODEL_KEYS && !model->is_there[model->sorted[after]]) {
+    while (after < MODEL_KEYS && !model->exists[model->sorted[after]]) {
         after++;
     }
     struct bytes key = bytes_of_text(model->keys[number]);
     struct kv_view view;
-    CHECK_INT(kv_map_get(map, key, &view), model->is_there[number]);
+    CHECK_INT(kv_map_get(map, key, &view), model->exists[number]);
     CHECK_INT(kv_map_before(map, key, &view), before >= 0);
     if (before >= 0) {
         CHECK(bytes_equal(view.key, bytes_of_text(model->keys[model->sorted[before]])));
@@ -107,19 +107,19 @@ static void change(struct kv_map *map, struct model *model, struct prng *prng, i
     int32_t number = (int32_t)prng_below(prng, MODEL_KEYS);
     struct bytes key = bytes_of_text(model->keys[number]);
     if (prng_chance(prng, 2, 5)) {
-        CHECK_INT(kv_map_delete(map, key), model->is_there[number]);
-        model->is_there[number] = false;
+        CHECK_INT(kv_map_delete(map, key), model->exists[number]);
+        model->exists[number] = false;
         return;
     }
     size_t bytes = prng_below(prng, sizeof value);
     CHECK_INT(kv_map_put(map, key, (struct bytes){value, bytes}, version, NULL), PYR_OK);
-    model->is_there[number] = true;
+    model->exists[number] = true;
     model->versions[number] = version;
     model->value_bytes[number] = bytes;
 }
 
 /* Run random changes from @seed, and periodically compare the map with the model. */
-static void live(struct io *io, uint64_t seed)
+static void run_seed(struct io *io, uint64_t seed)
 {
     struct prng prng = prng_of(seed, 0);
     struct model *model = calloc(1, sizeof *model);
@@ -129,27 +129,27 @@ static void live(struct io *io, uint64_t seed)
     for (int64_t step = 0; step < (int64_t)case_scale(4000); step++) {
         change(&map, model, &prng, step);
         if (step % 100 == 0) {
-            check_alike(&map, model);
+            check_matches_model(&map, model);
             check_around(&map, model, (int32_t)prng_below(&prng, MODEL_KEYS));
         }
     }
-    check_alike(&map, model);
+    check_matches_model(&map, model);
     kv_map_clear(&map);
     CHECK_INT(map.bytes, 0);
     free(model);
 }
 
 /* KV-1. */
-TEST(kv_map, is_what_a_plain_list_says)
+TEST(kv_map, matches_the_model)
 {
     struct io *io = make_io();
     for (uint64_t seed = 1; seed <= 5; seed++) {
-        live(io, seed);
+        run_seed(io, seed);
     }
     io_destroy(io);
 }
 
-TEST(kv_map, keeps_what_has_a_prefix_together)
+TEST(kv_map, orders_keys_with_a_prefix_contiguously)
 {
     struct io *io = make_io();
     struct kv_map map;
@@ -176,7 +176,7 @@ TEST(kv_map, keeps_what_has_a_prefix_together)
 }
 
 /* KV-2, KV-3. */
-TEST(kv_map, refuses_what_does_not_fit_and_stays_as_it_was)
+TEST(kv_map, is_unchanged_by_a_put_when_full)
 {
     struct io *io = make_io();
     struct kv_map map;
@@ -227,7 +227,7 @@ TEST(kv_map, refuses_a_key_that_is_too_long)
 }
 
 /* KV-2. */
-TEST(kv_map, survives_an_allocation_that_fails)
+TEST(kv_map, survives_an_allocation_failure)
 {
     struct io *io = make_io();
     struct kv_map map;

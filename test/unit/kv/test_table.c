@@ -23,7 +23,7 @@ enum {
     VERSIONS_MAX = STEPS * KV_SWEEP_MAX,
     VALUE_MAX = 300,
     VALUE_IN_CACHE = 4000,
-    ASK_SELDOM = 50
+    CACHE_LOOKUP_INTERVAL = 50
 };
 
 #define TABLE_BYTES ((uint64_t)16 << 20)
@@ -70,9 +70,9 @@ static struct bytes key_of(uint32_t number, uint8_t data[64])
 
 enum step_kind {
     STEP_CHANGE,
-    STEP_REVOKE,
-    STEP_SHOW,
-    STEP_SETTLE,
+    STEP_ROLLBACK,
+    STEP_PUBLISH,
+    STEP_PRUNE,
     STEP_PIN,
     STEP_UNPIN,
     STEP_EVICT,
@@ -80,7 +80,7 @@ enum step_kind {
 };
 
 /* Settings and totals shared by several runs. */
-struct world {
+struct suite {
     struct io *io;
     uint64_t fail_at; /* The allocation that fails, or 0. */
     bool is_cache; /* A cache has little memory, and may reject writes while a reader is pinned. */
@@ -94,36 +94,36 @@ struct step {
 };
 
 /* One record of the model log. */
-struct said {
+struct logged {
     uint32_t key;
     bool is_deletion;
     size_t value_bytes;
 };
 
-struct life {
+struct run {
     struct kv_table *table;
-    struct kv_seat *seat;
-    struct kv_seat *pinned;
-    int64_t shown;
+    struct kv_reader_slot *slot;
+    struct kv_reader_slot *pinned;
+    int64_t visible_end;
     int64_t pinned_at; /* -1 if no reader is pinned. */
     int64_t end;
-    struct said said[VERSIONS_MAX];
-    uint64_t refused; /* Changes rejected for lack of memory. */
+    struct logged logged[VERSIONS_MAX];
+    uint64_t rejected; /* Changes rejected for lack of memory. */
     uint64_t evicted;
     uint64_t value_max;
-    bool can_ask; /* Point lookups are allowed. In a cache, they prevent eviction. */
+    bool can_look_up; /* Point lookups are allowed. In a cache, they prevent eviction. */
 };
 
 /* Return whether a scan returns exactly the keys in @versions, in order. */
-static bool is_in_order(const struct life *life,
-                        struct kv_seat *seat,
+static bool is_in_order(const struct run *run,
+                        struct kv_reader_slot *slot,
                         const int64_t versions[KEYS],
                         bool is_back)
 {
     struct kv_cursor cursor;
     const struct kv_entry *entry =
-        is_back ? kv_table_last(life->table, seat, &cursor)
-                : kv_table_seek(life->table, seat, (struct bytes){0}, KV_SIDE_AT_OR_AFTER, &cursor);
+        is_back ? kv_table_last(run->table, slot, &cursor)
+                : kv_table_seek(run->table, slot, (struct bytes){0}, KV_SEEK_AT_OR_AFTER, &cursor);
     uint8_t last[64] = {0};
     size_t last_bytes = 0;
     int64_t wanted = 0;
@@ -137,47 +137,47 @@ static bool is_in_order(const struct life *life,
         int order = memcmp(key.data, last, shared);
         order = order != 0 ? order : (key.count > last_bytes) - (key.count < last_bytes);
         is_good = last_bytes == 0 || (is_back ? order < 0 : order > 0); /* KV-11 */
-        is_good =
-            is_good && versions[life->said[kv_entry_version(entry)].key] == kv_entry_version(entry);
+        is_good = is_good &&
+                  versions[run->logged[kv_entry_version(entry)].key] == kv_entry_version(entry);
         memcpy(last, key.data, key.count);
         last_bytes = key.count;
-        entry = kv_table_step(life->table, seat, &cursor, is_back);
+        entry = kv_table_step(run->table, slot, &cursor, is_back);
     }
     return is_good && wanted == 0;
 }
 
 /* Return whether the reader's view matches the model log up to @offset. */
-static bool is_alike(const struct life *life, struct kv_seat *seat, int64_t offset)
+static bool matches_model(const struct run *run, struct kv_reader_slot *slot, int64_t offset)
 {
     int64_t versions[KEYS];
     for (int64_t key = 0; key < KEYS; key++) {
         versions[key] = -1;
     }
     for (int64_t version = 0; version < offset; version++) {
-        versions[life->said[version].key] = life->said[version].is_deletion ? -1 : version;
+        versions[run->logged[version].key] = run->logged[version].is_deletion ? -1 : version;
     }
     uint8_t data[KEYS][64];
     struct bytes keys[KEYS];
     const struct kv_entry *many[KEYS];
     bool is_good = true;
-    for (uint32_t key = 0; key < KEYS && life->can_ask; key++) {
+    for (uint32_t key = 0; key < KEYS && run->can_look_up; key++) {
         keys[key] = key_of(key, data[key]);
-        const struct kv_entry *entry = kv_table_get(life->table, seat, keys[key]);
+        const struct kv_entry *entry = kv_table_get(run->table, slot, keys[key]);
         is_good = is_good && (entry ? kv_entry_version(entry) : -1) == versions[key];
         is_good =
             is_good && (!entry || (bytes_equal(kv_entry_key(entry), keys[key]) &&
-                                   entry->value_bytes == life->said[versions[key]].value_bytes));
+                                   entry->value_bytes == run->logged[versions[key]].value_bytes));
     }
-    (void)kv_table_get_many(life->table, seat, keys, life->can_ask ? KEYS : 0, many);
-    for (uint32_t key = 0; key < KEYS && life->can_ask; key++) {
+    (void)kv_table_get_many(run->table, slot, keys, run->can_look_up ? KEYS : 0, many);
+    for (uint32_t key = 0; key < KEYS && run->can_look_up; key++) {
         is_good = is_good && (many[key] ? kv_entry_version(many[key]) : -1) == versions[key];
     }
-    return is_good && is_in_order(life, seat, versions, false) &&
-           is_in_order(life, seat, versions, true);
+    return is_good && is_in_order(run, slot, versions, false) &&
+           is_in_order(run, slot, versions, true);
 }
 
 /* Stage up to BATCH_MAX changes, and then confirm or roll back all of them. */
-static void change(struct life *life, uint64_t seed, bool is_revoked)
+static void change(struct run *run, uint64_t seed, bool is_rolled_back)
 {
     static const uint8_t value[VALUE_IN_CACHE];
     struct prng prng = prng_of(seed, 0);
@@ -186,112 +186,113 @@ static void change(struct life *life, uint64_t seed, bool is_revoked)
     uint32_t staged = 0;
     enum pyr_err err = PYR_OK;
     while (staged < count && err == PYR_OK) {
-        struct said said = {.key = (uint32_t)prng_below(&prng, KEYS),
-                            .is_deletion = prng_chance(&prng, 1, 3)};
-        said.value_bytes = said.is_deletion ? 0 : prng_below(&prng, life->value_max);
+        struct logged logged = {.key = (uint32_t)prng_below(&prng, KEYS),
+                                .is_deletion = prng_chance(&prng, 1, 3)};
+        logged.value_bytes = logged.is_deletion ? 0 : prng_below(&prng, run->value_max);
         uint8_t data[64];
-        struct kv_change wanted = {.key = key_of(said.key, data),
-                                   .value = {value, said.value_bytes},
-                                   .is_deletion = said.is_deletion};
-        err = kv_table_stage(life->table, &wanted, &entries[staged], NULL);
-        life->said[life->end + staged] = said;
+        struct kv_change wanted = {.key = key_of(logged.key, data),
+                                   .value = {value, logged.value_bytes},
+                                   .is_deletion = logged.is_deletion};
+        err = kv_table_stage(run->table, &wanted, &entries[staged], NULL);
+        run->logged[run->end + staged] = logged;
         staged += err == PYR_OK;
     }
-    life->refused += err != PYR_OK;
-    for (uint32_t index = 0; index < staged && !is_revoked && err == PYR_OK; index++) {
-        kv_table_confirm(life->table, entries[index], life->end++);
+    run->rejected += err != PYR_OK;
+    for (uint32_t index = 0; index < staged && !is_rolled_back && err == PYR_OK; index++) {
+        kv_table_confirm(run->table, entries[index], run->end++);
     }
-    for (uint32_t index = staged; index > 0 && (is_revoked || err != PYR_OK); index--) {
-        kv_table_revoke(life->table, entries[index - 1]);
+    for (uint32_t index = staged; index > 0 && (is_rolled_back || err != PYR_OK); index--) {
+        kv_table_rollback(run->table, entries[index - 1]);
     }
 }
 
 /* Read some keys, and delete those that the cache chooses to evict. */
-static void evict(struct life *life, uint64_t seed)
+static void evict(struct run *run, uint64_t seed)
 {
     struct prng prng = prng_of(seed, 0);
     const struct kv_entry *cold[KV_SWEEP_MAX];
     for (int index = 0; index < KEYS / 4; index++) {
         uint8_t data[64];
         struct bytes key = key_of((uint32_t)prng_below(&prng, KEYS), data);
-        (void)kv_table_get(life->table, life->seat, key);
+        (void)kv_table_get(run->table, run->slot, key);
     }
-    size_t count = kv_table_find_cold(life->table, cold);
+    size_t count = kv_table_find_cold(run->table, cold);
     for (size_t index = 0; index < count; index++) {
         struct bytes key = kv_entry_key(cold[index]);
-        struct said said = {.is_deletion = true};
-        memcpy(&said.key, key.data + key.count - sizeof said.key, sizeof said.key);
+        struct logged logged = {.is_deletion = true};
+        memcpy(&logged.key, key.data + key.count - sizeof logged.key, sizeof logged.key);
         const struct kv_change wanted = {.key = key, .is_deletion = true};
         struct kv_entry *entry = NULL;
-        if (kv_table_stage(life->table, &wanted, &entry, NULL) != PYR_OK) {
-            life->refused++;
+        if (kv_table_stage(run->table, &wanted, &entry, NULL) != PYR_OK) {
+            run->rejected++;
             return;
         }
-        life->said[life->end] = said;
-        kv_table_confirm(life->table, entry, life->end++);
+        run->logged[run->end] = logged;
+        kv_table_confirm(run->table, entry, run->end++);
     }
-    life->evicted += count;
+    run->evicted += count;
 }
 
-static void take_step(struct life *life, const struct step *step)
+static void take_step(struct run *run, const struct step *step)
 {
     switch (step->kind) {
     case STEP_CHANGE:
-    case STEP_REVOKE:
-        change(life, step->seed, step->kind == STEP_REVOKE);
+    case STEP_ROLLBACK:
+        change(run, step->seed, step->kind == STEP_ROLLBACK);
         break;
-    case STEP_SHOW:
-        life->shown = life->end;
-        kv_table_show(life->table, life->end);
+    case STEP_PUBLISH:
+        run->visible_end = run->end;
+        kv_table_publish(run->table, run->end);
         break;
-    case STEP_SETTLE:
-        kv_table_settle(life->table);
+    case STEP_PRUNE:
+        kv_table_prune(run->table);
         break;
     case STEP_PIN:
-        life->pinned_at = kv_table_pin(life->table, life->pinned);
+        run->pinned_at = kv_table_pin(run->table, run->pinned);
         break;
     case STEP_EVICT:
-        evict(life, step->seed);
+        evict(run, step->seed);
         break;
     case STEP_UNPIN:
     case STEP_KINDS:
-        if (life->pinned_at >= 0) {
-            kv_table_unpin(life->table, life->pinned);
+        if (run->pinned_at >= 0) {
+            kv_table_unpin(run->table, run->pinned);
         }
-        life->pinned_at = -1;
+        run->pinned_at = -1;
         break;
     }
 }
 
 /* Run @steps, and return the index of the first one that went wrong, or @count. */
-static size_t live(struct world *world, const struct step *steps, size_t count)
+static size_t run_steps(struct suite *suite, const struct step *steps, size_t count)
 {
-    struct io *io = world->io;
-    struct life *life = calloc(1, sizeof *life);
-    life->table = make(io, world->is_cache ? CACHE_BYTES : TABLE_BYTES, world->is_cache);
-    life->seat = kv_table_join(life->table);
-    life->pinned = kv_table_join(life->table);
-    life->pinned_at = -1;
-    life->value_max = world->is_cache ? VALUE_IN_CACHE : VALUE_MAX;
-    io_testing_fail_allocation(io, world->fail_at);
+    struct io *io = suite->io;
+    struct run *run = calloc(1, sizeof *run);
+    run->table = make(io, suite->is_cache ? CACHE_BYTES : TABLE_BYTES, suite->is_cache);
+    run->slot = kv_table_add_reader(run->table);
+    run->pinned = kv_table_add_reader(run->table);
+    run->pinned_at = -1;
+    run->value_max = suite->is_cache ? VALUE_IN_CACHE : VALUE_MAX;
+    io_testing_fail_allocation(io, suite->fail_at);
     size_t index = 0;
     bool is_good = true;
     for (; index < count && is_good; index++) {
-        take_step(life, &steps[index]);
-        life->can_ask = !world->is_cache || index % ASK_SELDOM == 0;
-        is_good = is_alike(life, life->seat, life->shown); /* KV-9, KV-10 */
-        is_good = is_good && (life->pinned_at < 0 || is_alike(life, life->pinned, life->pinned_at));
+        take_step(run, &steps[index]);
+        run->can_look_up = !suite->is_cache || index % CACHE_LOOKUP_INTERVAL == 0;
+        is_good = matches_model(run, run->slot, run->visible_end); /* KV-9, KV-10 */
+        is_good =
+            is_good && (run->pinned_at < 0 || matches_model(run, run->pinned, run->pinned_at));
     }
     io_testing_fail_allocation(io, 0);
-    is_good = is_good && (world->is_cache || life->refused <= (world->fail_at > 0));
-    world->evicted += life->evicted;
-    kv_table_destroy(life->table);
-    free(life);
+    is_good = is_good && (suite->is_cache || run->rejected <= (suite->fail_at > 0));
+    suite->evicted += run->evicted;
+    kv_table_destroy(run->table);
+    free(run);
     return is_good ? count : index - 1;
 }
 
 /* Remove @piece steps starting at @first, if the run still fails without them. */
-static bool leave_out(struct world *world,
+static bool leave_out(struct suite *suite,
                       struct step *steps,
                       size_t count,
                       size_t first,
@@ -300,19 +301,19 @@ static bool leave_out(struct world *world,
     struct step *fewer = calloc(count, sizeof *fewer);
     memcpy(fewer, steps, first * sizeof *fewer);
     memcpy(fewer + first, steps + first + piece, (count - first - piece) * sizeof *fewer);
-    bool is_needed = live(world, fewer, count - piece) == count - piece;
+    bool is_needed = run_steps(suite, fewer, count - piece) == count - piece;
     memcpy(steps, is_needed ? steps : fewer, is_needed ? 0 : count * sizeof *steps);
     free(fewer);
     return !is_needed;
 }
 
 /* Remove the steps that are not needed to reproduce the failure, and return how many remain. */
-static size_t shrink(struct world *world, struct step *steps, size_t count)
+static size_t shrink(struct suite *suite, struct step *steps, size_t count)
 {
     for (size_t piece = count / 2; piece > 0; piece /= 2) {
         size_t first = 0;
         while (first + piece <= count) {
-            bool is_out = leave_out(world, steps, count, first, piece);
+            bool is_out = leave_out(suite, steps, count, first, piece);
             count -= is_out ? piece : 0;
             first += is_out ? 0 : piece;
         }
@@ -320,7 +321,7 @@ static size_t shrink(struct world *world, struct step *steps, size_t count)
     return count;
 }
 
-static void check_life(struct world *world, uint64_t seed, size_t count)
+static void check_seed(struct suite *suite, uint64_t seed, size_t count)
 {
     struct step *steps = calloc(STEPS, sizeof *steps);
     struct prng prng = prng_of(seed, 0);
@@ -329,14 +330,14 @@ static void check_life(struct world *world, uint64_t seed, size_t count)
         steps[index].kind = draw < STEP_KINDS ? (enum step_kind)draw : STEP_CHANGE;
         steps[index].seed = prng_next(&prng);
     }
-    size_t lived = live(world, steps, count);
-    if (lived == count) {
+    size_t passed = run_steps(suite, steps, count);
+    if (passed == count) {
         free(steps);
         return;
     }
-    count = shrink(world, steps, lived + 1);
+    count = shrink(suite, steps, passed + 1);
     print_error("seed %" PRIu64 ", allocation %" PRIu64 " fails%s; minimal steps:", seed,
-                world->fail_at, world->is_cache ? " (cache)" : "");
+                suite->fail_at, suite->is_cache ? " (cache)" : "");
     for (size_t index = 0; index < count; index++) {
         print_error(" %d:%" PRIx64, (int)steps[index].kind, steps[index].seed);
     }
@@ -346,70 +347,70 @@ static void check_life(struct world *world, uint64_t seed, size_t count)
 }
 
 /* KV-9, KV-10. */
-TEST(kv_table, is_what_a_plain_list_says)
+TEST(kv_table, matches_the_model)
 {
-    struct world world = {.io = make_io()};
-    uint64_t lives = case_scale(60);
-    for (uint64_t seed = 1; seed <= lives; seed++) {
-        world.is_cache = seed % 3 == 0;
-        check_life(&world, seed, STEPS);
+    struct suite suite = {.io = make_io()};
+    uint64_t runs = case_scale(60);
+    for (uint64_t seed = 1; seed <= runs; seed++) {
+        suite.is_cache = seed % 3 == 0;
+        check_seed(&suite, seed, STEPS);
     }
-    CHECK(lives < 3 || world.evicted > 0);
-    io_destroy(world.io);
+    CHECK(runs < 3 || suite.evicted > 0);
+    io_destroy(suite.io);
 }
 
 /* A failed allocation rejects one change, and leaves the table unchanged. */
-TEST(kv_table, survives_every_allocation_that_fails)
+TEST(kv_table, survives_every_allocation_failure)
 {
-    struct world world = {.io = make_io()};
+    struct suite suite = {.io = make_io()};
     for (int kind = 0; kind < 2; kind++) {
-        world.is_cache = kind == 1;
-        world.fail_at = 0;
-        uint64_t before = io_testing_allocations(world.io);
-        check_life(&world, 5, STEPS);
-        uint64_t allocations = io_testing_allocations(world.io) - before;
+        suite.is_cache = kind == 1;
+        suite.fail_at = 0;
+        uint64_t before = io_testing_allocations(suite.io);
+        check_seed(&suite, 5, STEPS);
+        uint64_t allocations = io_testing_allocations(suite.io) - before;
         CHECK(allocations > 5);
-        for (world.fail_at = 1; world.fail_at <= allocations; world.fail_at++) {
-            check_life(&world, 5, STEPS);
+        for (suite.fail_at = 1; suite.fail_at <= allocations; suite.fail_at++) {
+            check_seed(&suite, 5, STEPS);
         }
     }
-    io_destroy(world.io);
+    io_destroy(suite.io);
 }
 
 /* Return the version of the next older tracked change, or -1. */
-static int64_t news(const struct kv_table *table, struct kv_queue_place *place)
+static int64_t prev_change_version(const struct kv_table *table, struct kv_queue_cursor *cursor)
 {
-    const struct kv_entry *entry = kv_table_news(table, place);
+    const struct kv_entry *entry = kv_table_prev_change(table, cursor);
     return entry ? kv_entry_version(entry) : -1;
 }
 
-TEST(kv_table, tells_what_is_new)
+TEST(kv_table, tracks_changes_while_a_reader_is_pinned)
 {
-    enum { NEWS = 600 };
+    enum { CHANGES = 600 };
 
     struct io *io = make_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
     struct kv_entry *entry = NULL;
     uint8_t data[64];
-    for (int64_t version = 0; version < NEWS; version++) {
+    for (int64_t version = 0; version < CHANGES; version++) {
         const struct kv_change change = {.key = key_of((uint32_t)version, data)};
         CHECK_INT(kv_table_stage(table, &change, &entry, NULL), PYR_OK);
         kv_table_confirm(table, entry, version);
         /* These two changes are invisible to the reader, but predate its pin. */
         if (version == 1) {
-            CHECK_INT(kv_table_pin(table, seat), 0);
-            CHECK(!kv_table_has_news(table, 0));
-            kv_table_show(table, 2);
-            CHECK_INT(kv_table_pin(table, seat), 2);
+            CHECK_INT(kv_table_pin(table, slot), 0);
+            CHECK(!kv_table_tracks_changes(table, 0));
+            kv_table_publish(table, 2);
+            CHECK_INT(kv_table_pin(table, slot), 2);
         }
     }
-    CHECK(kv_table_has_news(table, 2));
-    struct kv_queue_place place = {.block = NULL};
-    for (int64_t version = NEWS - 1; version >= 2; version--) {
-        CHECK_INT(news(table, &place), version);
+    CHECK(kv_table_tracks_changes(table, 2));
+    struct kv_queue_cursor cursor = {.block = NULL};
+    for (int64_t version = CHANGES - 1; version >= 2; version--) {
+        CHECK_INT(prev_change_version(table, &cursor), version);
     }
-    CHECK_INT(news(table, &place), -1);
+    CHECK_INT(prev_change_version(table, &cursor), -1);
     kv_table_destroy(table);
     io_destroy(io);
 }
@@ -426,15 +427,15 @@ static enum pyr_err put(struct kv_table *table, uint64_t key, size_t bytes, int6
     enum pyr_err err = kv_table_stage(table, &change, &entry, NULL);
     if (err == PYR_OK) {
         kv_table_confirm(table, entry, version);
-        kv_table_show(table, version + 1);
-        kv_table_settle(table);
+        kv_table_publish(table, version + 1);
+        kv_table_prune(table);
     }
     return err;
 }
 
-static const struct kv_entry *get(struct kv_table *table, struct kv_seat *seat, uint64_t key)
+static const struct kv_entry *get(struct kv_table *table, struct kv_reader_slot *slot, uint64_t key)
 {
-    return kv_table_get(table, seat, (struct bytes){(const uint8_t *)&key, sizeof key});
+    return kv_table_get(table, slot, (struct bytes){(const uint8_t *)&key, sizeof key});
 }
 
 /* Subtables are split many times (KV-7, KV-8). */
@@ -444,16 +445,16 @@ TEST(kv_table, finds_every_key_while_it_grows)
 
     struct io *io = make_io();
     struct kv_table *table = make_table(io, (uint64_t)64 << 20);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
     for (uint64_t key = 0; key < MANY; key++) {
         CHECK_INT(put(table, key * 2, 8, (int64_t)key), PYR_OK);
-        const struct kv_entry *one = get(table, seat, key / 2 * 2);
+        const struct kv_entry *one = get(table, slot, key / 2 * 2);
         CHECK(one && kv_entry_version(one) == (int64_t)(key / 2));
     }
     for (uint64_t key = 0; key < MANY; key++) {
-        const struct kv_entry *entry = get(table, seat, key * 2);
+        const struct kv_entry *entry = get(table, slot, key * 2);
         CHECK(entry && kv_entry_version(entry) == (int64_t)key);
-        CHECK(!get(table, seat, key * 2 + 1));
+        CHECK(!get(table, slot, key * 2 + 1));
     }
     struct kv_table_stat stat;
     kv_table_stat(table, &stat);
@@ -466,7 +467,7 @@ TEST(kv_table, finds_every_key_while_it_grows)
 
 /* A key word that zeroes one factor of the hash cancels the other word. If an attacker could choose
  * such a word without knowing the seed, a hundred keys would fill any table. */
-TEST(kv_table, takes_keys_that_were_chosen_to_collide)
+TEST(kv_table, resists_crafted_hash_collisions)
 {
     static const uint64_t words[] = {0, UINT64_MAX, KV_HASH_ONE, KV_HASH_TWO};
     struct io *io = make_io();
@@ -486,7 +487,7 @@ TEST(kv_table, takes_keys_that_were_chosen_to_collide)
 }
 
 /* KV-5. */
-TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
+TEST(kv_table, rejects_puts_but_allows_deletes_when_full)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, (uint64_t)4 << 20);
@@ -497,10 +498,10 @@ TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
         version++;
     }
     CHECK(keys > 3000);
-    struct kv_seat *seat = kv_table_join(table);
-    CHECK(!get(table, seat, keys));
-    CHECK(get(table, seat, keys - 1));
-    kv_table_rest(seat);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
+    CHECK(!get(table, slot, keys));
+    CHECK(get(table, slot, keys - 1));
+    kv_table_release(slot);
 
     for (uint64_t key = 0; key < keys; key++) {
         const struct kv_change deletion = {.key = {(const uint8_t *)&key, sizeof key},
@@ -508,8 +509,8 @@ TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
         struct kv_entry *entry = NULL;
         CHECK_INT(kv_table_stage(table, &deletion, &entry, NULL), PYR_OK);
         kv_table_confirm(table, entry, version++);
-        kv_table_show(table, version);
-        kv_table_settle(table);
+        kv_table_publish(table, version);
+        kv_table_prune(table);
     }
     struct kv_table_stat stat;
     kv_table_stat(table, &stat);
@@ -523,13 +524,13 @@ TEST(kv_table, says_that_it_is_full_and_can_be_emptied)
 }
 
 /* KV-6. */
-TEST(kv_table, keeps_what_a_reader_holds)
+TEST(kv_table, frees_entries_only_after_readers_release_them)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
     CHECK_INT(put(table, 1, 100000, 0), PYR_OK);
-    const struct kv_entry *held = get(table, seat, 1);
+    const struct kv_entry *held = get(table, slot, 1);
     struct kv_table_stat before;
     kv_table_stat(table, &before);
 
@@ -541,7 +542,7 @@ TEST(kv_table, keeps_what_a_reader_holds)
     CHECK_INT(kv_entry_version(held), 0);
     CHECK_INT(held->value_bytes, 100000);
     CHECK(stat.retired >= 900);
-    kv_table_rest(seat);
+    kv_table_release(slot);
     for (int64_t version = 1000; version < 1100; version++) {
         CHECK_INT(put(table, 1, 8, version), PYR_OK);
     }
@@ -554,12 +555,12 @@ TEST(kv_table, keeps_what_a_reader_holds)
 
 /* If the hash index accepts an entry but the ordered index runs out of memory, a reader may have
  * seen the entry. It must be retired rather than freed (KV-6). */
-TEST(kv_table, keeps_what_was_in_sight_and_is_refused)
+TEST(kv_table, retires_a_partially_inserted_entry)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, (uint64_t)1 << 20);
-    struct kv_seat *seat = kv_table_join(table);
-    CHECK(!get(table, seat, 0)); /* An active reader also keeps replaced nodes alive. */
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
+    CHECK(!get(table, slot, 0)); /* An active reader also keeps replaced nodes alive. */
     struct kv_table_stat before;
     struct kv_table_stat stat;
     int64_t version = 0;
@@ -570,38 +571,38 @@ TEST(kv_table, keeps_what_was_in_sight_and_is_refused)
     kv_table_stat(table, &stat);
     CHECK_INT(stat.keys, version);
     CHECK_INT(stat.retired, before.retired + 2); /* Staging was attempted twice. */
-    kv_table_rest(seat);
+    kv_table_release(slot);
     CHECK_INT(put(table, (uint64_t)version, 0, version), PYR_OK);
     kv_table_destroy(table);
     io_destroy(io);
 }
 
-TEST(kv_table, forgets_what_is_over)
+TEST(kv_table, hides_expired_values)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
     int64_t now_ms = io_now_wall_ms(io);
     struct kv_entry *entries[2];
     for (int64_t number = 0; number < 2; number++) {
         const struct kv_change change = {.key = {(const uint8_t *)&number, sizeof number},
                                          .value = {(const uint8_t *)"value", 5},
-                                         .end_ms = now_ms + (number == 0 ? -1 : 3600000)};
+                                         .expiry_ms = now_ms + (number == 0 ? -1 : 3600000)};
         CHECK_INT(kv_table_stage(table, &change, &entries[number], NULL), PYR_OK);
         kv_table_confirm(table, entries[number], number);
     }
-    kv_table_show(table, 2);
+    kv_table_publish(table, 2);
 
-    CHECK(!get(table, seat, 0));
-    CHECK(!kv_table_is_there(table, entries[0]));
-    CHECK(get(table, seat, 1) == entries[1]);
+    CHECK(!get(table, slot, 0));
+    CHECK(!kv_table_is_live(table, entries[0]));
+    CHECK(get(table, slot, 1) == entries[1]);
     CHECK_INT(put(table, 0, 1, 2), PYR_OK);
-    CHECK(get(table, seat, 0));
+    CHECK(get(table, slot, 0));
     kv_table_destroy(table);
     io_destroy(io);
 }
 
-TEST(kv_table, refuses_what_is_too_long)
+TEST(kv_table, rejects_oversized_keys_and_values)
 {
     struct io *io = make_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
@@ -614,7 +615,7 @@ TEST(kv_table, refuses_what_is_too_long)
     CHECK_TEXT(error.message, "key of 65537 bytes exceeds the limit of 65536 bytes");
     change.key.count = KV_KEY_BYTES_MAX;
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_OK);
-    kv_table_revoke(table, entry);
+    kv_table_rollback(table, entry);
     change.value = (struct bytes){data, (size_t)BATCH_BYTES_MAX + 1};
     CHECK_INT(kv_table_stage(table, &change, &entry, &error), PYR_ERR_TOO_LARGE);
     free(data);
@@ -630,7 +631,7 @@ static void make_change(struct kv_table *table, int64_t *version, const struct k
     struct kv_entry *entry = NULL;
     CHECK_INT(kv_table_stage(table, change, &entry, NULL), PYR_OK);
     kv_table_confirm(table, entry, (*version)++);
-    kv_table_show(table, *version);
+    kv_table_publish(table, *version);
 }
 
 /* Evict as needed, and then put a value of @value_bytes for the key @number. */
@@ -644,7 +645,7 @@ static void put_in_cache(struct kv_table *table,
     const struct kv_entry *cold[KV_SWEEP_MAX];
     size_t count = 0;
     do {
-        kv_table_settle(table);
+        kv_table_prune(table);
         count = kv_table_find_cold(table, cold);
         for (size_t index = 0; index < count; index++) {
             const struct kv_change gone = {.key = kv_entry_key(cold[index]), .is_deletion = true};
@@ -656,41 +657,43 @@ static void put_in_cache(struct kv_table *table,
     make_change(table, version, &change);
 }
 
-static const struct kv_entry *ask(struct kv_table *table, struct kv_seat *seat, uint64_t number)
+static const struct kv_entry *look_up(struct kv_table *table,
+                                      struct kv_reader_slot *slot,
+                                      uint64_t number)
 {
     uint8_t key[16] = {0};
     put_be64(key, number);
-    return kv_table_get(table, seat, (struct bytes){key, sizeof key});
+    return kv_table_get(table, slot, (struct bytes){key, sizeof key});
 }
 
-TEST(kv_cache, keeps_what_is_asked_for)
+TEST(kv_cache, keeps_hot_keys)
 {
-    enum { HOT = 100, COLD = 60000, ASKED_EVERY = 2000 };
+    enum { HOT = 100, COLD = 60000, READ_INTERVAL = 2000 };
 
     struct io *io = make_io();
     struct kv_table *table = make(io, (uint64_t)2 << 20, true);
-    struct kv_seat *seat = kv_table_join(table);
+    struct kv_reader_slot *slot = kv_table_add_reader(table);
     int64_t version = 0;
     for (uint64_t number = 0; number < COLD; number++) {
         put_in_cache(table, &version, number, 100);
-        for (uint64_t hot = 0; hot < HOT && number % ASKED_EVERY == HOT; hot++) {
-            CHECK(ask(table, seat, hot));
+        for (uint64_t hot = 0; hot < HOT && number % READ_INTERVAL == HOT; hot++) {
+            CHECK(look_up(table, slot, hot));
         }
-        kv_table_rest(seat);
+        kv_table_release(slot);
     }
     struct kv_table_stat stat;
     kv_table_stat(table, &stat);
     CHECK_INT(stat.misses, 0);
-    CHECK_INT(stat.hits, HOT * (COLD / ASKED_EVERY));
+    CHECK_INT(stat.hits, HOT * (COLD / READ_INTERVAL));
     CHECK(stat.bytes <= stat.bytes_max + KV_POOL_URGENT_BYTES);
-    CHECK(stat.keys > 8000 && stat.evicted > COLD - stat.keys - 1000 && stat.spared >= HOT);
-    CHECK(!ask(table, seat, HOT + 1));
+    CHECK(stat.keys > 8000 && stat.evicted > COLD - stat.keys - 1000 && stat.reinserted >= HOT);
+    CHECK(!look_up(table, slot, HOT + 1));
     kv_table_destroy(table);
     io_destroy(io);
 }
 
 /* When the value size changes, the whole cache must be reusable for the new size. */
-TEST(kv_cache, has_room_for_values_of_any_size)
+TEST(kv_cache, reuses_memory_across_value_lengths)
 {
     static const size_t sizes[] = {50, 20000, 300, 9000, 50};
 

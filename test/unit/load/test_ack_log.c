@@ -12,29 +12,29 @@
 
 static enum pyr_err feed(struct acks *acks, const char *lines, struct pyr_error *reterr)
 {
-    return acks_feed(acks, bytes_of_text(lines), reterr);
+    return acks_parse(acks, bytes_of_text(lines), reterr);
 }
 
 static enum acks_verdict check_at(struct acks *acks, uint64_t sequence, int64_t offset)
 {
     const struct load_record record = {.run = 1, .stream = 0, .sequence = sequence};
-    enum acks_verdict verdict = ACKS_FINE;
+    enum acks_verdict verdict = ACKS_OK;
     int64_t detail = 0;
     CHECK_INT(acks_check(acks, &record, offset, 0, &verdict, &detail), PYR_OK);
     return verdict;
 }
 
-/* -- acks_feed -- */
+/* -- acks_parse -- */
 
 /* A pipe may split the lines anywhere. */
-TEST(acks_feed, takes_lines_in_pieces)
+TEST(acks_parse, accepts_split_lines)
 {
     struct acks acks = {.rows = NULL};
     const char *lines = "pyralog-load acks 1\n1 0 0 10 100\n1 0 10 5 110\n1 1 0 2 115\n";
 
     for (size_t index = 0; lines[index]; index++) {
         struct bytes one = {(const uint8_t *)lines + index, 1};
-        CHECK_INT(acks_feed(&acks, one, NULL), PYR_OK);
+        CHECK_INT(acks_parse(&acks, one, NULL), PYR_OK);
     }
 
     CHECK_INT(acks.acked, 17);
@@ -45,7 +45,7 @@ TEST(acks_feed, takes_lines_in_pieces)
 }
 
 /* A kill can leave a partial last line, which is not an error. */
-TEST(acks_feed, ignores_a_last_line_without_its_end)
+TEST(acks_parse, ignores_a_partial_last_line)
 {
     struct acks acks = {.rows = NULL};
 
@@ -56,7 +56,7 @@ TEST(acks_feed, ignores_a_last_line_without_its_end)
 }
 
 /* An unrelated file must not be read as an empty log, which would pass verification. */
-TEST(acks_feed, refuses_lines_that_are_none)
+TEST(acks_parse, rejects_invalid_lines)
 {
     static const char *const bad[] = {
         "\n",           "hello\n",       "1 0 0 10\n",           "1 0 0 10 100 1\n",
@@ -72,7 +72,7 @@ TEST(acks_feed, refuses_lines_that_are_none)
     }
 }
 
-TEST(acks_feed, refuses_a_stream_that_jumps)
+TEST(acks_parse, rejects_a_sequence_gap)
 {
     struct acks acks = {.rows = NULL};
     struct pyr_error error;
@@ -85,7 +85,7 @@ TEST(acks_feed, refuses_a_stream_that_jumps)
 }
 
 /* The hash table must not lose a stream when it grows. */
-TEST(acks_feed, keeps_thousands_of_streams_apart)
+TEST(acks_parse, keeps_thousands_of_streams_apart)
 {
     struct acks acks = {.rows = NULL};
 
@@ -111,10 +111,10 @@ TEST(acks_check, passes_records_in_sequence_at_their_offsets)
     struct acks acks = {.rows = NULL};
     CHECK_INT(feed(&acks, "1 0 0 2 100\n1 0 2 1 105\n", NULL), PYR_OK);
 
-    CHECK_INT(check_at(&acks, 0, 100), ACKS_FINE);
-    CHECK_INT(check_at(&acks, 1, 101), ACKS_FINE);
-    CHECK_INT(check_at(&acks, 2, 105), ACKS_FINE);
-    CHECK_INT(check_at(&acks, 3, 106), ACKS_FINE);
+    CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
+    CHECK_INT(check_at(&acks, 1, 101), ACKS_OK);
+    CHECK_INT(check_at(&acks, 2, 105), ACKS_OK);
+    CHECK_INT(check_at(&acks, 3, 106), ACKS_OK);
 
     CHECK_INT(acks_missing(&acks.rows[0], 0), 0);
     acks_deinit(&acks);
@@ -126,7 +126,7 @@ TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
     struct acks acks = {.rows = NULL};
     CHECK_INT(feed(&acks, "1 0 0 4 100\n", NULL), PYR_OK);
 
-    CHECK_INT(check_at(&acks, 0, 100), ACKS_FINE);
+    CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
     CHECK_INT(check_at(&acks, 0, 101), ACKS_REPEATED);
     CHECK_INT(check_at(&acks, 2, 102), ACKS_GAP);
     CHECK_INT(check_at(&acks, 1, 103), ACKS_REPEATED);
@@ -135,19 +135,19 @@ TEST(acks_check, sees_gaps_repetitions_and_wrong_offsets)
 }
 
 /* ACK-1: a log that ends early has lost acknowledged records. */
-TEST(acks_missing, counts_what_never_came)
+TEST(acks_missing, counts_unread_records)
 {
     struct acks acks = {.rows = NULL};
     CHECK_INT(feed(&acks, "1 0 0 10 100\n", NULL), PYR_OK);
 
     CHECK_INT(acks_missing(&acks.rows[0], 0), 10);
-    CHECK_INT(check_at(&acks, 0, 100), ACKS_FINE);
+    CHECK_INT(check_at(&acks, 0, 100), ACKS_OK);
     CHECK_INT(acks_missing(&acks.rows[0], 0), 9);
     acks_deinit(&acks);
 }
 
 /* Records that were deleted on purpose are not lost. */
-TEST(acks_missing, leaves_out_what_lies_below_the_start_of_the_log)
+TEST(acks_missing, ignores_records_before_the_log_start)
 {
     struct acks acks = {.rows = NULL};
     CHECK_INT(feed(&acks, "1 0 0 10 100\n1 0 10 10 200\n", NULL), PYR_OK);

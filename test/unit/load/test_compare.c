@@ -8,46 +8,46 @@
 #include "lib/case.h"
 #include "load/compare.h"
 
-static struct kept result_of(const char *name, int rate, int p50, int p99, int max)
+static struct saved_result result_of(const char *name, int rate, int p50, int p99, int max)
 {
     char *text = NULL;
-    struct kept kept;
+    struct saved_result kept;
     CHECK(asprintf(&text,
                    "{\"program\":\"pyralog-load\",\"format\":1,\"options\":{\"threads\":%d},"
                    "\"append\":{\"records_per_second\":%d,\"latency_ns\":{\"p50\":%d,\"p99\":%d,"
                    "\"max\":%d}}}",
                    rate, rate, p50, p99, max) > 0);
-    CHECK_INT(kept_take(name, text, &kept, NULL), PYR_OK);
+    CHECK_INT(saved_result_parse(name, text, &kept, NULL), PYR_OK);
     return kept;
 }
 
-TEST(load_kept, names_what_got_worse)
+TEST(saved_result, lists_regressions)
 {
-    struct kept before = result_of("before", 1000, 100, 200, 1000);
-    struct kept now = result_of("now", 890, 100, 250, 5000);
+    struct saved_result before = result_of("before", 1000, 100, 200, 1000);
+    struct saved_result now = result_of("now", 890, 100, 250, 5000);
     char text[256] = "";
 
-    CHECK_INT(kept_worse(&before, &now, 10, text, sizeof text), 2);
+    CHECK_INT(saved_result_count_regressions(&before, &now, 10, text, sizeof text), 2);
     CHECK_TEXT(text, "append records/s 890, was 1,000 (-11.0%); append p99 250 ns, was 200 ns "
                      "(+25.0%)");
-    CHECK_INT(kept_worse(&before, &now, 20, text, sizeof text), 1);
-    CHECK_INT(kept_worse(&before, &now, 30, text, sizeof text), 0); /* KPT-1 */
-    CHECK_INT(kept_worse(&now, &before, 0, text, sizeof text), 0);
-    kept_free(&before);
-    kept_free(&now);
+    CHECK_INT(saved_result_count_regressions(&before, &now, 20, text, sizeof text), 1);
+    CHECK_INT(saved_result_count_regressions(&before, &now, 30, text, sizeof text), 0); /* KPT-1 */
+    CHECK_INT(saved_result_count_regressions(&now, &before, 0, text, sizeof text), 0);
+    saved_result_free(&before);
+    saved_result_free(&now);
 }
 
 /* A comparison must show that the two runs had different options. */
-TEST(load_kept, tells_what_was_run_differently)
+TEST(saved_result, shows_differing_options)
 {
-    struct kept before = result_of("before.json", 1000, 100, 200, 1000);
-    struct kept now = result_of("now.json", 500, 100, 4000, 1000);
+    struct saved_result before = result_of("before.json", 1000, 100, 200, 1000);
+    struct saved_result now = result_of("now.json", 500, 100, 4000, 1000);
     char *text = NULL;
     size_t bytes = 0;
     FILE *memory = open_memstream(&text, &bytes);
     CHECK(memory != NULL);
 
-    kept_compare(&before, &now, memory);
+    saved_result_compare(&before, &now, memory);
 
     CHECK_INT(fclose(memory), 0);
     CHECK(strstr(text, "threads      1000 in A, 500 in B\n") != NULL);
@@ -57,12 +57,12 @@ TEST(load_kept, tells_what_was_run_differently)
           NULL);
     CHECK(strstr(text, "p50                  100 ns           100 ns      +0.0%\n") != NULL);
     free(text);
-    kept_free(&before);
-    kept_free(&now);
+    saved_result_free(&before);
+    saved_result_free(&now);
 }
 
 /* Any JSON file may be named by mistake. */
-TEST(load_kept, refuses_what_is_no_result)
+TEST(saved_result, rejects_other_json)
 {
     static const char *const texts[] = {
         "",
@@ -74,11 +74,11 @@ TEST(load_kept, refuses_what_is_no_result)
         "{\"program\":\"pyralog-load\",\"format\":1,\"append\":{}",
     };
     for (size_t index = 0; index < sizeof texts / sizeof *texts; index++) {
-        struct kept kept = {.name = "untouched"};
+        struct saved_result kept = {.name = "untouched"};
         struct pyr_error error;
         char *text = strdup(texts[index]);
         CHECK(text != NULL);
-        CHECK_INT(kept_take("x.json", text, &kept, &error), PYR_ERR_INVALID);
+        CHECK_INT(saved_result_parse("x.json", text, &kept, &error), PYR_ERR_INVALID);
         CHECK_TEXT(error.message,
                    "'x.json' is not a pyralog-load result; save one with --report=FILE.json");
         CHECK_TEXT(kept.name, "untouched");

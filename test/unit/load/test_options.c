@@ -14,9 +14,9 @@ static enum pyr_err settle(const char *const *words,
     while (words[count]) {
         count++;
     }
-    *options = (struct load_options){.folder = NULL};
+    *options = (struct load_options){.dir = NULL};
     enum pyr_err err = args_parse(load_command(), count, words, options, &found, reterr);
-    return err == PYR_OK ? load_options_settle(options, &found, reterr) : err;
+    return err == PYR_OK ? load_options_validate(options, &found, reterr) : err;
 }
 
 #define WORDS(...)        \
@@ -36,13 +36,13 @@ TEST(load_options, reads_every_policy)
     CHECK_INT(load_log_options(&options).sync_interval_ms, 7);
     CHECK_INT(settle(WORDS("--embedded=d", "--sync=os"), &options, NULL), PYR_OK);
     CHECK_INT(load_log_options(&options).sync, PYR_SYNC_OS);
-    CHECK(!load_log_options(&options).hand_over_at_once);
+    CHECK(!load_log_options(&options).write_through);
     CHECK_INT(settle(WORDS("--embedded=d", "--sync=os-now"), &options, NULL), PYR_OK);
-    CHECK(load_log_options(&options).hand_over_at_once);
+    CHECK(load_log_options(&options).write_through);
 }
 
 /* Contradictory options would measure something other than what the user asked for. */
-TEST(load_options, refuses_what_does_not_fit_together)
+TEST(load_options, rejects_conflicting_options)
 {
     struct load_options options;
     struct pyr_error error;

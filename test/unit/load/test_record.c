@@ -14,7 +14,7 @@ static void value_make(uint8_t *value)
     load_record_put((struct bytes_mut){value, VALUE_BYTES}, &record);
 }
 
-TEST(load_record, gives_back_what_was_put)
+TEST(load_record, round_trips)
 {
     uint8_t value[VALUE_BYTES];
     struct load_record record;

@@ -7,7 +7,7 @@
 
 static const struct parse_range range = {32, 1 << 20};
 
-TEST(load_sizes, draws_each_part_by_its_weight)
+TEST(load_sizes, samples_parts_by_weight)
 {
     struct load_sizes sizes;
     struct prng prng = prng_of(1, 1);
@@ -16,7 +16,7 @@ TEST(load_sizes, draws_each_part_by_its_weight)
     CHECK_INT(sizes.bytes_max, 65536);
 
     for (int count = 0; count < 10000; count++) {
-        int64_t bytes = load_sizes_draw(&sizes, &prng);
+        int64_t bytes = load_sizes_sample(&sizes, &prng);
         CHECK(bytes == 100 || (bytes >= 1024 && bytes <= 65536)); /* SIZ-1 */
         small += bytes == 100 ? 1 : 0;
     }
@@ -25,17 +25,17 @@ TEST(load_sizes, draws_each_part_by_its_weight)
     CHECK(small < 9200);
 }
 
-TEST(load_sizes, takes_one_size_for_all)
+TEST(load_sizes, accepts_a_fixed_size)
 {
     struct load_sizes sizes;
     struct prng prng = prng_of(1, 1);
     CHECK_INT(load_sizes_parse("100", range, &sizes, NULL), PYR_OK);
-    CHECK_INT(load_sizes_draw(&sizes, &prng), 100);
+    CHECK_INT(load_sizes_sample(&sizes, &prng), 100);
     CHECK_INT(sizes.bytes_max, 100);
 }
 
 /* A partly parsed distribution would measure the wrong workload. */
-TEST(load_sizes, refuses_what_is_none)
+TEST(load_sizes, rejects_invalid_text)
 {
     static const char *const texts[] = {"",           "31B",       "2MiB",    "100B..50B",
                                         "100B:0",     "100B:",     "100B,",   "100B..",

@@ -11,43 +11,43 @@
 
 struct fixture {
     struct load_options options;
-    struct load_board *board;
+    struct load_stats *stats;
     struct load_result *result;
 };
 
 static struct fixture set_up(void)
 {
     struct fixture fixture = {.options = {.mode = LOAD_MODE_MIXED, .threads = 1, .readers = 1}};
-    CHECK_INT(board_create(&fixture.options, &fixture.board, NULL), PYR_OK);
+    CHECK_INT(load_stats_create(&fixture.options, &fixture.stats, NULL), PYR_OK);
     fixture.result = calloc(1, sizeof *fixture.result);
     CHECK(fixture.result != NULL);
-    ASSERT(fixture.board != NULL); /* The linter does not know that a failed check ends a test. */
-    fixture.board->start_ns = 100 * SECOND;
+    ASSERT(fixture.stats != NULL); /* The linter does not know that a failed check ends a test. */
+    fixture.stats->start_ns = 100 * SECOND;
     return fixture;
 }
 
 static void tear_down(struct fixture *fixture)
 {
     free(fixture->result);
-    board_destroy(fixture->board);
+    load_stats_destroy(fixture->stats);
 }
 
 /* The report's total must be the sum of its seconds. */
-TEST(load_board, puts_each_operation_into_one_second_of_its_role)
+TEST(load_stats, puts_each_operation_into_one_second_of_its_role)
 {
     struct fixture fixture = set_up();
-    struct load_lane *writer = &fixture.board->lanes[0];
-    struct load_lane *reader = &fixture.board->lanes[1];
-    uint64_t start = fixture.board->start_ns;
+    struct load_lane *writer = &fixture.stats->lanes[0];
+    struct load_lane *reader = &fixture.stats->lanes[1];
+    uint64_t start = fixture.stats->start_ns;
 
-    board_note(writer, 10, 1000, start, start + 5);
-    board_collect(fixture.board, fixture.result, start + SECOND, 0);
-    board_note(writer, 1, 100, start + SECOND, start + SECOND + 7);
-    board_note(reader, 2, 200, start + SECOND, start + SECOND + 9);
-    board_collect_end(fixture.board, fixture.result);
+    load_stats_record(writer, 10, 1000, start, start + 5);
+    load_stats_collect(fixture.stats, fixture.result, start + SECOND, 0);
+    load_stats_record(writer, 1, 100, start + SECOND, start + SECOND + 7);
+    load_stats_record(reader, 2, 200, start + SECOND, start + SECOND + 9);
+    load_stats_finish(fixture.stats, fixture.result);
 
-    const struct load_tally *writes = &fixture.result->tallies[LANE_ROLE_WRITER];
-    const struct load_tally *reads = &fixture.result->tallies[LANE_ROLE_READER];
+    const struct load_totals *writes = &fixture.result->tallies[LANE_ROLE_WRITER];
+    const struct load_totals *reads = &fixture.result->tallies[LANE_ROLE_READER];
     CHECK_INT(writes->records, 11);
     CHECK_INT(writes->bytes, 1100);
     CHECK_INT(writes->latency.count, 2);
@@ -60,23 +60,23 @@ TEST(load_board, puts_each_operation_into_one_second_of_its_role)
 }
 
 /* A day-long run must keep both its beginning and its worst latency. */
-TEST(load_board, keeps_a_long_run_as_a_whole)
+TEST(load_stats, keeps_a_long_run_as_a_whole)
 {
     enum { SECONDS = 2 * LOAD_SAMPLES_MAX + 10 };
     struct fixture fixture = set_up();
-    struct load_lane *writer = &fixture.board->lanes[0];
-    const struct load_tally *writes = &fixture.result->tallies[LANE_ROLE_WRITER];
-    uint64_t now = fixture.board->start_ns;
+    struct load_lane *writer = &fixture.stats->lanes[0];
+    const struct load_totals *writes = &fixture.result->tallies[LANE_ROLE_WRITER];
+    uint64_t now = fixture.stats->start_ns;
     uint64_t records = 0;
     uint64_t worst = 0;
 
     for (int count = 0; count < SECONDS; count++) {
-        board_note(writer, 1, 100, now, now + (count == 77 ? 5000 : 50));
+        load_stats_record(writer, 1, 100, now, now + (count == 77 ? 5000 : 50));
         now += SECOND;
-        board_collect(fixture.board, fixture.result, now, 0);
+        load_stats_collect(fixture.stats, fixture.result, now, 0);
     }
     CHECK_INT(writes->latest.records, 1);
-    board_collect_end(fixture.board, fixture.result);
+    load_stats_finish(fixture.stats, fixture.result);
 
     uint64_t end_ns = 0;
     for (uint64_t index = 0; index < tally_sample_count(writes); index++) {
@@ -95,21 +95,21 @@ TEST(load_board, keeps_a_long_run_as_a_whole)
 }
 
 /* Otherwise every result would include cold caches and file creation. */
-TEST(load_board, throws_away_what_came_in_the_warm_up)
+TEST(load_stats, discards_the_warm_up)
 {
     struct fixture fixture = set_up();
-    struct load_lane *writer = &fixture.board->lanes[0];
-    uint64_t start = fixture.board->start_ns;
+    struct load_lane *writer = &fixture.stats->lanes[0];
+    uint64_t start = fixture.stats->start_ns;
     uint64_t warm = start + SECOND;
 
-    board_note(writer, 10, 1000, start, start + 5);
-    board_collect(fixture.board, fixture.result, start + SECOND / 2, warm);
+    load_stats_record(writer, 10, 1000, start, start + 5);
+    load_stats_collect(fixture.stats, fixture.result, start + SECOND / 2, warm);
     CHECK(!fixture.result->is_warm);
-    board_note(writer, 10, 1000, start, start + 5);
-    board_collect(fixture.board, fixture.result, warm, warm);
+    load_stats_record(writer, 10, 1000, start, start + 5);
+    load_stats_collect(fixture.stats, fixture.result, warm, warm);
     CHECK(fixture.result->is_warm);
-    board_note(writer, 3, 300, warm, warm + 5);
-    board_collect_end(fixture.board, fixture.result);
+    load_stats_record(writer, 3, 300, warm, warm + 5);
+    load_stats_finish(fixture.stats, fixture.result);
 
     CHECK_INT(fixture.result->tallies[LANE_ROLE_WRITER].records, 3);
     CHECK_INT(fixture.result->tallies[LANE_ROLE_WRITER].begin_ns, warm);
@@ -117,19 +117,19 @@ TEST(load_board, throws_away_what_came_in_the_warm_up)
 }
 
 /* The first error is the cause, and later ones are its consequences. */
-TEST(load_board, keeps_the_first_failure_and_stops_all)
+TEST(load_stats, keeps_the_first_failure_and_stops_all)
 {
     struct fixture fixture = set_up();
     const struct pyr_error first = {.code = PYR_ERR_IO, .message = "first"};
     const struct pyr_error second = {.code = PYR_ERR_FAILED, .message = "second"};
     struct pyr_error error;
-    CHECK(!board_failure(fixture.board, &error));
+    CHECK(!load_stats_failure(fixture.stats, &error));
 
-    board_fail(fixture.board, &first);
-    board_fail(fixture.board, &second);
+    load_stats_fail(fixture.stats, &first);
+    load_stats_fail(fixture.stats, &second);
 
-    CHECK(board_failure(fixture.board, &error));
+    CHECK(load_stats_failure(fixture.stats, &error));
     CHECK_TEXT(error.message, "first");
-    CHECK(atomic_load(&fixture.board->must_stop));
+    CHECK(atomic_load(&fixture.stats->must_stop));
     tear_down(&fixture);
 }

@@ -12,7 +12,7 @@
 #include "lib/case.h"
 #include "partition/state/conditions.h"
 
-static void add_node(struct town *town, int32_t id, int32_t rack_count)
+static void add_node(struct fixture *fixture, int32_t id, int32_t rack_count)
 {
     struct cluster_node node = {.id = {id},
                                 .shard_count = 2,
@@ -22,118 +22,120 @@ static void add_node(struct town *town, int32_t id, int32_t rack_count)
     if (rack_count > 0) {
         (void)snprintf(node.rack, sizeof node.rack, "rack%" PRId32, id % rack_count);
     }
-    struct cluster_desk desk = town_desk(town);
-    struct cluster_decision decision;
-    CHECK_INT(cluster_node_join(&desk, &node, &decision, NULL), PYR_OK);
-    CHECK(town_commit(town, &decision));
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct controller_result result;
+    CHECK_INT(cluster_node_register(&ctx, &node, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
 }
 
-struct town *town_create(uint64_t seed, int32_t node_count, int32_t rack_count)
+struct fixture *fixture_create(uint64_t seed, int32_t node_count, int32_t rack_count)
 {
-    struct town *town = calloc(1, sizeof *town);
+    struct fixture *fixture = calloc(1, sizeof *fixture);
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = seed};
-    CHECK_INT(io_create(&options, &town->io, NULL), PYR_OK);
-    CHECK_INT(cluster_meta_create(town->io, seed, &town->meta, NULL), PYR_OK);
-    town->prng = prng_of(seed, 0);
-    town->now_ms = 1000000;
-    town->memory = malloc(CLUSTER_DECISION_BYTES_MAX);
-    town->log = malloc(TOWN_LOG_BYTES);
+    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    CHECK_INT(metadata_image_create(fixture->io, seed, &fixture->meta, NULL), PYR_OK);
+    fixture->prng = prng_of(seed, 0);
+    fixture->now_ms = 1000000;
+    fixture->memory = malloc(CLUSTER_DECISION_BYTES_MAX);
+    fixture->log = malloc(FIXTURE_LOG_BYTES);
     for (int32_t id = 1; id <= node_count; id++) {
-        add_node(town, id, rack_count);
+        add_node(fixture, id, rack_count);
     }
-    return town;
+    return fixture;
 }
 
-void town_destroy(struct town *town)
+void fixture_destroy(struct fixture *cluster)
 {
     struct pyr_error error = {0};
-    enum pyr_err err = cluster_meta_check(town->meta, &error);
+    enum pyr_err err = metadata_image_check(cluster->meta, &error);
     CHECK_TEXT(error.message, "");
     CHECK_INT(err, PYR_OK);
-    cluster_meta_destroy(town->meta);
-    io_destroy(town->io);
-    free(town->memory);
-    free(town->log);
-    free(town);
+    metadata_image_destroy(cluster->meta);
+    io_destroy(cluster->io);
+    free(cluster->memory);
+    free(cluster->log);
+    free(cluster);
 }
 
-struct cluster_desk town_desk(struct town *town)
+struct controller_ctx fixture_controller_ctx(struct fixture *cluster)
 {
-    return (struct cluster_desk){.meta = town->meta,
-                                 .prng = &town->prng,
-                                 .now_ms = town->now_ms,
-                                 .is_away = town->is_away,
-                                 .memory = {town->memory, CLUSTER_DECISION_BYTES_MAX}};
+    return (struct controller_ctx){.meta = cluster->meta,
+                                   .prng = &cluster->prng,
+                                   .now_ms = cluster->now_ms,
+                                   .is_excluded = cluster->is_excluded,
+                                   .memory = {cluster->memory, CLUSTER_DECISION_BYTES_MAX}};
 }
 
-bool town_commit(struct town *town, const struct cluster_decision *decision)
+bool fixture_commit(struct fixture *cluster, const struct controller_result *result)
 {
-    struct bytes_mut batch = decision->batch;
+    struct bytes_mut batch = result->batch;
     if (!batch.data) {
         return true;
     }
-    if (decision->expected_end != CONDITION_NONE && decision->expected_end != town->log_end) {
+    if (result->expected_end != CONDITION_NONE && result->expected_end != cluster->log_end) {
         return false;
     }
-    uint8_t *place = town->log + town->log_bytes;
-    CHECK(town->log_bytes + batch.count <= TOWN_LOG_BYTES);
+    uint8_t *place = cluster->log + cluster->log_bytes;
+    CHECK(cluster->log_bytes + batch.count <= FIXTURE_LOG_BYTES);
     memcpy(place, batch.data, batch.count);
-    batch_set_offset_and_epoch((struct bytes_mut){place, batch.count}, town->log_end, 1);
-    town->log_bytes += batch.count;
+    batch_set_offset_and_epoch((struct bytes_mut){place, batch.count}, cluster->log_end, 1);
+    cluster->log_bytes += batch.count;
     struct pyr_error error = {0};
-    enum pyr_err err = cluster_meta_fold(town->meta, (struct bytes){place, batch.count}, &error);
+    enum pyr_err err =
+        metadata_image_apply_batches(cluster->meta, (struct bytes){place, batch.count}, &error);
     CHECK_TEXT(error.message, "");
     CHECK_INT(err, PYR_OK);
-    town->log_end = cluster_meta_end(town->meta);
+    cluster->log_end = metadata_image_end(cluster->meta);
     return true;
 }
 
-void town_carry(struct town *town)
+void fixture_compact(struct fixture *cluster)
 {
-    struct kv_map facts; /* A separate copy, because the image changes during the loop. */
+    struct kv_map records; /* A separate copy, because the image changes during the loop. */
     struct kv_view view;
     int64_t offset_end = 0;
-    kv_map_init(&facts, town->io, 1, CLUSTER_META_BYTES_MAX);
-    CHECK_INT(kv_map_replay(&facts, (struct bytes){town->log, town->log_bytes}, &offset_end, NULL),
+    kv_map_init(&records, cluster->io, 1, CLUSTER_META_BYTES_MAX);
+    CHECK_INT(kv_map_replay(&records, (struct bytes){cluster->log, cluster->log_bytes}, &offset_end,
+                            NULL),
               PYR_OK);
-    bool is_there = kv_map_before(&facts, (struct bytes){(const uint8_t *)"\xff", 1}, &view);
-    while (is_there) {
-        struct cluster_decision decision;
-        cluster_decision_begin(&decision, town->meta, town->now_ms,
-                               (struct bytes_mut){town->memory, CLUSTER_DECISION_BYTES_MAX});
-        const struct record record = {.timestamp = decision.time_ms,
+    bool is_found = kv_map_before(&records, (struct bytes){(const uint8_t *)"\xff", 1}, &view);
+    while (is_found) {
+        struct controller_result result;
+        controller_result_init(&result, cluster->meta, cluster->now_ms,
+                               (struct bytes_mut){cluster->memory, CLUSTER_DECISION_BYTES_MAX});
+        const struct record record = {.timestamp = result.time_ms,
                                       .key = view.key,
                                       .value = view.value};
-        CHECK_INT(builder_add(&decision.builder, &record, NULL), PYR_OK);
-        cluster_decision_end(&decision);
-        CHECK(town_commit(town, &decision));
-        is_there = kv_map_before(&facts, view.key, &view);
+        CHECK_INT(builder_add(&result.builder, &record, NULL), PYR_OK);
+        controller_result_finish(&result);
+        CHECK(fixture_commit(cluster, &result));
+        is_found = kv_map_before(&records, view.key, &view);
     }
-    kv_map_clear(&facts);
+    kv_map_clear(&records);
 }
 
-struct request_id town_request(uint32_t number)
+struct request_id fixture_request_id(uint32_t number)
 {
     struct request_id id = {{0}};
     put_le32(id.value, number);
     return id;
 }
 
-enum pyr_err town_create_topic(struct town *town,
-                               const char *name,
-                               int32_t partitions,
-                               uint32_t request,
-                               struct cluster_topic *ret_topic)
+enum pyr_err fixture_create_topic(struct fixture *cluster,
+                                  const char *name,
+                                  int32_t partitions,
+                                  uint32_t request,
+                                  struct cluster_topic *ret_topic)
 {
-    struct cluster_desk desk = town_desk(town);
-    struct cluster_creation creation = {.request = town_request(request),
-                                        .name = name,
-                                        .partition_count = partitions};
-    struct cluster_decision decision;
-    enum pyr_err err = cluster_topic_create(&desk, &creation, &decision, NULL);
+    struct controller_ctx ctx = fixture_controller_ctx(cluster);
+    struct cluster_create_request creation = {.request = fixture_request_id(request),
+                                              .name = name,
+                                              .partition_count = partitions};
+    struct controller_result result;
+    enum pyr_err err = cluster_topic_create(&ctx, &creation, &result, NULL);
     if (err == PYR_OK) {
-        CHECK(town_commit(town, &decision));
-        *ret_topic = decision.topic;
+        CHECK(fixture_commit(cluster, &result));
+        *ret_topic = result.topic;
     }
     return err;
 }

@@ -8,14 +8,14 @@
 
 #include "metadata/nodes.h"
 
-enum { TOWN_LOG_BYTES = 16 * 1024 * 1024 };
+enum { FIXTURE_LOG_BYTES = 16 * 1024 * 1024 };
 
-struct town {
+struct fixture {
     struct io *io;
-    struct cluster_meta *meta;
+    struct metadata_image *meta;
     struct prng prng;
     int64_t now_ms;
-    bool is_away[EPOCH_NODES];
+    bool is_excluded[EPOCH_NODES];
     uint8_t *memory; /* The batch buffer for controller operations. */
     uint8_t *log;    /* All batches, concatenated. */
     size_t log_bytes;
@@ -23,28 +23,28 @@ struct town {
 };
 
 /** Create a cluster of @node_count nodes in @rack_count racks (0 for no racks). */
-struct town *town_create(uint64_t seed, int32_t node_count, int32_t rack_count);
+struct fixture *fixture_create(uint64_t seed, int32_t node_count, int32_t rack_count);
 
-/** Check the image's consistency, then free @town. */
-void town_destroy(struct town *town);
+/** Check the image's consistency, then free @fixture. */
+void fixture_destroy(struct fixture *cluster);
 
 /** Return the context for a controller operation. */
-struct cluster_desk town_desk(struct town *town);
+struct controller_ctx fixture_controller_ctx(struct fixture *cluster);
 
-/** Append and apply the batch of @decision, if it has one. Returns false if its condition fails. */
-bool town_commit(struct town *town, const struct cluster_decision *decision);
+/** Append and apply the batch of @result, if it has one. Returns false if its condition fails. */
+bool fixture_commit(struct fixture *cluster, const struct controller_result *result);
 
 /** Create the topic @name with @partitions partitions, using request id @request (0 for none). */
-enum pyr_err town_create_topic(struct town *town,
-                               const char *name,
-                               int32_t partitions,
-                               uint32_t request,
-                               struct cluster_topic *ret_topic);
+enum pyr_err fixture_create_topic(struct fixture *cluster,
+                                  const char *name,
+                                  int32_t partitions,
+                                  uint32_t request,
+                                  struct cluster_topic *ret_topic);
 
 /** Re-append all live records, as compaction does, in reverse key order. */
-void town_carry(struct town *town);
+void fixture_compact(struct fixture *cluster);
 
 /** Return the request id for @number; 0 gives no id. */
-struct request_id town_request(uint32_t number);
+struct request_id fixture_request_id(uint32_t number);
 
 #endif /* METADATA_METADATA_CASE_H */

@@ -5,34 +5,38 @@
 #include "lib/case.h"
 #include "metadata/leader_balance.h"
 
-static const struct balance_pace pace = {.settle_ns = 1000, .rest_ns = 10, .timeout_ns = 100};
+static const struct balance_timing timing = {.min_uptime_ns = 1000,
+                                             .pause_ns = 10,
+                                             .timeout_ns = 100};
 
 static struct balance *make_balance(void)
 {
     struct balance *balance = calloc(1, sizeof *balance);
-    balance_init(balance, &pace);
+    balance_init(balance, &timing);
     return balance;
 }
 
-static struct balance_row row_of(uint8_t log, int32_t preferred, bool is_level)
+static struct balance_candidate row_of(uint8_t log, int32_t preferred, bool is_caught_up)
 {
-    return (struct balance_row){.log = {{log}}, .preferred = {preferred}, .is_level = is_level};
+    return (struct balance_candidate){.log = {{log}},
+                                      .preferred = {preferred},
+                                      .is_caught_up = is_caught_up};
 }
 
 /* BAL-2: a node that has just returned may fail again. */
-TEST(balance, waits_until_a_node_has_settled)
+TEST(balance, waits_for_the_minimum_uptime)
 {
     struct balance *balance = make_balance();
-    struct balance_row rows[] = {row_of(1, 2, true)};
+    struct balance_candidate rows[] = {row_of(1, 2, true)};
     size_t index = 9;
 
     CHECK(!balance_choose(balance, rows, 1, 5000, &index));
-    balance_node(balance, (struct node_id){2}, true, 5000);
+    balance_set_node_alive(balance, (struct node_id){2}, true, 5000);
     /* A repeated report does not restart the uptime. */
-    balance_node(balance, (struct node_id){2}, true, 5900);
+    balance_set_node_alive(balance, (struct node_id){2}, true, 5900);
     CHECK(!balance_choose(balance, rows, 1, 5999, &index));
-    balance_node(balance, (struct node_id){2}, false, 5999);
-    balance_node(balance, (struct node_id){2}, true, 6000);
+    balance_set_node_alive(balance, (struct node_id){2}, false, 5999);
+    balance_set_node_alive(balance, (struct node_id){2}, true, 6000);
     CHECK(!balance_choose(balance, rows, 1, 6999, &index));
 
     CHECK(balance_choose(balance, rows, 1, 7000, &index));
@@ -44,8 +48,8 @@ TEST(balance, waits_until_a_node_has_settled)
 TEST(balance, moves_one_at_a_time)
 {
     struct balance *balance = make_balance();
-    balance_node(balance, (struct node_id){2}, true, 1);
-    struct balance_row rows[] = {row_of(1, 2, false), row_of(3, 2, true), row_of(2, 2, true)};
+    balance_set_node_alive(balance, (struct node_id){2}, true, 1);
+    struct balance_candidate rows[] = {row_of(1, 2, false), row_of(3, 2, true), row_of(2, 2, true)};
     size_t first = 9;
     size_t second = 9;
 
@@ -68,8 +72,8 @@ TEST(balance, moves_one_at_a_time)
 TEST(balance, tries_another_after_a_failure)
 {
     struct balance *balance = make_balance();
-    balance_node(balance, (struct node_id){2}, true, 1);
-    struct balance_row rows[] = {row_of(1, 2, true), row_of(2, 2, true)};
+    balance_set_node_alive(balance, (struct node_id){2}, true, 1);
+    struct balance_candidate rows[] = {row_of(1, 2, true), row_of(2, 2, true)};
     size_t first = 9;
     size_t second = 9;
 

@@ -17,7 +17,7 @@ struct plan {
     struct placement *placement;
     struct prng prng;
     int32_t replicas;
-    int32_t held[PLAN_NODES];
+    int32_t hosted[PLAN_NODES];
     int32_t led[PLAN_NODES];
 };
 
@@ -44,10 +44,10 @@ static void free_plan(struct plan *plan)
 }
 
 /* Check that the @count @nodes are distinct, with at most @rack_most in any rack (PLC-1). */
-static void check_group(const struct node_id *nodes,
-                        int32_t count,
-                        int32_t racks,
-                        int32_t rack_most)
+static void check_copyset(const struct node_id *nodes,
+                          int32_t count,
+                          int32_t racks,
+                          int32_t rack_most)
 {
     for (int32_t index = 0; index < count; index++) {
         int32_t in_rack = 1;
@@ -65,9 +65,9 @@ static void place(struct plan *plan, int32_t count, int32_t racks, int32_t rack_
     for (int32_t partition = 0; partition < count; partition++) {
         struct node_id nodes[REPLICATION_FACTOR_MAX];
         CHECK_INT(placement_choose(plan->placement, &plan->prng, nodes, NULL), PYR_OK);
-        check_group(nodes, plan->replicas, racks, rack_most);
+        check_copyset(nodes, plan->replicas, racks, rack_most);
         for (int32_t index = 0; index < plan->replicas; index++) {
-            plan->held[nodes[index].value]++;
+            plan->hosted[nodes[index].value]++;
         }
         plan->led[nodes[0].value]++;
     }
@@ -93,7 +93,7 @@ TEST(placement, spreads_replicas_over_racks)
     struct plan plan;
     make_plan(&plan, 12, 4, 3);
     place(&plan, 200, 4, 1);
-    check_even(plan.held, 12, 2);
+    check_even(plan.hosted, 12, 2);
     check_even(plan.led, 12, 2);
     free_plan(&plan);
 
@@ -102,7 +102,7 @@ TEST(placement, spreads_replicas_over_racks)
     free_plan(&plan);
 }
 
-TEST(placement, gives_all_nodes_equally_much)
+TEST(placement, balances_replicas_and_leaders)
 {
     static const int32_t nodes[] = {1, 2, 3, 4, 5, 7, 20};
     for (size_t index = 0; index < sizeof nodes / sizeof nodes[0]; index++) {
@@ -110,7 +110,7 @@ TEST(placement, gives_all_nodes_equally_much)
             struct plan plan;
             make_plan(&plan, nodes[index], 0, replicas);
             place(&plan, 500, 0, 0);
-            check_even(plan.held, nodes[index], 2);
+            check_even(plan.hosted, nodes[index], 2);
             check_even(plan.led, nodes[index], 2);
             free_plan(&plan);
         }
@@ -118,33 +118,33 @@ TEST(placement, gives_all_nodes_equally_much)
 }
 
 /* PLC-2: there are no more copysets than the scatter width requires. */
-TEST(placement, makes_few_groups)
+TEST(placement, creates_few_copysets)
 {
     struct plan plan;
     make_plan(&plan, 100, 0, 3);
     place(&plan, 10000, 0, 0);
 
     /* Ten partners need five copysets per node: 100 * 5 / 3 in total, plus some slack. */
-    CHECK(placement_groups(plan.placement) >= 166);
-    CHECK(placement_groups(plan.placement) <= 200);
-    check_even(plan.held, 100, 3);
+    CHECK(placement_copyset_count(plan.placement) >= 166);
+    CHECK(placement_copyset_count(plan.placement) <= 200);
+    check_even(plan.hosted, 100, 3);
     free_plan(&plan);
 }
 
 /* Existing copysets are kept only if they fit the current nodes and replication factor. */
-TEST(placement, goes_on_with_the_groups_there_are)
+TEST(placement, keeps_only_usable_copysets)
 {
     struct plan plan;
     make_plan(&plan, 6, 0, 3);
-    struct cluster_group group = {.node_count = 3, .nodes = {{2}, {4}, {6}}};
-    struct cluster_group foreign = {.node_count = 3, .nodes = {{2}, {4}, {60}}};
-    struct cluster_group smaller = {.node_count = 2, .nodes = {{2}, {4}}};
+    struct cluster_copyset copyset = {.node_count = 3, .nodes = {{2}, {4}, {6}}};
+    struct cluster_copyset foreign = {.node_count = 3, .nodes = {{2}, {4}, {60}}};
+    struct cluster_copyset smaller = {.node_count = 2, .nodes = {{2}, {4}}};
 
-    placement_add_group(plan.placement, &group);
-    placement_add_group(plan.placement, &foreign);
-    placement_add_group(plan.placement, &smaller);
+    placement_add_copyset(plan.placement, &copyset);
+    placement_add_copyset(plan.placement, &foreign);
+    placement_add_copyset(plan.placement, &smaller);
 
-    CHECK_INT(placement_groups(plan.placement), 1);
+    CHECK_INT(placement_copyset_count(plan.placement), 1);
     free_plan(&plan);
 }
 
@@ -152,11 +152,11 @@ TEST(placement, needs_as_many_nodes_as_replicas)
 {
     struct plan plan;
     make_plan(&plan, 2, 0, 3);
-    struct cluster_group group = {.node_count = 3, .nodes = {{1}, {2}, {3}}};
+    struct cluster_copyset copyset = {.node_count = 3, .nodes = {{1}, {2}, {3}}};
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     struct pyr_error error = {0};
 
-    placement_add_group(plan.placement, &group);
+    placement_add_copyset(plan.placement, &copyset);
     enum pyr_err err = placement_choose(plan.placement, &plan.prng, nodes, &error);
 
     CHECK_INT(err, PYR_ERR_INVALID);

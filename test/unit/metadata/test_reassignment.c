@@ -11,211 +11,213 @@
 enum { NODES = 5, REPLICAS = 3 };
 
 /* A cluster whose only partition is on nodes 1, 2 and 3. */
-struct stage {
-    struct town *town;
+struct setup {
+    struct fixture *fixture;
     struct log_id log;
 };
 
-static struct cluster_partition now(const struct stage *stage)
+static struct cluster_partition current_partition(const struct setup *setup)
 {
     struct cluster_partition partition = {.number = 0};
-    CHECK(cluster_meta_log(stage->town->meta, &stage->log, &partition));
+    CHECK(metadata_image_partition_by_log(setup->fixture->meta, &setup->log, &partition));
     return partition;
 }
 
 /* Reassign the partition to nodes @a, @b and @c, and commit the change if it is accepted. */
-static enum pyr_err move(const struct stage *stage, int32_t a, int32_t b, int32_t c)
+static enum pyr_err reassign(const struct setup *setup, int32_t a, int32_t b, int32_t c)
 {
-    const struct cluster_desk desk = town_desk(stage->town);
-    const struct cluster_move wanted = {.log = stage->log,
-                                        .node_count = REPLICAS,
-                                        .nodes = {{a}, {b}, {c}}};
-    struct cluster_decision decision;
-    enum pyr_err err = cluster_partition_move(&desk, &wanted, now(stage).moves, &decision, NULL);
+    const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
+    const struct cluster_reassignment wanted = {.log = setup->log,
+                                                .node_count = REPLICAS,
+                                                .nodes = {{a}, {b}, {c}}};
+    struct controller_result result;
+    enum pyr_err err = cluster_partition_reassign(
+        &ctx, &wanted, current_partition(setup).reassignments, &result, NULL);
     if (err == PYR_OK) {
-        CHECK(town_commit(stage->town, &decision));
-        CHECK_INT(cluster_meta_check(stage->town->meta, NULL), PYR_OK);
+        CHECK(fixture_commit(setup->fixture, &result));
+        CHECK_INT(metadata_image_check(setup->fixture->meta, NULL), PYR_OK);
     }
     return err;
 }
 
 /* Report that reassignment @number is complete. */
-static void settle(const struct stage *stage, uint32_t number)
+static void complete(const struct setup *setup, uint32_t number)
 {
-    const struct cluster_desk desk = town_desk(stage->town);
-    const struct cluster_arrival arrival = {stage->log, number};
-    struct cluster_decision decision;
-    CHECK_INT(cluster_partitions_settle(&desk, &arrival, 1, &decision, NULL), PYR_OK);
-    CHECK(town_commit(stage->town, &decision));
+    const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
+    const struct cluster_reassignment_done arrival = {setup->log, number};
+    struct controller_result result;
+    CHECK_INT(cluster_complete_reassignments(&ctx, &arrival, 1, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(setup->fixture, &result));
 }
 
-static struct stage stage_make(void)
+static struct setup setup_create(void)
 {
-    struct stage stage = {.town = town_create(1, NODES, 0)};
+    struct setup setup = {.fixture = fixture_create(1, NODES, 0)};
     struct cluster_topic topic;
-    CHECK_INT(town_create_topic(stage.town, "orders", 1, 0, &topic), PYR_OK);
-    stage.log = cluster_log_id(&topic.id, 0);
-    CHECK_INT(move(&stage, 1, 2, 3), PYR_OK);
-    settle(&stage, now(&stage).moves);
-    return stage;
+    CHECK_INT(fixture_create_topic(setup.fixture, "orders", 1, 0, &topic), PYR_OK);
+    setup.log = cluster_log_id(&topic.id, 0);
+    CHECK_INT(reassign(&setup, 1, 2, 3), PYR_OK);
+    complete(&setup, current_partition(&setup).reassignments);
+    return setup;
 }
 
-/* Return the storage id of the replica on node @id. *@ret_is_over is as for
- * cluster_partition_holder. */
-static struct storage_id name_of(const struct stage *stage, int32_t id, bool *ret_is_over)
+/* Return the storage id of the replica on node @id. *@ret_is_obsolete is as for
+ * cluster_partition_replica_on. */
+static struct storage_id storage_of(const struct setup *setup, int32_t id, bool *ret_is_obsolete)
 {
-    const struct cluster_partition partition = now(stage);
-    const struct quorum_member *holder =
-        cluster_partition_holder(&partition, (struct node_id){id}, ret_is_over);
+    const struct cluster_partition partition = current_partition(setup);
+    const struct replica_id *holder =
+        cluster_partition_replica_on(&partition, (struct node_id){id}, ret_is_obsolete);
     return holder ? holder->storage : (struct storage_id){{0}};
 }
 
 /* MOV-1: a removed replica is needed until the latest reassignment is complete. */
-TEST(cluster_moves, let_nobody_go_too_early)
+TEST(reassignment, keeps_removed_replicas_until_complete)
 {
-    const struct stage stage = stage_make();
-    bool is_over = true;
+    const struct setup setup = setup_create();
+    bool is_obsolete = true;
 
-    CHECK_INT(move(&stage, 1, 2, 4), PYR_OK);
-    uint32_t first = now(&stage).moves;
-    struct storage_id name = name_of(&stage, 3, &is_over);
-    CHECK(storage_id_is_set(&name) && !is_over);
-    CHECK_INT(cluster_meta_load(stage.town->meta, (struct node_id){3}).held, 1);
-    CHECK_INT(cluster_meta_counts(stage.town->meta).partitions_moving, 1);
-    CHECK_INT(move(&stage, 1, 2, 5), PYR_OK);
-    settle(&stage, first);
-    (void)name_of(&stage, 3, &is_over);
-    CHECK(!is_over);
-    (void)name_of(&stage, 4, &is_over);
-    CHECK(!is_over);
+    CHECK_INT(reassign(&setup, 1, 2, 4), PYR_OK);
+    uint32_t first = current_partition(&setup).reassignments;
+    struct storage_id name = storage_of(&setup, 3, &is_obsolete);
+    CHECK(storage_id_is_set(&name) && !is_obsolete);
+    CHECK_INT(metadata_image_node_load(setup.fixture->meta, (struct node_id){3}).hosted, 1);
+    CHECK_INT(metadata_image_counts(setup.fixture->meta).partitions_moving, 1);
+    CHECK_INT(reassign(&setup, 1, 2, 5), PYR_OK);
+    complete(&setup, first);
+    (void)storage_of(&setup, 3, &is_obsolete);
+    CHECK(!is_obsolete);
+    (void)storage_of(&setup, 4, &is_obsolete);
+    CHECK(!is_obsolete);
 
-    settle(&stage, first + 1);
-    (void)name_of(&stage, 3, &is_over);
-    CHECK(is_over);
-    CHECK_INT(cluster_meta_load(stage.town->meta, (struct node_id){3}).held, 0);
-    CHECK_INT(cluster_meta_counts(stage.town->meta).partitions_moving, 0);
-    town_destroy(stage.town);
+    complete(&setup, first + 1);
+    (void)storage_of(&setup, 3, &is_obsolete);
+    CHECK(is_obsolete);
+    CHECK_INT(metadata_image_node_load(setup.fixture->meta, (struct node_id){3}).hosted, 0);
+    CHECK_INT(metadata_image_counts(setup.fixture->meta).partitions_moving, 0);
+    fixture_destroy(setup.fixture);
 }
 
 /* MOV-2: a node that is added back keeps its identity only if it still has its replica. */
-TEST(cluster_moves, take_back_nobody_who_has_forgotten)
+TEST(reassignment, gives_a_returning_node_a_new_identity)
 {
-    const struct stage stage = stage_make();
-    bool is_over = false;
-    const struct storage_id name = name_of(&stage, 3, &is_over);
+    const struct setup setup = setup_create();
+    bool is_obsolete = false;
+    const struct storage_id name = storage_of(&setup, 3, &is_obsolete);
 
-    CHECK_INT(move(&stage, 1, 2, 4), PYR_OK);
-    CHECK_INT(move(&stage, 1, 2, 3), PYR_OK);
-    struct storage_id again = name_of(&stage, 3, &is_over);
+    CHECK_INT(reassign(&setup, 1, 2, 4), PYR_OK);
+    CHECK_INT(reassign(&setup, 1, 2, 3), PYR_OK);
+    struct storage_id again = storage_of(&setup, 3, &is_obsolete);
     CHECK(storage_id_equal(&again, &name));
-    settle(&stage, now(&stage).moves);
+    complete(&setup, current_partition(&setup).reassignments);
 
-    CHECK_INT(move(&stage, 1, 2, 4), PYR_OK);
-    settle(&stage, now(&stage).moves);
-    CHECK_INT(move(&stage, 1, 2, 3), PYR_OK);
-    again = name_of(&stage, 3, &is_over);
+    CHECK_INT(reassign(&setup, 1, 2, 4), PYR_OK);
+    complete(&setup, current_partition(&setup).reassignments);
+    CHECK_INT(reassign(&setup, 1, 2, 3), PYR_OK);
+    again = storage_of(&setup, 3, &is_obsolete);
     CHECK(!storage_id_equal(&again, &name));
     CHECK(storage_id_same_disk(&again, &name));
-    town_destroy(stage.town);
+    fixture_destroy(setup.fixture);
 }
 
 /* Invalid or unsafe reassignments are rejected; a retry is accepted and changes nothing. */
-TEST(cluster_moves, are_refused_with_a_reason)
+TEST(reassignment, is_rejected_with_a_reason)
 {
-    const struct stage stage = stage_make();
-    bool is_silent[EPOCH_NODES] = {false};
-    struct cluster_desk desk = town_desk(stage.town);
-    struct cluster_move wanted = {.log = stage.log,
-                                  .node_count = REPLICAS,
-                                  .nodes = {{1}, {2}, {4}}};
-    struct cluster_decision decision;
+    const struct setup setup = setup_create();
+    bool is_unresponsive[EPOCH_NODES] = {false};
+    struct controller_ctx ctx = fixture_controller_ctx(setup.fixture);
+    struct cluster_reassignment wanted = {.log = setup.log,
+                                          .node_count = REPLICAS,
+                                          .nodes = {{1}, {2}, {4}}};
+    struct controller_result result;
     struct pyr_error error;
-    uint32_t moves = now(&stage).moves;
-    desk.is_silent = is_silent;
+    uint32_t moves = current_partition(&setup).reassignments;
+    ctx.is_unresponsive = is_unresponsive;
 
-    CHECK_INT(move(&stage, 1, 2, 2), PYR_ERR_INVALID);
-    CHECK_INT(move(&stage, 1, 2, 9), PYR_ERR_INVALID);
-    CHECK_INT(move(&stage, 1, 2, 0), PYR_ERR_INVALID);
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves + 1, &decision, &error),
+    CHECK_INT(reassign(&setup, 1, 2, 2), PYR_ERR_INVALID);
+    CHECK_INT(reassign(&setup, 1, 2, 9), PYR_ERR_INVALID);
+    CHECK_INT(reassign(&setup, 1, 2, 0), PYR_ERR_INVALID);
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves + 1, &result, &error),
               PYR_ERR_CONDITION);
-    is_silent[4] = true;
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_BUSY);
+    is_unresponsive[4] = true;
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves, &result, &error), PYR_ERR_BUSY);
     CHECK_TEXT(error.message, "'orders-0': node 4 is not responding");
-    is_silent[4] = false;
-    is_silent[2] = is_silent[3] = true;
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_BUSY);
+    is_unresponsive[4] = false;
+    is_unresponsive[2] = is_unresponsive[3] = true;
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves, &result, &error), PYR_ERR_BUSY);
     CHECK_TEXT(error.message,
                "'orders-0': only 1 of its 3 replicas responded, but a reassignment needs 2");
-    is_silent[2] = false;
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_OK);
-    CHECK(town_commit(stage.town, &decision));
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_OK);
-    CHECK_INT(decision.batch.count, 0);
+    is_unresponsive[2] = false;
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves, &result, &error), PYR_OK);
+    CHECK(fixture_commit(setup.fixture, &result));
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves, &result, &error), PYR_OK);
+    CHECK_INT(result.batch.count, 0);
     wanted.log.value[0]++;
-    CHECK_INT(cluster_partition_move(&desk, &wanted, moves, &decision, &error), PYR_ERR_NOT_FOUND);
-    town_destroy(stage.town);
+    CHECK_INT(cluster_partition_reassign(&ctx, &wanted, moves, &result, &error), PYR_ERR_NOT_FOUND);
+    fixture_destroy(setup.fixture);
 }
 
 /* Reordering the same nodes changes the preferred leader without a reassignment. */
-TEST(cluster_moves, can_only_change_who_leads)
+TEST(reassignment, can_change_only_the_preferred_leader)
 {
-    const struct stage stage = stage_make();
-    uint32_t moves = now(&stage).moves;
-    CHECK_INT(move(&stage, 3, 2, 1), PYR_OK);
-    CHECK_INT(now(&stage).moves, moves);
-    CHECK_INT(now(&stage).replicas[0].node.value, 3);
-    CHECK_INT(cluster_meta_load(stage.town->meta, (struct node_id){3}).preferred, 1);
-    town_destroy(stage.town);
+    const struct setup setup = setup_create();
+    uint32_t moves = current_partition(&setup).reassignments;
+    CHECK_INT(reassign(&setup, 3, 2, 1), PYR_OK);
+    CHECK_INT(current_partition(&setup).reassignments, moves);
+    CHECK_INT(current_partition(&setup).replicas[0].node.value, 3);
+    CHECK_INT(metadata_image_node_load(setup.fixture->meta, (struct node_id){3}).preferred, 1);
+    fixture_destroy(setup.fixture);
 }
 
 /* -- Decommissioning -- */
 
-/* Decommission node @id or, with @is_back, cancel that. */
-static enum pyr_err leave(const struct stage *stage,
-                          int32_t id,
-                          bool is_back,
-                          struct pyr_error *reterr)
+/* Decommission node @id or, with @cancel, cancel that. */
+static enum pyr_err decommission(const struct setup *setup,
+                                 int32_t id,
+                                 bool cancel,
+                                 struct pyr_error *reterr)
 {
-    const struct cluster_desk desk = town_desk(stage->town);
-    struct cluster_decision decision;
-    enum pyr_err err = cluster_node_leave(&desk, (struct node_id){id}, is_back, &decision, reterr);
+    const struct controller_ctx ctx = fixture_controller_ctx(setup->fixture);
+    struct controller_result result;
+    enum pyr_err err =
+        cluster_node_decommission(&ctx, (struct node_id){id}, cancel, &result, reterr);
     if (err == PYR_OK) {
-        CHECK(town_commit(stage->town, &decision));
+        CHECK(fixture_commit(setup->fixture, &result));
     }
     return err;
 }
 
 /* A node's replicas move to the least loaded nodes until it can be removed. No topic may fall below
  * its replication factor (DRN-1). */
-TEST(cluster_drain, empties_nodes_that_leave)
+TEST(cluster_drain_nodes, empties_decommissioned_nodes)
 {
-    const struct stage stage = stage_make();
+    const struct setup setup = setup_create();
     static const bool is_lost[EPOCH_NODES] = {false};
-    const struct cluster_meta *meta = stage.town->meta;
-    const struct cluster_desk desk = town_desk(stage.town);
-    const struct node_id seats[] = {{1}, {2}, {3}, {5}};
-    struct cluster_decision decision;
+    const struct metadata_image *meta = setup.fixture->meta;
+    const struct controller_ctx ctx = fixture_controller_ctx(setup.fixture);
+    const struct node_id seed_nodes[] = {{1}, {2}, {3}, {5}};
+    struct controller_result result;
     struct pyr_error error;
-    CHECK_INT(leave(&stage, 4, false, &error), PYR_OK);
-    CHECK_INT(leave(&stage, 1, false, &error), PYR_OK);
-    CHECK_INT(leave(&stage, 2, false, &error), PYR_ERR_CONDITION);
+    CHECK_INT(decommission(&setup, 4, false, &error), PYR_OK);
+    CHECK_INT(decommission(&setup, 1, false, &error), PYR_OK);
+    CHECK_INT(decommission(&setup, 2, false, &error), PYR_ERR_CONDITION);
     CHECK_TEXT(error.message, "node 2 cannot be decommissioned: 2 nodes would remain, but topic "
                               "'orders' needs 3 replicas");
-    CHECK_INT(leave(&stage, 9, false, &error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(decommission(&setup, 9, false, &error), PYR_ERR_NOT_FOUND);
 
-    cluster_drain(&desk, is_lost, &decision);
-    CHECK(town_commit(stage.town, &decision));
-    CHECK_INT(now(&stage).replicas[0].node.value, 5); /* Replaces node 1. */
-    cluster_drain(&desk, is_lost, &decision);
-    CHECK_INT(decision.batch.count, 0); /* The reassignment is already in progress. */
-    settle(&stage, now(&stage).moves);
-    CHECK_INT(cluster_meta_load(meta, (struct node_id){1}).held, 0);
+    cluster_drain_nodes(&ctx, is_lost, &result);
+    CHECK(fixture_commit(setup.fixture, &result));
+    CHECK_INT(current_partition(&setup).replicas[0].node.value, 5); /* Replaces node 1. */
+    cluster_drain_nodes(&ctx, is_lost, &result);
+    CHECK_INT(result.batch.count, 0); /* The reassignment is already in progress. */
+    complete(&setup, current_partition(&setup).reassignments);
+    CHECK_INT(metadata_image_node_load(meta, (struct node_id){1}).hosted, 0);
 
-    CHECK_INT(cluster_node_forget(&desk, seats, 4, &decision, &error), PYR_OK);
-    CHECK(town_commit(stage.town, &decision));
+    CHECK_INT(cluster_remove_drained_nodes(&ctx, seed_nodes, 4, &result, &error), PYR_OK);
+    CHECK(fixture_commit(setup.fixture, &result));
     /* Node 4 is removed; node 1 is still a seed node. */
-    CHECK_INT(cluster_meta_counts(meta).nodes, NODES - 1);
-    CHECK_INT(leave(&stage, 1, true, &error), PYR_OK);
-    CHECK_INT(cluster_nodes_staying(meta), 4);
-    town_destroy(stage.town);
+    CHECK_INT(metadata_image_counts(meta).nodes, NODES - 1);
+    CHECK_INT(decommission(&setup, 1, true, &error), PYR_OK);
+    CHECK_INT(cluster_active_node_count(meta), 4);
+    fixture_destroy(setup.fixture);
 }

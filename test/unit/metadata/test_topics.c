@@ -12,70 +12,70 @@
 /* Checks TOP-3. */
 TEST(cluster_topic_create, gives_each_partition_its_replicas)
 {
-    struct town *town = town_create(1, 5, 0);
+    struct fixture *fixture = fixture_create(1, 5, 0);
     struct cluster_topic topic;
-    CHECK_INT(town_create_topic(town, "orders", 10, 0, &topic), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 10, 0, &topic), PYR_OK);
 
     struct cluster_topic found;
-    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &found));
     CHECK(topic_id_equal(&found.id, &topic.id));
     CHECK_INT(found.rules.voter_count, 3);
     CHECK_INT(found.rules.write_quorum, 2);
     struct cluster_partition partition = {.topic = topic.id, .number = -1};
     int32_t count = 0;
-    while (cluster_meta_partition_next(town->meta, &partition)) {
+    while (metadata_image_next_partition(fixture->meta, &partition)) {
         CHECK_INT(partition.replica_count, 3);
         CHECK(!partition.is_opened);
         count++;
     }
     CHECK_INT(count, 10);
-    town_destroy(town);
+    fixture_destroy(fixture);
 }
 
 /* TOP-2: a client that retries after a lost response gets the topic that it created. */
 TEST(cluster_topic_create, gives_a_retry_the_first_result)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic first;
     struct cluster_topic again;
     struct cluster_topic other;
-    CHECK_INT(town_create_topic(town, "orders", 1, 7, &first), PYR_OK);
-    int64_t end = town->log_end;
+    CHECK_INT(fixture_create_topic(fixture, "orders", 1, 7, &first), PYR_OK);
+    int64_t end = fixture->log_end;
 
-    CHECK_INT(town_create_topic(town, "orders", 1, 7, &again), PYR_OK);
-    enum pyr_err err = town_create_topic(town, "orders", 1, 8, &other);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 1, 7, &again), PYR_OK);
+    enum pyr_err err = fixture_create_topic(fixture, "orders", 1, 8, &other);
 
     CHECK(topic_id_equal(&first.id, &again.id));
-    CHECK_INT(town->log_end, end);
+    CHECK_INT(fixture->log_end, end);
     CHECK_INT(err, PYR_ERR_EXISTS);
-    CHECK_INT(town_create_topic(town, "others", 1, 7, &other), PYR_ERR_INVALID);
-    town_destroy(town);
+    CHECK_INT(fixture_create_topic(fixture, "others", 1, 7, &other), PYR_ERR_INVALID);
+    fixture_destroy(fixture);
 }
 
 /* DCN-1, TOP-1: a controller with a stale image could create the same name twice, so its batch must
  * be rejected. */
-TEST(cluster_topic_create, fails_on_an_old_fold)
+TEST(cluster_topic_create, fails_on_a_stale_image)
 {
-    struct town *town = town_create(1, 3, 0);
-    struct cluster_desk desk = town_desk(town);
+    struct fixture *fixture = fixture_create(1, 3, 0);
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
     uint8_t *memory = malloc(CLUSTER_DECISION_BYTES_MAX);
-    desk.memory.data = memory;
-    struct cluster_creation creation = {.name = "orders"};
-    struct cluster_decision stale;
+    ctx.memory.data = memory;
+    struct cluster_create_request creation = {.name = "orders"};
+    struct controller_result stale;
     struct cluster_topic topic;
-    CHECK_INT(cluster_topic_create(&desk, &creation, &stale, NULL), PYR_OK);
-    CHECK_INT(town_create_topic(town, "orders", 1, 0, &topic), PYR_OK);
+    CHECK_INT(cluster_topic_create(&ctx, &creation, &stale, NULL), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 1, 0, &topic), PYR_OK);
 
-    CHECK(!town_commit(town, &stale));
+    CHECK(!fixture_commit(fixture, &stale));
 
     free(memory);
-    town_destroy(town);
+    fixture_destroy(fixture);
 }
 
-TEST(cluster_topic_create, says_what_is_wrong)
+TEST(cluster_topic_create, reports_invalid_requests)
 {
     static const struct {
-        struct cluster_creation creation;
+        struct cluster_create_request creation;
         enum pyr_err err;
         const char *message;
     } cases[] = {
@@ -107,58 +107,58 @@ TEST(cluster_topic_create, says_what_is_wrong)
          PYR_ERR_INVALID,
          "topic 'a': segment_bytes 1 must be between 4096 and 2147483647"},
     };
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        struct cluster_desk desk = town_desk(town);
-        struct cluster_decision decision;
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
+        struct controller_result result;
         struct pyr_error error = {0};
-        CHECK_INT(cluster_topic_create(&desk, &cases[index].creation, &decision, &error),
+        CHECK_INT(cluster_topic_create(&ctx, &cases[index].creation, &result, &error),
                   cases[index].err);
         CHECK_TEXT(error.message, cases[index].message);
     }
-    town_destroy(town);
+    fixture_destroy(fixture);
 }
 
-TEST(cluster_topic_create, makes_topics_that_are_the_clusters_own)
+TEST(cluster_topic_create, protects_internal_topics)
 {
-    struct town *town = town_create(1, 3, 0);
-    struct cluster_desk desk = town_desk(town);
-    struct cluster_creation creation = {.name = "__offsets",
-                                        .is_own = true,
-                                        .settings.policy = PARTITION_POLICY_BATCH};
-    struct cluster_decision decision;
-    CHECK_INT(cluster_topic_create(&desk, &creation, &decision, NULL), PYR_OK);
-    CHECK(town_commit(town, &decision));
+    struct fixture *fixture = fixture_create(1, 3, 0);
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct cluster_create_request creation = {.name = "__offsets",
+                                              .is_internal = true,
+                                              .settings.policy = PARTITION_POLICY_BATCH};
+    struct controller_result result;
+    CHECK_INT(cluster_topic_create(&ctx, &creation, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
 
-    struct cluster_choice choice = {.name = "__offsets"};
+    struct cluster_topic_selector choice = {.name = "__offsets"};
     struct pyr_error error = {0};
-    enum pyr_err err = cluster_topic_delete(&desk, &choice, &decision, &error);
+    enum pyr_err err = cluster_topic_delete(&ctx, &choice, &result, &error);
 
     CHECK_INT(err, PYR_ERR_INVALID);
     CHECK_TEXT(error.message, "topic '__offsets' is internal and cannot be changed");
     struct cluster_topic topic;
-    CHECK(cluster_meta_topic_named(town->meta, "__offsets", &topic));
+    CHECK(metadata_image_topic_by_name(fixture->meta, "__offsets", &topic));
     CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
-    town_destroy(town);
+    fixture_destroy(fixture);
 }
 
 /* -- Altering -- */
 
 /* Unsupported changes are rejected with a reason. Others are applied, unless the topic was modified
  * concurrently. */
-TEST(cluster_topic_alter, changes_what_it_can)
+TEST(cluster_topic_alter, applies_supported_changes)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic topic;
-    CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
-    CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
-    struct cluster_alteration good = {.choice.topic = topic.id,
-                                      .version = topic.version,
-                                      .settings.segment_bytes = 8192,
-                                      .settings.retention_ms = 1000,
-                                      .settings.retention_bytes = 65536,
-                                      .settings.is_compacted = true};
-    struct cluster_alteration refused[4] = {good, good, good, good};
+    CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
+    CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
+    struct cluster_alter_request good = {.selector.topic = topic.id,
+                                         .version = topic.version,
+                                         .settings.segment_bytes = 8192,
+                                         .settings.retention_ms = 1000,
+                                         .settings.retention_bytes = 65536,
+                                         .settings.is_compacted = true};
+    struct cluster_alter_request refused[4] = {good, good, good, good};
     refused[0].partition_count = 1;
     refused[1].rules.unclean_election = true;
     refused[2].rules.voter_count = 5;
@@ -171,37 +171,37 @@ TEST(cluster_topic_alter, changes_what_it_can)
         "topic 'orders': 8 replicas: at most 7 are supported",
     };
 
-    struct cluster_decision decision;
+    struct controller_result result;
     for (size_t index = 0; index < sizeof refused / sizeof refused[0]; index++) {
-        struct cluster_desk desk = town_desk(town);
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
         struct pyr_error error = {0};
-        CHECK_INT(cluster_topic_alter(&desk, &refused[index], &decision, &error),
+        CHECK_INT(cluster_topic_alter(&ctx, &refused[index], &result, &error),
                   index < 2 ? PYR_ERR_UNSUPPORTED : PYR_ERR_INVALID);
         CHECK_TEXT(error.message, messages[index]);
     }
-    struct cluster_desk desk = town_desk(town);
-    CHECK_INT(cluster_topic_alter(&desk, &good, &decision, NULL), PYR_OK);
-    CHECK(town_commit(town, &decision));
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, NULL), PYR_OK);
+    CHECK(fixture_commit(fixture, &result));
 
-    CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+    CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
     CHECK_INT(topic.settings.segment_bytes, 8192);
     CHECK_INT(topic.settings.policy, PARTITION_POLICY_BATCH);
     CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
     CHECK(topic.version > good.version);
-    CHECK_INT(cluster_topic_alter(&desk, &good, &decision, NULL), PYR_ERR_CONDITION);
-    town_destroy(town);
+    CHECK_INT(cluster_topic_alter(&ctx, &good, &result, NULL), PYR_ERR_CONDITION);
+    fixture_destroy(fixture);
 }
 
 /* Check the replica count of each partition of @topic, and return the number of partitions. */
-static int32_t partitions_of(const struct town *town, const struct cluster_topic *topic)
+static int32_t partitions_of(const struct fixture *fixture, const struct cluster_topic *topic)
 {
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
     int32_t count = 0;
-    while (cluster_meta_partition_next(town->meta, &partition)) {
+    while (metadata_image_next_partition(fixture->meta, &partition)) {
         CHECK_INT(partition.number, count++);
         CHECK_INT(partition.replica_count, topic->rules.voter_count);
-        CHECK(partition.first_count == 0 ||
-              partition.first_count == topic->first_rules.voter_count);
+        CHECK(partition.initial_count == 0 ||
+              partition.initial_count == topic->initial_rules.voter_count);
     }
     return count;
 }
@@ -210,133 +210,134 @@ static int32_t partitions_of(const struct town *town, const struct cluster_topic
  * topic's initial quorums. */
 TEST(cluster_topic_alter, adds_partitions)
 {
-    for (int32_t copies = 2; copies <= 4; copies++) {
-        struct town *town = town_create(1, 5, 0);
+    for (int32_t replicas = 2; replicas <= 4; replicas++) {
+        struct fixture *fixture = fixture_create(1, 5, 0);
         struct cluster_topic topic;
-        struct cluster_decision decision;
+        struct controller_result result;
         struct pyr_error error = {0};
-        CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
-        struct cluster_alteration alteration = {.choice.topic = topic.id,
-                                                .partition_count = 5,
-                                                .rules.voter_count = copies};
+        CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
+        struct cluster_alter_request alteration = {.selector.topic = topic.id,
+                                                   .partition_count = 5,
+                                                   .rules.voter_count = replicas};
 
-        struct cluster_desk desk = town_desk(town);
-        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
-        CHECK(town_commit(town, &decision));
-        desk = town_desk(town);
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK(fixture_commit(fixture, &result));
+        ctx = fixture_controller_ctx(fixture);
         alteration.partition_count = 7;
-        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
-        CHECK(town_commit(town, &decision));
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK(fixture_commit(fixture, &result));
 
-        CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
-        CHECK_INT(partitions_of(town, &topic), 7);
-        CHECK_INT(cluster_meta_check(town->meta, &error), PYR_OK);
+        CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
+        CHECK_INT(partitions_of(fixture, &topic), 7);
+        CHECK_INT(metadata_image_check(fixture->meta, &error), PYR_OK);
         alteration.partition_count = TOPIC_PARTITIONS_MAX + 1;
-        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, &error), PYR_ERR_INVALID);
-        town_destroy(town);
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, &error), PYR_ERR_INVALID);
+        fixture_destroy(fixture);
     }
 }
 
 /* The initial quorums stay on record, because an empty replica starts with them. */
-TEST(cluster_topic_alter, changes_quorums_and_remembers_the_first)
+TEST(cluster_topic_alter, keeps_the_initial_quorums)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic topic;
-    CHECK_INT(town_create_topic(town, "orders", 2, 0, &topic), PYR_OK);
-    struct cluster_alteration alteration = {.choice.topic = topic.id, .rules.write_quorum = 3};
-    struct cluster_decision decision;
+    CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
+    struct cluster_alter_request alteration = {.selector.topic = topic.id, .rules.write_quorum = 3};
+    struct controller_result result;
     struct pyr_error error = {0};
 
     for (int32_t write = 3; write >= 2; write--) {
-        struct cluster_desk desk = town_desk(town);
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
         alteration.rules.write_quorum = write;
-        CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, NULL), PYR_OK);
-        CHECK(town_commit(town, &decision));
-        CHECK(cluster_meta_topic_named(town->meta, "orders", &topic));
+        CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
+        CHECK(fixture_commit(fixture, &result));
+        CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
         CHECK_INT(topic.rules.write_quorum, write);
-        CHECK_INT(topic.first_rules.write_quorum, 2);
-        CHECK_INT(topic.first_rules.voter_count, 3);
+        CHECK_INT(topic.initial_rules.write_quorum, 2);
+        CHECK_INT(topic.initial_rules.voter_count, 3);
     }
 
-    struct cluster_desk desk = town_desk(town);
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
     alteration.rules.write_quorum = 1;
-    CHECK_INT(cluster_topic_alter(&desk, &alteration, &decision, &error), PYR_ERR_INVALID);
-    town_destroy(town);
+    CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, &error), PYR_ERR_INVALID);
+    fixture_destroy(fixture);
 }
 
 /* -- Deleting and restoring -- */
 
 /* Delete or restore the topic @name, using request id @request. */
-static enum pyr_err carry_out(struct town *town,
-                              enum cluster_action action,
-                              const char *name,
-                              uint32_t request)
+static enum pyr_err run_action(struct fixture *fixture,
+                               enum cluster_action action,
+                               const char *name,
+                               uint32_t request)
 {
-    struct cluster_desk desk = town_desk(town);
-    struct cluster_choice choice = {.request = town_request(request), .name = name};
-    struct cluster_decision decision;
+    struct controller_ctx ctx = fixture_controller_ctx(fixture);
+    struct cluster_topic_selector choice = {.request = fixture_request_id(request), .name = name};
+    struct controller_result result;
     enum pyr_err err = action == CLUSTER_ACTION_DELETE
-                           ? cluster_topic_delete(&desk, &choice, &decision, NULL)
-                           : cluster_topic_restore(&desk, &choice, &decision, NULL);
+                           ? cluster_topic_delete(&ctx, &choice, &result, NULL)
+                           : cluster_topic_restore(&ctx, &choice, &result, NULL);
     if (err == PYR_OK) {
-        CHECK(town_commit(town, &decision));
+        CHECK(fixture_commit(fixture, &result));
     }
     return err;
 }
 
 /* TOP-2: a retried delete must not remove a newer topic of the same name. */
-TEST(cluster_topic_delete, tried_again_spares_the_namesake)
+TEST(cluster_topic_delete, retry_spares_a_recreated_topic)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic old;
     struct cluster_topic new;
     struct cluster_topic found;
-    CHECK_INT(town_create_topic(town, "orders", 1, 1, &old), PYR_OK);
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
-    CHECK_INT(town_create_topic(town, "orders", 1, 3, &new), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 1, 1, &old), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 1, 3, &new), PYR_OK);
 
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 2), PYR_OK);
 
-    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &found));
     CHECK(topic_id_equal(&found.id, &new.id));
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 4), PYR_ERR_EXISTS);
-    town_destroy(town);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_RESTORE, "orders", 4), PYR_ERR_EXISTS);
+    fixture_destroy(fixture);
 }
 
 /* DCN-2: the most recently deleted topic of a name is restored, even if the clock has not
  * advanced. */
-TEST(cluster_topic_restore, takes_the_last_though_the_clock_stands)
+TEST(cluster_topic_restore, picks_the_latest_with_a_stopped_clock)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     for (int round = 0; round < 8; round++) {
         struct cluster_topic topic;
         struct cluster_topic found;
-        CHECK_INT(town_create_topic(town, "orders", 1, 0, &topic), PYR_OK);
-        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
-        CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
-        CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+        CHECK_INT(fixture_create_topic(fixture, "orders", 1, 0, &topic), PYR_OK);
+        CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+        CHECK_INT(run_action(fixture, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
+        CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &found));
         CHECK(topic_id_equal(&found.id, &topic.id));
-        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+        CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
     }
-    town_destroy(town);
+    fixture_destroy(fixture);
 }
 
 /* A delete can be undone only during the grace period. The topic is then purged, and much later its
  * record is dropped. */
-TEST(cluster_topic_restore, works_until_the_grace_is_over)
+TEST(cluster_topic_restore, works_only_during_the_grace_period)
 {
-    struct town *town = town_create(1, 3, 0);
+    struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic topic;
     struct cluster_topic found;
-    CHECK_INT(town_create_topic(town, "orders", 5, 1, &topic), PYR_OK);
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
-    CHECK(!cluster_meta_topic_named(town->meta, "orders", &found));
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
-    CHECK(cluster_meta_topic_named(town->meta, "orders", &found));
+    CHECK_INT(fixture_create_topic(fixture, "orders", 5, 1, &topic), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    CHECK(!metadata_image_topic_by_name(fixture->meta, "orders", &found));
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_OK);
+    CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &found));
     CHECK(topic_id_equal(&found.id, &topic.id));
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_OK);
 
-    town->now_ms = cluster_meta_time_ms(town->meta); /* The log's time is slightly ahead (DCN-2). */
+    fixture->now_ms =
+        metadata_image_time_ms(fixture->meta); /* The log's time is slightly ahead (DCN-2). */
 
     static const struct {
         int64_t wait_ms;
@@ -345,25 +346,25 @@ TEST(cluster_topic_restore, works_until_the_grace_is_over)
         uint32_t topics;
     } steps[] = {{999, false, 5, 1},
                  {1, true, 0, 1},
-                 {CLUSTER_GONE_MS - 1, false, 0, 1},
+                 {CLUSTER_TOMBSTONE_MS - 1, false, 0, 1},
                  {1, true, 0, 0}};
 
     for (size_t index = 0; index < sizeof steps / sizeof steps[0]; index++) {
-        town->now_ms += steps[index].wait_ms;
-        struct cluster_desk desk = town_desk(town);
-        struct cluster_decision decision;
-        CHECK_INT(cluster_topics_sweep(&desk, 1000, &decision, NULL), PYR_OK);
-        CHECK_INT(decision.batch.data != NULL, steps[index].is_due);
-        CHECK(town_commit(town, &decision));
-        CHECK_INT(cluster_meta_counts(town->meta).partitions, steps[index].partitions);
-        CHECK_INT(cluster_meta_counts(town->meta).topics, steps[index].topics);
-        CHECK_INT(carry_out(town, CLUSTER_ACTION_DELETE, "orders", 0), PYR_ERR_NOT_FOUND);
+        fixture->now_ms += steps[index].wait_ms;
+        struct controller_ctx ctx = fixture_controller_ctx(fixture);
+        struct controller_result result;
+        CHECK_INT(cluster_purge_expired_topics(&ctx, 1000, &result, NULL), PYR_OK);
+        CHECK_INT(result.batch.data != NULL, steps[index].is_due);
+        CHECK(fixture_commit(fixture, &result));
+        CHECK_INT(metadata_image_counts(fixture->meta).partitions, steps[index].partitions);
+        CHECK_INT(metadata_image_counts(fixture->meta).topics, steps[index].topics);
+        CHECK_INT(run_action(fixture, CLUSTER_ACTION_DELETE, "orders", 0), PYR_ERR_NOT_FOUND);
     }
-    CHECK_INT(carry_out(town, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_ERR_NOT_FOUND);
+    CHECK_INT(run_action(fixture, CLUSTER_ACTION_RESTORE, "orders", 0), PYR_ERR_NOT_FOUND);
 
     /* A late retry of the create request does not create another topic (TOP-2). */
-    CHECK_INT(town_create_topic(town, "orders", 5, 1, &found), PYR_OK);
+    CHECK_INT(fixture_create_topic(fixture, "orders", 5, 1, &found), PYR_OK);
     CHECK(topic_id_equal(&found.id, &topic.id));
-    CHECK_INT(cluster_meta_counts(town->meta).topics, 0);
-    town_destroy(town);
+    CHECK_INT(metadata_image_counts(fixture->meta).topics, 0);
+    fixture_destroy(fixture);
 }

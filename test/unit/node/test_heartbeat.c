@@ -13,18 +13,18 @@
 enum { ROWS_MAX = 64, LOGS = 40 };
 
 /* A heartbeat or response in flight, with storage for its rows. */
-struct letter {
-    struct beat beat;
-    struct beat_answer answer;
-    struct beat_led leds[ROWS_MAX];
+struct msg {
+    struct heartbeat heartbeat;
+    struct heartbeat_response response;
+    struct heartbeat_led leds[ROWS_MAX];
     struct log_id unleds[ROWS_MAX];
-    struct beat_exception exceptions[ROWS_MAX];
+    struct heartbeat_exception exceptions[ROWS_MAX];
 };
 
 struct pair {
     struct io *io;
-    struct beats_out out;
-    struct beats_in in;
+    struct heartbeats_out out;
+    struct heartbeats_in in;
     uint64_t now_ns;
     uint32_t rows_max; /* Per heartbeat. */
 };
@@ -34,14 +34,14 @@ static void make_pair(struct pair *pair)
     *pair = (struct pair){.now_ns = 1000, .rows_max = ROWS_MAX};
     struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     CHECK_INT(io_create(&options, &pair->io, NULL), PYR_OK);
-    beats_out_init(&pair->out, pair->io, 12345);
-    beats_in_init(&pair->in, pair->io);
+    heartbeats_out_init(&pair->out, pair->io, 12345);
+    heartbeats_in_init(&pair->in, pair->io);
 }
 
 static void free_pair(struct pair *pair)
 {
-    beats_out_deinit(&pair->out);
-    beats_in_deinit(&pair->in);
+    heartbeats_out_deinit(&pair->out);
+    heartbeats_in_deinit(&pair->in);
     io_destroy(pair->io);
 }
 
@@ -54,198 +54,200 @@ static struct log_id log_of(uint32_t number)
 
 static void lead(struct pair *pair, uint32_t number, int32_t epoch, int64_t committed)
 {
-    struct beat_led led = {.log = log_of(number), .epoch = epoch, .committed = committed};
-    CHECK_INT(beats_out_lead(&pair->out, &led, NULL), PYR_OK);
+    struct heartbeat_led led = {.log = log_of(number), .epoch = epoch, .committed = committed};
+    CHECK_INT(heartbeats_out_lead(&pair->out, &led, NULL), PYR_OK);
 }
 
-static void send_beat(struct pair *pair, struct letter *letter)
+static void send_heartbeat(struct pair *pair, struct msg *msg)
 {
     pair->now_ns += 10;
-    beats_out_beat(&pair->out, pair->now_ns, letter->leds, letter->unleds, pair->rows_max,
-                   &letter->beat);
-    letter->beat.leds = letter->leds;
-    letter->beat.unleds = letter->unleds;
+    heartbeats_out_build(&pair->out, pair->now_ns, msg->leds, msg->unleds, pair->rows_max,
+                         &msg->heartbeat);
+    msg->heartbeat.leds = msg->leds;
+    msg->heartbeat.unleds = msg->unleds;
 }
 
-/* Apply the heartbeat in @letter, follow all new leaders, and build the response. */
-static void take_beat(struct pair *pair, struct letter *letter)
+/* Apply the heartbeat in @msg, follow all new leaders, and build the response. */
+static void receive_heartbeat(struct pair *pair, struct msg *msg)
 {
     bool is_new = false;
     pair->now_ns += 10;
-    CHECK_INT(beats_in_take(&pair->in, &letter->beat, pair->now_ns, &is_new, NULL), PYR_OK);
-    for (uint32_t index = 0; index < letter->beat.led_count; index++) {
-        beats_in_follow(&pair->in, &letter->leds[index].log, letter->leds[index].epoch, true, 0);
+    CHECK_INT(heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->now_ns, &is_new, NULL), PYR_OK);
+    for (uint32_t index = 0; index < msg->heartbeat.led_count; index++) {
+        heartbeats_in_follow(&pair->in, &msg->leds[index].log, msg->leds[index].epoch, true, 0);
     }
-    beats_in_answer(&pair->in, &letter->beat, letter->exceptions, ROWS_MAX, &letter->answer);
+    heartbeats_in_build_response(&pair->in, &msg->heartbeat, msg->exceptions, ROWS_MAX,
+                                 &msg->response);
 }
 
-static void exchange(struct pair *pair, struct letter *letter)
+static void exchange(struct pair *pair, struct msg *msg)
 {
-    send_beat(pair, letter);
-    take_beat(pair, letter);
-    CHECK(beats_out_answer(&pair->out, &letter->answer));
+    send_heartbeat(pair, msg);
+    receive_heartbeat(pair, msg);
+    CHECK(heartbeats_out_on_response(&pair->out, &msg->response));
 }
 
 /* -- Single scenarios -- */
 
 /* Idle logs add nothing to a heartbeat, yet stay confirmed. */
-TEST(beats, are_empty_where_nothing_changes)
+TEST(heartbeats, are_empty_where_nothing_changes)
 {
     struct pair pair;
-    struct letter letter;
+    struct msg msg;
     make_pair(&pair);
     for (uint32_t number = 0; number < LOGS; number++) {
         lead(&pair, number, 1025, 5);
     }
-    exchange(&pair, &letter);
-    CHECK_INT(letter.beat.led_count, LOGS);
+    exchange(&pair, &msg);
+    CHECK_INT(msg.heartbeat.led_count, LOGS);
 
-    exchange(&pair, &letter);
+    exchange(&pair, &msg);
 
-    CHECK_INT(letter.beat.led_count, 0);
-    CHECK_INT(letter.answer.exception_count, 0);
+    CHECK_INT(msg.heartbeat.led_count, 0);
+    CHECK_INT(msg.response.exception_count, 0);
     struct log_id log = log_of(3);
-    struct beats_heard heard;
-    CHECK(beats_in_heard(&pair.in, &log, &heard));
+    struct heartbeats_heard heard;
+    CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
     CHECK_INT(heard.epoch, 1025);
     CHECK_INT(heard.committed, 5);
     CHECK_INT(heard.heard_ns, pair.now_ns);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1025), letter.beat.sent_ns);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1026), 0);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), msg.heartbeat.sent_ns);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1026), 0);
     free_pair(&pair);
 }
 
 /* A busy log changes with every heartbeat, and its leader's lease must still hold. */
-TEST(beats, confirm_a_log_whose_commit_end_moves)
+TEST(heartbeats, confirm_a_log_whose_high_watermark_moves)
 {
     struct pair pair;
-    struct letter letter;
+    struct msg msg;
     make_pair(&pair);
     lead(&pair, 1, 1025, 5);
-    exchange(&pair, &letter);
+    exchange(&pair, &msg);
 
-    send_beat(&pair, &letter);
+    send_heartbeat(&pair, &msg);
     lead(&pair, 1, 1025, 6);
-    take_beat(&pair, &letter);
-    CHECK(beats_out_answer(&pair.out, &letter.answer));
+    receive_heartbeat(&pair, &msg);
+    CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
 
     struct log_id log = log_of(1);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1025), letter.beat.sent_ns);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), msg.heartbeat.sent_ns);
     free_pair(&pair);
 }
 
 /* BEA-2: a voter that promised a higher epoch stops confirming, and a new epoch is confirmed only
  * once the voter follows it. */
-TEST(beats, name_logs_that_are_not_followed)
+TEST(heartbeats, report_logs_that_are_not_followed)
 {
     struct pair pair;
-    struct letter letter;
+    struct msg msg;
     make_pair(&pair);
     lead(&pair, 1, 1025, 5);
     lead(&pair, 2, 1025, 5);
-    exchange(&pair, &letter);
+    exchange(&pair, &msg);
     struct log_id log = log_of(1);
     struct log_id other = log_of(2);
 
-    beats_in_follow(&pair.in, &log, 1025, false, 2050);
-    exchange(&pair, &letter);
-    CHECK_INT(letter.answer.exception_count, 1);
-    CHECK_INT(letter.answer.exceptions[0].promise, 2050);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1025), 0);
-    CHECK(beats_out_confirmed_ns(&pair.out, &other, 1025) > 0);
+    heartbeats_in_follow(&pair.in, &log, 1025, false, 2050);
+    exchange(&pair, &msg);
+    CHECK_INT(msg.response.exception_count, 1);
+    CHECK_INT(msg.response.exceptions[0].promise, 2050);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), 0);
+    CHECK(heartbeats_out_confirmed_ns(&pair.out, &other, 1025) > 0);
 
     lead(&pair, 2, 3073, 5);
-    send_beat(&pair, &letter);
+    send_heartbeat(&pair, &msg);
     bool is_new = false;
-    CHECK_INT(beats_in_take(&pair.in, &letter.beat, pair.now_ns, &is_new, NULL), PYR_OK);
-    beats_in_answer(&pair.in, &letter.beat, letter.exceptions, ROWS_MAX, &letter.answer);
-    CHECK(beats_out_answer(&pair.out, &letter.answer));
-    CHECK_INT(letter.answer.exception_count, 2);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &other, 3073), 0);
-    CHECK_INT(beats_in_exception(&pair.in, 1).epoch, 3073);
+    CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.now_ns, &is_new, NULL), PYR_OK);
+    heartbeats_in_build_response(&pair.in, &msg.heartbeat, msg.exceptions, ROWS_MAX, &msg.response);
+    CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
+    CHECK_INT(msg.response.exception_count, 2);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &other, 3073), 0);
+    CHECK_INT(heartbeats_in_exception(&pair.in, 1).epoch, 3073);
 
-    beats_in_follow(&pair.in, &other, 3073, true, 0);
-    exchange(&pair, &letter);
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &other, 3073), letter.beat.sent_ns);
+    heartbeats_in_follow(&pair.in, &other, 3073, true, 0);
+    exchange(&pair, &msg);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &other, 3073), msg.heartbeat.sent_ns);
     free_pair(&pair);
 }
 
 /* Truncating the exceptions would wrongly confirm the omitted logs. */
-TEST(beats, confirm_nothing_if_the_exceptions_do_not_fit)
+TEST(heartbeats, confirm_nothing_if_the_exceptions_do_not_fit)
 {
     struct pair pair;
-    struct letter letter;
+    struct msg msg;
     make_pair(&pair);
     lead(&pair, 1, 1025, 5);
     lead(&pair, 2, 1025, 5);
     lead(&pair, 3, 1025, 5);
-    exchange(&pair, &letter);
+    exchange(&pair, &msg);
     struct log_id log = log_of(1);
     struct log_id other = log_of(2);
     struct log_id third = log_of(3);
-    beats_in_follow(&pair.in, &log, 1025, false, 2050);
-    beats_in_follow(&pair.in, &other, 1025, false, 2050);
-    send_beat(&pair, &letter);
-    take_beat(&pair, &letter);
+    heartbeats_in_follow(&pair.in, &log, 1025, false, 2050);
+    heartbeats_in_follow(&pair.in, &other, 1025, false, 2050);
+    send_heartbeat(&pair, &msg);
+    receive_heartbeat(&pair, &msg);
 
-    beats_in_answer(&pair.in, &letter.beat, letter.exceptions, 1, &letter.answer);
-    CHECK(beats_out_answer(&pair.out, &letter.answer));
+    heartbeats_in_build_response(&pair.in, &msg.heartbeat, msg.exceptions, 1, &msg.response);
+    CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
 
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &third, 1025), 0);
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &third, 1025), 0);
     free_pair(&pair);
 }
 
 /* After either side restarts, the full list is sent again. */
-TEST(beats, begin_again_after_a_restart)
+TEST(heartbeats, resend_the_list_after_a_restart)
 {
     struct pair pair;
-    struct letter letter;
+    struct msg msg;
     make_pair(&pair);
     lead(&pair, 1, 1025, 5);
-    exchange(&pair, &letter);
+    exchange(&pair, &msg);
     struct log_id log = log_of(1);
-    struct beats_heard heard;
+    struct heartbeats_heard heard;
 
-    beats_in_deinit(&pair.in);
-    exchange(&pair, &letter); /* The response reports that it has no list. */
-    CHECK(!beats_in_heard(&pair.in, &log, &heard));
-    CHECK_INT(beats_out_confirmed_ns(&pair.out, &log, 1025), 0);
-    exchange(&pair, &letter);
-    CHECK(letter.beat.is_full);
-    CHECK(beats_in_heard(&pair.in, &log, &heard));
+    heartbeats_in_deinit(&pair.in);
+    exchange(&pair, &msg); /* The response reports that it has no list. */
+    CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
+    CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), 0);
+    exchange(&pair, &msg);
+    CHECK(msg.heartbeat.is_full);
+    CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
 
-    struct beat_answer old = letter.answer;
-    beats_out_deinit(&pair.out);
-    beats_out_init(&pair.out, pair.io, 99999999);
+    struct heartbeat_response old = msg.response;
+    heartbeats_out_deinit(&pair.out);
+    heartbeats_out_init(&pair.out, pair.io, 99999999);
     lead(&pair, 2, 1025, 5);
-    CHECK(!beats_out_answer(&pair.out, &old)); /* BEA-3 */
-    exchange(&pair, &letter);
-    CHECK(!beats_in_heard(&pair.in, &log, &heard));
+    CHECK(!heartbeats_out_on_response(&pair.out, &old)); /* BEA-3 */
+    exchange(&pair, &msg);
+    CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
     log = log_of(2);
-    CHECK(beats_in_heard(&pair.in, &log, &heard));
+    CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
     free_pair(&pair);
 }
 
 /* After an allocation failure, the list is dropped and resent in full. */
-TEST(beats, survive_allocations_that_fail)
+TEST(heartbeats, survive_allocations_that_fail)
 {
     for (uint64_t nth = 1; nth <= 3; nth++) {
         struct pair pair;
-        struct letter letter;
+        struct msg msg;
         make_pair(&pair);
         lead(&pair, 1, 1025, 5);
         lead(&pair, 2, 1025, 5);
-        send_beat(&pair, &letter);
+        send_heartbeat(&pair, &msg);
         bool is_new = false;
         struct log_id log = log_of(1);
-        struct beats_heard heard;
+        struct heartbeats_heard heard;
 
         io_testing_fail_allocation(pair.io, nth);
-        CHECK_INT(beats_in_take(&pair.in, &letter.beat, 5, &is_new, NULL), PYR_ERR_NO_MEMORY);
-        CHECK(!beats_in_heard(&pair.in, &log, &heard));
+        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, 5, &is_new, NULL),
+                  PYR_ERR_NO_MEMORY);
+        CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
 
-        exchange(&pair, &letter);
-        CHECK(beats_in_heard(&pair.in, &log, &heard));
+        exchange(&pair, &msg);
+        CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
         free_pair(&pair);
     }
 }
@@ -253,22 +255,22 @@ TEST(beats, survive_allocations_that_fail)
 /* -- Randomized test -- */
 
 /* The model's state of one log on the leader. */
-struct fact {
+struct log_state {
     int32_t epoch; /* 0 if not led. */
     int64_t committed;
 };
 
-enum { TURNS_MAX = 4096, LETTERS = 8 };
+enum { TURNS_MAX = 4096, MSGS = 8 };
 
 struct world {
     struct pair pair;
     struct prng prng;
-    struct fact facts[LOGS];
+    struct log_state logs[LOGS];
     int32_t epoch_next;
-    struct letter copy;
-    struct letter letters[LETTERS]; /* Messages in flight, delivered in any order. */
-    bool is_beat[LETTERS];
-    bool is_answer[LETTERS];
+    struct msg copy;
+    struct msg msgs[MSGS]; /* Messages in flight, delivered in any order. */
+    bool is_heartbeat[MSGS];
+    bool is_response[MSGS];
     uint64_t sent_ns[TURNS_MAX];
     /* The epoch that the receiver followed at each heartbeat. */
     int32_t confirmed[TURNS_MAX][LOGS];
@@ -279,41 +281,42 @@ struct world {
 static void change_world(struct world *world)
 {
     uint32_t number = (uint32_t)prng_below(&world->prng, LOGS);
-    struct fact *fact = &world->facts[number];
+    struct log_state *log_state = &world->logs[number];
     struct log_id log = log_of(number);
     if (prng_chance(&world->prng, 1, 4)) {
-        fact->epoch = 0;
-        beats_out_leave(&world->pair.out, &log);
+        log_state->epoch = 0;
+        heartbeats_out_remove(&world->pair.out, &log);
         return;
     }
-    if (fact->epoch == 0 || prng_chance(&world->prng, 1, 3)) {
-        fact->epoch = world->epoch_next++;
+    if (log_state->epoch == 0 || prng_chance(&world->prng, 1, 3)) {
+        log_state->epoch = world->epoch_next++;
     }
-    fact->committed++;
-    lead(&world->pair, number, fact->epoch, fact->committed);
+    log_state->committed++;
+    lead(&world->pair, number, log_state->epoch, log_state->committed);
 }
 
 /* Randomly follow the leader of log @number. Return the followed epoch, or 0. */
 static int32_t follow_or_not(struct world *world, uint32_t number)
 {
     struct log_id log = log_of(number);
-    struct beats_heard heard;
+    struct heartbeats_heard heard;
     bool is_followed = prng_chance(&world->prng, 9, 10);
-    if (!beats_in_heard(&world->pair.in, &log, &heard)) {
+    if (!heartbeats_in_heard(&world->pair.in, &log, &heard)) {
         return 0;
     }
-    beats_in_follow(&world->pair.in, &log, heard.epoch, is_followed, 9999);
+    heartbeats_in_follow(&world->pair.in, &log, heard.epoch, is_followed, 9999);
     return is_followed ? heard.epoch : 0;
 }
 
 /* Deliver a heartbeat and return whether the receiver responds. */
-static bool take_in_world(struct world *world, struct letter *letter)
+static bool deliver_heartbeat(struct world *world, struct msg *msg)
 {
     bool is_new = false;
-    struct beats_in *in = &world->pair.in;
-    CHECK_INT(beats_in_take(in, &letter->beat, ++world->pair.now_ns, &is_new, NULL), PYR_OK);
+    struct heartbeats_in *in = &world->pair.in;
+    CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, ++world->pair.now_ns, &is_new, NULL),
+              PYR_OK);
     uint32_t turn = 0;
-    while (world->sent_ns[turn] != letter->beat.sent_ns) {
+    while (world->sent_ns[turn] != msg->heartbeat.sent_ns) {
         turn++;
     }
     for (uint32_t number = 0; number < LOGS && is_new; number++) {
@@ -322,7 +325,7 @@ static bool take_in_world(struct world *world, struct letter *letter)
             world->confirmed[turn][number] = epoch;
         }
     }
-    beats_in_answer(in, &letter->beat, letter->exceptions, ROWS_MAX, &letter->answer);
+    heartbeats_in_build_response(in, &msg->heartbeat, msg->exceptions, ROWS_MAX, &msg->response);
     return is_new;
 }
 
@@ -331,8 +334,8 @@ static void check_confirmed(const struct world *world)
 {
     for (uint32_t number = 0; number < LOGS; number++) {
         struct log_id log = log_of(number);
-        int32_t epoch = world->facts[number].epoch;
-        uint64_t since_ns = beats_out_confirmed_ns(&world->pair.out, &log, epoch);
+        int32_t epoch = world->logs[number].epoch;
+        uint64_t since_ns = heartbeats_out_confirmed_ns(&world->pair.out, &log, epoch);
         uint32_t turn = 0;
         while (since_ns != 0 && world->sent_ns[turn] != since_ns) {
             turn++;
@@ -343,49 +346,49 @@ static void check_confirmed(const struct world *world)
 }
 
 /* Send, deliver, duplicate or drop one random message. */
-static void move_letter(struct world *world)
+static void step_network(struct world *world)
 {
-    uint32_t slot = (uint32_t)prng_below(&world->prng, LETTERS);
-    struct letter *letter = &world->letters[slot];
+    uint32_t slot = (uint32_t)prng_below(&world->prng, MSGS);
+    struct msg *msg = &world->msgs[slot];
     bool is_kept = prng_chance(&world->prng, 1, 5); /* Duplicate it. */
-    if (world->is_beat[slot]) {
-        struct letter *copy = &world->copy;
-        *copy = *letter;
-        copy->beat.leds = copy->leds;
-        copy->beat.unleds = copy->unleds;
-        bool is_answered = take_in_world(world, copy);
-        uint32_t other = is_kept ? (slot + 1) % LETTERS : slot;
-        world->letters[other] = *copy;
-        world->letters[other].answer.exceptions = world->letters[other].exceptions;
-        world->is_beat[other] = false;
-        world->is_answer[other] = is_answered;
-    } else if (world->is_answer[slot]) {
-        (void)beats_out_answer(&world->pair.out, &letter->answer); /* It may be stale. */
-        world->is_answer[slot] = is_kept;
+    if (world->is_heartbeat[slot]) {
+        struct msg *copy = &world->copy;
+        *copy = *msg;
+        copy->heartbeat.leds = copy->leds;
+        copy->heartbeat.unleds = copy->unleds;
+        bool is_answered = deliver_heartbeat(world, copy);
+        uint32_t other = is_kept ? (slot + 1) % MSGS : slot;
+        world->msgs[other] = *copy;
+        world->msgs[other].response.exceptions = world->msgs[other].exceptions;
+        world->is_heartbeat[other] = false;
+        world->is_response[other] = is_answered;
+    } else if (world->is_response[slot]) {
+        (void)heartbeats_out_on_response(&world->pair.out, &msg->response); /* It may be stale. */
+        world->is_response[slot] = is_kept;
     } else if (world->turns < TURNS_MAX) {
-        send_beat(&world->pair, letter);
-        world->sent_ns[world->turns++] = letter->beat.sent_ns;
-        world->is_beat[slot] = true;
+        send_heartbeat(&world->pair, msg);
+        world->sent_ns[world->turns++] = msg->heartbeat.sent_ns;
+        world->is_heartbeat[slot] = true;
     }
 }
 
 /* BEA-1: check that the receiver's list equals the leader's. */
-static void check_alike(const struct world *world)
+static void check_lists_equal(const struct world *world)
 {
     for (uint32_t number = 0; number < LOGS; number++) {
         struct log_id log = log_of(number);
-        struct beats_heard heard;
-        bool is_there = beats_in_heard(&world->pair.in, &log, &heard);
-        CHECK_INT(is_there, world->facts[number].epoch != 0);
+        struct heartbeats_heard heard;
+        bool is_there = heartbeats_in_heard(&world->pair.in, &log, &heard);
+        CHECK_INT(is_there, world->logs[number].epoch != 0);
         if (is_there) {
-            CHECK_INT(heard.epoch, world->facts[number].epoch);
-            CHECK_INT(heard.committed, world->facts[number].committed);
+            CHECK_INT(heard.epoch, world->logs[number].epoch);
+            CHECK_INT(heard.committed, world->logs[number].committed);
         }
     }
 }
 
 /* Run random leadership changes over a link that loses, delays and duplicates messages. */
-static void live(struct world *world, uint64_t seed)
+static void run_random_steps(struct world *world, uint64_t seed)
 {
     memset(world, 0, sizeof *world);
     make_pair(&world->pair);
@@ -396,10 +399,10 @@ static void live(struct world *world, uint64_t seed)
         if (prng_chance(&world->prng, 1, 3)) {
             change_world(world);
         } else {
-            move_letter(world);
+            step_network(world);
         }
         if (prng_chance(&world->prng, 1, 2000)) {
-            beats_in_deinit(&world->pair.in); /* The receiver restarts. */
+            heartbeats_in_deinit(&world->pair.in); /* The receiver restarts. */
         }
         check_confirmed(world);
     }
@@ -407,19 +410,19 @@ static void live(struct world *world, uint64_t seed)
 
 /* BEA-1, BEA-2, BEA-3: nothing is confirmed wrongly and both sides converge, even if a list spans
  * several heartbeats. */
-TEST(beats, keep_their_promises_on_a_bad_link)
+TEST(heartbeats, hold_invariants_on_a_lossy_link)
 {
     struct world *world = calloc(1, sizeof *world);
     for (uint64_t seed = 1; seed <= case_scale(8); seed++) {
-        live(world, seed);
+        run_random_steps(world, seed);
 
-        struct letter letter;
+        struct msg msg;
         for (uint32_t round = 0; round < 2 * LOGS + 2; round++) {
-            exchange(&world->pair, &letter);
+            exchange(&world->pair, &msg);
         }
 
-        check_alike(world);
-        CHECK_INT(letter.beat.led_count + letter.beat.unled_count, 0);
+        check_lists_equal(world);
+        CHECK_INT(msg.heartbeat.led_count + msg.heartbeat.unled_count, 0);
         CHECK_INT(world->pair.out.unled_count, 0);
         free_pair(&world->pair);
     }

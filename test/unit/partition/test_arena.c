@@ -14,7 +14,7 @@ enum { ARENAS_MAX = 6, TAKEN_MAX = ARENAS_MAX * ARENA_UNITS_MAX, STEPS = 6000 };
 
 #define UNIT ARENA_UNIT_BYTES
 
-static struct io *world_open(void)
+static struct io *test_io_create(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
@@ -124,13 +124,13 @@ static void model_check(const struct model *model)
     CHECK_INT(arenas->bytes_cold, cold); /* ARN-4: a block being prefaulted counts as neither. */
 }
 
-static void model_take(struct model *model)
+static void model_alloc(struct model *model)
 {
     size_t most = UNIT + prng_below(&model->prng, CACHE_ARENA_BYTES_MAX);
     size_t least = 1 + prng_below(&model->prng, most);
     size_t expected = model_expects(model, least, most);
 
-    struct arena_block *block = arena_take(&model->arenas, least, most);
+    struct arena_block *block = arena_alloc(&model->arenas, least, most);
 
     CHECK_INT(block ? block->bytes : 0, expected);
     if (block) {
@@ -141,7 +141,7 @@ static void model_take(struct model *model)
     }
 }
 
-static void model_give(struct model *model)
+static void model_free(struct model *model)
 {
     if (model->taken_count == 0) {
         return;
@@ -152,21 +152,21 @@ static void model_give(struct model *model)
     size_t touched = prng_below(&model->prng, block->bytes + 1);
     model_mark(model, block, false);
     model_touch(model, block, touched);
-    arena_give(&model->arenas, block, touched);
+    arena_free(&model->arenas, block, touched);
 }
 
 /* Start or finish prefaulting a block. */
-static void model_warm(struct model *model)
+static void model_prefault(struct model *model)
 {
     if (model->cold) {
         model_mark(model, model->cold, false);
         model_touch(model, model->cold, model->cold->bytes);
-        arena_cold_give(&model->arenas, model->cold);
+        arena_prefault_finish(&model->arenas, model->cold);
         model->cold = NULL;
         return;
     }
     bool is_expected = model->arenas.bytes_cold > 0;
-    model->cold = arena_cold_take(&model->arenas);
+    model->cold = arena_prefault_start(&model->arenas);
     CHECK_INT(model->cold != NULL, is_expected);
     if (model->cold) {
         CHECK(model->cold->bytes <= IO_LARGE_PAGE_BYTES);
@@ -223,11 +223,11 @@ static void model_step(struct model *model)
 {
     uint64_t draw = prng_below(&model->prng, 100);
     if (draw < 40) {
-        model_take(model);
+        model_alloc(model);
     } else if (draw < 85) {
-        model_give(model);
+        model_free(model);
     } else if (draw < 95) {
-        model_warm(model);
+        model_prefault(model);
     } else {
         model_resize(model, draw < 98);
     }
@@ -238,11 +238,11 @@ static void model_step(struct model *model)
 
 /* ARN-1, ARN-2, ARN-4: after any sequence of operations, allocation succeeds exactly when the model
  * has space, prefers touched memory, and all blocks merge again at the end. */
-TEST(arena, does_as_a_map_of_units_does)
+TEST(arena, matches_a_reference_model)
 {
     for (uint64_t seed = 1; seed <= 8; seed++) {
         (void)printf("# seed %" PRIu64 "\n", seed);
-        struct io *io = world_open();
+        struct io *io = test_io_create();
         static struct model model;
         model = (struct model){.prng = prng_of(seed, 1)};
         arena_init(&model.arenas, io, CACHE_ARENA_BYTES_MAX);
@@ -252,10 +252,10 @@ TEST(arena, does_as_a_map_of_units_does)
         }
 
         if (model.cold) {
-            model_warm(&model);
+            model_prefault(&model);
         }
         while (model.taken_count > 0) {
-            model_give(&model);
+            model_free(&model);
         }
         uint64_t count = 0;
         struct arena_block *block = model.arenas.free_first[ARENA_LISTS - 2];
@@ -271,55 +271,55 @@ TEST(arena, does_as_a_map_of_units_does)
 }
 
 /* The most recently freed block is likely to be in the CPU cache. */
-TEST(arena_take, prefers_what_was_given_back_last)
+TEST(arena_alloc, prefers_the_most_recently_freed_block)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct arenas arenas;
     struct arena_block *blocks[ARENA_UNITS_MAX];
     arena_init(&arenas, io, CACHE_ARENA_BYTES_MAX);
     CHECK(arena_grow(&arenas, CACHE_ARENA_BYTES_MAX));
     for (size_t index = 0; index < ARENA_UNITS_MAX; index++) {
-        blocks[index] = arena_take(&arenas, UNIT, UNIT);
+        blocks[index] = arena_alloc(&arenas, UNIT, UNIT);
     }
 
     /* No two are buddies. */
-    arena_give(&arenas, blocks[2], UNIT);
-    arena_give(&arenas, blocks[7], UNIT);
-    arena_give(&arenas, blocks[4], UNIT);
+    arena_free(&arenas, blocks[2], UNIT);
+    arena_free(&arenas, blocks[7], UNIT);
+    arena_free(&arenas, blocks[4], UNIT);
 
-    CHECK(arena_take(&arenas, UNIT, UNIT) == blocks[4]);
-    CHECK(arena_take(&arenas, UNIT, UNIT) == blocks[7]);
-    CHECK(arena_take(&arenas, UNIT, UNIT) == blocks[2]);
-    CHECK(arena_take(&arenas, UNIT, UNIT) == NULL);
+    CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[4]);
+    CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[7]);
+    CHECK(arena_alloc(&arenas, UNIT, UNIT) == blocks[2]);
+    CHECK(arena_alloc(&arenas, UNIT, UNIT) == NULL);
     for (size_t index = 0; index < ARENA_UNITS_MAX; index++) {
-        arena_give(&arenas, blocks[index], UNIT);
+        arena_free(&arenas, blocks[index], UNIT);
     }
     arena_deinit(&arenas);
     io_destroy(io);
 }
 
 /* Allocations that fit no arena are kept too, and reused best fit first. */
-TEST(arena_take, uses_memory_that_is_never_split)
+TEST(arena_alloc, reuses_unsplittable_allocations)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct arenas arenas;
     arena_init(&arenas, io, 0);
-    CHECK(arena_take(&arenas, 1, SIZE_MAX) == NULL);
+    CHECK(arena_alloc(&arenas, 1, SIZE_MAX) == NULL);
     CHECK(arena_grow(&arenas, 3 * UNIT + 100));
     CHECK(arena_grow(&arenas, 9 * UNIT));
     CHECK(arena_grow(&arenas, 5 * UNIT));
     uint64_t allocations = io_testing_allocations(io);
 
-    CHECK(arena_take(&arenas, 6 * UNIT, 8 * UNIT) == NULL);
-    struct arena_block *five = arena_take(&arenas, 4 * UNIT, 10 * UNIT);
-    struct arena_block *nine = arena_take(&arenas, 4 * UNIT, 10 * UNIT);
+    CHECK(arena_alloc(&arenas, 6 * UNIT, 8 * UNIT) == NULL);
+    struct arena_block *five = arena_alloc(&arenas, 4 * UNIT, 10 * UNIT);
+    struct arena_block *nine = arena_alloc(&arenas, 4 * UNIT, 10 * UNIT);
 
     CHECK_INT(five->bytes, 5 * UNIT);
     CHECK_INT(nine->bytes, 9 * UNIT);
     CHECK_INT(arena_free_bytes(&arenas), 3 * UNIT + 100);
-    CHECK(arena_cold_take(&arenas) == NULL);
-    arena_give(&arenas, five, UNIT);
-    arena_give(&arenas, nine, UNIT);
+    CHECK(arena_prefault_start(&arenas) == NULL);
+    arena_free(&arenas, five, UNIT);
+    arena_free(&arenas, nine, UNIT);
     arena_trim(&arenas, 14 * UNIT);
     /* ARN-3: the longest-free arena was released. */
     CHECK_INT(arena_free_bytes(&arenas), 14 * UNIT);
@@ -329,9 +329,9 @@ TEST(arena_take, uses_memory_that_is_never_split)
     io_destroy(io);
 }
 
-TEST(arena_grow, changes_nothing_where_there_is_no_memory)
+TEST(arena_grow, changes_nothing_when_out_of_memory)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct arenas arenas;
     arena_init(&arenas, io, CACHE_ARENA_BYTES_MAX);
 
@@ -339,7 +339,7 @@ TEST(arena_grow, changes_nothing_where_there_is_no_memory)
         io_testing_fail_allocation(io, nth);
         CHECK(!arena_grow(&arenas, CACHE_ARENA_BYTES_MAX));
         CHECK_INT(arenas.bytes, 0);
-        CHECK(arena_take(&arenas, 1, UNIT) == NULL);
+        CHECK(arena_alloc(&arenas, 1, UNIT) == NULL);
         CHECK_INT(io_testing_allocations_live(io), 0);
     }
 

@@ -18,7 +18,7 @@ enum {
     TURNS_MAX = 5000,
 };
 
-static struct shard_life life;
+static struct shard_fixture life;
 
 /* Open log @number. Higher numbers get lower log ids. */
 static struct partition *replica_open(int number)
@@ -46,18 +46,18 @@ static bool follow(struct partition *replica)
     size_t taken = 0;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     batch_set_offset_and_epoch(batch, replica->offset_end,
                                replica->offset_end < BATCHES - 1 ? EPOCH : PROMISE);
-    enum pyr_err err =
-        partition_follow(replica, (struct bytes){batch.data, batch.count}, 0, &taken, &life.error);
+    enum pyr_err err = partition_append_follower(replica, (struct bytes){batch.data, batch.count},
+                                                 0, &taken, &life.error);
     CHECK(err == PYR_OK || err == PYR_ERR_BUSY);
     return err == PYR_OK;
 }
 
 /* Append the next batch, and commit the log once it has all of them. Returns whether it just
  * did. */
-static bool level(struct partition *replica)
+static bool catch_up_step(struct partition *replica)
 {
     if (replica->offset_end == BATCHES || !follow(replica) || replica->offset_end < BATCHES) {
         return false;
@@ -68,11 +68,11 @@ static bool level(struct partition *replica)
 
 /* A log commits only after it has all old-epoch batches. If the cache filled with a part of each
  * log, none would ever commit. */
-TEST(uncommitted, brings_one_log_after_the_other_level)
+TEST(uncommitted, catches_up_one_log_at_a_time)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replicas[LOGS];
-    int levels = 0;
+    int caught_up = 0;
     int first = -1;
     shard_case_init(&life, disk, 5);
     life.mask = 0;
@@ -85,13 +85,13 @@ TEST(uncommitted, brings_one_log_after_the_other_level)
 
     for (int turn = 0; turn < TURNS_MAX; turn++) {
         int number = turn % LOGS;
-        if (level(replicas[number])) {
-            first = levels++ == 0 ? number : first;
+        if (catch_up_step(replicas[number])) {
+            first = caught_up++ == 0 ? number : first;
         }
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
-    CHECK_INT(levels, LOGS);
+    CHECK_INT(caught_up, LOGS);
     CHECK_INT(first, LOGS - 1); /* The log with the lowest id goes first. */
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);

@@ -9,7 +9,7 @@
 #include "partition/cache/cache.h"
 #include "record/batch.h"
 
-static struct io *world_open(void)
+static struct io *test_io_create(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     struct io *io = NULL;
@@ -20,25 +20,25 @@ static struct io *world_open(void)
 /* Append a one-record batch of @bytes at @offset. Returns false if the cache is full. */
 static bool batch_put(struct cache *cache, struct cache_log *log, size_t bytes, int64_t offset)
 {
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
-    uint8_t *room = cache_reserve(cache, log, bytes, &room_bytes, &err);
-    if (!room) {
+    uint8_t *space = cache_reserve(cache, log, bytes, &space_bytes, &err);
+    if (!space) {
         CHECK_INT(err, PYR_ERR_BUSY);
         return false;
     }
-    CHECK(room_bytes >= bytes);
-    memset(room, 0, bytes);
+    CHECK(space_bytes >= bytes);
+    memset(space, 0, bytes);
     struct batch_header header = {.base_offset = offset, .record_count = 1};
-    batch_seal((struct bytes_mut){room, bytes}, &header);
+    batch_seal((struct bytes_mut){space, bytes}, &header);
     cache_commit(cache, log, bytes, offset, offset + 1);
     return true;
 }
 
 /* CCH-2: unflushed data is never evicted. */
-TEST(cache_reserve, refuses_rather_than_drop_what_is_not_written)
+TEST(cache_reserve, fails_instead_of_dropping_unflushed_data)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     cache_init(&cache, io, UINT64_C(64) * 1024);
@@ -61,19 +61,19 @@ TEST(cache_reserve, refuses_rather_than_drop_what_is_not_written)
 
 /* CCH-2: a rejected append can leave an empty chunk after unflushed ones. Eviction must not treat
  * it as the log's oldest chunk. */
-TEST(cache_reserve, keeps_an_empty_chunk_behind_unwritten_ones)
+TEST(cache_reserve, keeps_an_empty_chunk_after_unflushed_ones)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     struct cache_log other = {0};
     cache_init(&cache, io, UINT64_C(64) * 1024);
     int64_t offset = 0;
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
     CHECK(batch_put(&cache, &log, 4096, offset++));
     size_t rest = log.last->bytes_max - log.last->bytes_used;
-    CHECK(cache_reserve(&cache, &log, rest + 1, &room_bytes, &err) != NULL);
+    CHECK(cache_reserve(&cache, &log, rest + 1, &space_bytes, &err) != NULL);
     cache_unreserve(&cache, &log);
     CHECK_INT(log.last->bytes_used, 0);
     CHECK(log.first != log.last);
@@ -85,7 +85,7 @@ TEST(cache_reserve, keeps_an_empty_chunk_behind_unwritten_ones)
 
     CHECK_INT(cache.evictions, 0);
     CHECK_INT(cache_first(&log), 0);
-    cache_written(&cache, &log, log.bytes_unwritten);
+    cache_mark_written(&cache, &log, log.bytes_unwritten);
     while (batch_put(&cache, &other, 4096, other_offset)) {
         other_offset++;
     }
@@ -100,22 +100,22 @@ TEST(cache_reserve, keeps_an_empty_chunk_behind_unwritten_ones)
  * become evictable before the empty one that precedes it. */
 TEST(cache_reserve, leaves_no_empty_chunk_between_others)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     struct cache_log other = {0};
     cache_init(&cache, io, UINT64_C(64) * 1024);
-    size_t room_bytes = 0;
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
     CHECK(batch_put(&cache, &log, 4096, 0));
     size_t rest = log.last->bytes_max - log.last->bytes_used;
-    CHECK(cache_reserve(&cache, &log, rest + 1, &room_bytes, &err) != NULL);
+    CHECK(cache_reserve(&cache, &log, rest + 1, &space_bytes, &err) != NULL);
     cache_unreserve(&cache, &log);
 
     CHECK(batch_put(&cache, &log, log.last->bytes_max + 1, 1));
 
     CHECK(log.first->next == log.last);
-    cache_written(&cache, &log, log.bytes_unwritten);
+    cache_mark_written(&cache, &log, log.bytes_unwritten);
     for (int64_t offset = 0; batch_put(&cache, &other, 4096, offset); offset++) {
     }
     CHECK_INT(cache.evictions, 2);
@@ -127,7 +127,7 @@ TEST(cache_reserve, leaves_no_empty_chunk_between_others)
 
 TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     cache_init(&cache, io, UINT64_C(64) * 1024);
@@ -135,7 +135,7 @@ TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
     while (batch_put(&cache, &log, 4096, offset)) {
         offset++;
     }
-    cache_written(&cache, &log, log.bytes_unwritten);
+    cache_mark_written(&cache, &log, log.bytes_unwritten);
 
     bool is_put = batch_put(&cache, &log, 4096, offset);
 
@@ -155,7 +155,7 @@ TEST(cache_reserve, evicts_the_oldest_written_chunk_first)
 /* CCH-3: a referenced chunk stays intact after it leaves the cache. */
 TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     cache_init(&cache, io, UINT64_C(1024) * 1024);
@@ -163,7 +163,7 @@ TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
     struct cache_chunk *chunk = cache_acquire(&log, 0);
     assert_non_null(chunk);
 
-    cache_written(&cache, &log, 512);
+    cache_mark_written(&cache, &log, 512);
     cache_clear(&cache, &log);
 
     struct batch_header header;
@@ -180,16 +180,16 @@ TEST(cache_chunk, outlives_its_eviction_while_a_reader_holds_it)
 /* A reservation pins its chunk, even if the chunk is fully flushed. */
 TEST(cache_reserve, keeps_the_chunk_in_which_a_batch_is_built)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     struct cache_log other = {0};
     cache_init(&cache, io, UINT64_C(64) * 1024);
     CHECK(batch_put(&cache, &log, 512, 0));
-    cache_written(&cache, &log, 512);
-    size_t room_bytes = 0;
+    cache_mark_written(&cache, &log, 512);
+    size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
-    CHECK(cache_reserve(&cache, &log, 512, &room_bytes, &err) != NULL);
+    CHECK(cache_reserve(&cache, &log, 512, &space_bytes, &err) != NULL);
 
     int64_t offset = 0;
     while (batch_put(&cache, &other, 4096, offset)) {
@@ -206,9 +206,9 @@ TEST(cache_reserve, keeps_the_chunk_in_which_a_batch_is_built)
     io_destroy(io);
 }
 
-TEST(cache_truncate, cuts_at_a_batch)
+TEST(cache_truncate, truncates_at_a_batch_boundary)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
     cache_init(&cache, io, UINT64_C(1024) * 1024);
@@ -234,31 +234,31 @@ TEST(cache_truncate, cuts_at_a_batch)
 
 /* A sequential read resumes at its cursor. The start of the chunk is overwritten, so a rescan would
  * fail. */
-TEST(cache_chunk_part, goes_on_where_the_last_one_ended)
+TEST(cache_chunk_slice, resumes_at_the_cursor)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
-    struct cache_place place = {0};
+    struct cache_cursor cursor = {0};
     cache_init(&cache, io, UINT64_C(1024) * 1024);
     for (int64_t offset = 0; offset < 50; offset++) {
         CHECK(batch_put(&cache, &log, 70, offset));
     }
     struct cache_chunk *chunk = cache_acquire(&log, 10);
 
-    struct bytes part = cache_chunk_part(chunk, 10, 20, &place); /* Up to the commit offset. */
+    struct bytes part = cache_chunk_slice(chunk, 10, 20, &cursor); /* Up to the commit offset. */
     CHECK(part.data == chunk->data + 700);
     CHECK_INT(part.count, 700);
-    CHECK_INT(place.offset, 20);
+    CHECK_INT(cursor.offset, 20);
     memset(chunk->data, 0xff, 1400);
-    part = cache_chunk_part(chunk, 20, 30, &place);
+    part = cache_chunk_slice(chunk, 20, 30, &cursor);
     CHECK(part.data == chunk->data + 1400);
     CHECK_INT(part.count, 700);
-    part = cache_chunk_part(chunk, 33, 50, &place); /* A little ahead, and to the end. */
+    part = cache_chunk_slice(chunk, 33, 50, &cursor); /* A little ahead, and to the end. */
     CHECK(part.data == chunk->data + 2310);
     CHECK_INT(part.count, 17 * 70);
     CHECK(batch_put(&cache, &log, 70, 50));
-    part = cache_chunk_part(chunk, 50, 51, &place);
+    part = cache_chunk_slice(chunk, 50, 51, &cursor);
     CHECK(part.data == chunk->data + 3500);
     CHECK_INT(part.count, 70);
 
@@ -269,24 +269,24 @@ TEST(cache_chunk_part, goes_on_where_the_last_one_ended)
 }
 
 /* A cursor past the requested offset is ignored. */
-TEST(cache_chunk_part, goes_back)
+TEST(cache_chunk_slice, seeks_backward)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {0};
-    struct cache_place place = {0};
+    struct cache_cursor cursor = {0};
     cache_init(&cache, io, UINT64_C(1024) * 1024);
     for (int64_t offset = 0; offset < 50; offset++) {
         CHECK(batch_put(&cache, &log, 70, offset));
     }
     struct cache_chunk *chunk = cache_acquire(&log, 0);
-    (void)cache_chunk_part(chunk, 40, 50, &place);
+    (void)cache_chunk_slice(chunk, 40, 50, &cursor);
 
-    struct bytes part = cache_chunk_part(chunk, 7, 9, &place);
+    struct bytes part = cache_chunk_slice(chunk, 7, 9, &cursor);
 
     CHECK(part.data == chunk->data + 490);
     CHECK_INT(part.count, 140);
-    CHECK_INT(place.offset, 9);
+    CHECK_INT(cursor.offset, 9);
     cache_chunk_release(chunk);
     cache_clear(&cache, &log);
     cache_deinit(&cache);
@@ -295,9 +295,9 @@ TEST(cache_chunk_part, goes_back)
 
 /* A read without a cursor starts at the nearest index entry. The first seven eighths of the chunk
  * are overwritten, so a full scan would fail. */
-TEST(cache_chunk_part, begins_near_what_is_wanted)
+TEST(cache_chunk_slice, uses_the_sparse_index)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {.chunk_bytes = CACHE_CHUNK_BYTES_MAX};
     cache_init(&cache, io, UINT64_C(64) * CACHE_CHUNK_BYTES_MAX);
@@ -307,14 +307,14 @@ TEST(cache_chunk_part, begins_near_what_is_wanted)
     }
     struct cache_chunk *chunk = cache_acquire(&log, 0);
     for (int64_t offset = 0; offset < batches; offset += 97) {
-        struct cache_place place = {0};
-        CHECK(cache_chunk_part(chunk, offset, offset + 1, &place).data ==
+        struct cache_cursor cursor = {0};
+        CHECK(cache_chunk_slice(chunk, offset, offset + 1, &cursor).data ==
               chunk->data + offset * 100);
     }
     memset(chunk->data, 0xff, CACHE_CHUNK_BYTES_MAX / 8 * 7);
 
-    struct cache_place place = {0};
-    struct bytes part = cache_chunk_part(chunk, batches - 2, batches, &place);
+    struct cache_cursor cursor = {0};
+    struct bytes part = cache_chunk_slice(chunk, batches - 2, batches, &cursor);
 
     CHECK(part.data == chunk->data + (batches - 2) * 100);
     CHECK_INT(part.count, 200);
@@ -325,9 +325,9 @@ TEST(cache_chunk_part, begins_near_what_is_wanted)
 }
 
 /* Batches appended after a truncation have different boundaries. */
-TEST(cache_truncate, forgets_the_marks_behind_the_cut)
+TEST(cache_truncate, drops_truncated_index_entries)
 {
-    struct io *io = world_open();
+    struct io *io = test_io_create();
     struct cache cache;
     struct cache_log log = {.chunk_bytes = CACHE_CHUNK_BYTES_MAX};
     cache_init(&cache, io, UINT64_C(64) * CACHE_CHUNK_BYTES_MAX);
@@ -342,8 +342,8 @@ TEST(cache_truncate, forgets_the_marks_behind_the_cut)
 
     struct cache_chunk *chunk = cache_acquire(&log, 999);
     for (int64_t offset = 1000; offset < 5000; offset += 7) {
-        struct cache_place place = {0};
-        struct bytes part = cache_chunk_part(chunk, offset, offset + 1, &place);
+        struct cache_cursor cursor = {0};
+        struct bytes part = cache_chunk_slice(chunk, offset, offset + 1, &cursor);
         CHECK(part.data == chunk->data + 100000 + (offset - 1000) * 170);
     }
     cache_chunk_release(chunk);
@@ -353,20 +353,20 @@ TEST(cache_truncate, forgets_the_marks_behind_the_cut)
 }
 
 /* CCH-5: a cursor is invalid after its chunk is truncated, or freed and its memory reused. */
-TEST(cache_chunk_part, forgets_the_place_in_a_chunk_that_was_cut_or_dropped)
+TEST(cache_chunk_slice, ignores_a_stale_cursor)
 {
     for (int dropped = 0; dropped < 2; dropped++) {
-        struct io *io = world_open();
+        struct io *io = test_io_create();
         struct cache cache;
         struct cache_log log = {.chunk_bytes = CACHE_CHUNK_BYTES_MAX};
-        struct cache_place place = {0};
+        struct cache_cursor cursor = {0};
         cache_init(&cache, io, UINT64_C(64) * CACHE_CHUNK_BYTES_MAX);
         for (int64_t offset = 0; offset < 50; offset++) {
             CHECK(batch_put(&cache, &log, 70, offset));
         }
         struct cache_chunk *chunk = cache_acquire(&log, 20);
         uint8_t *memory = chunk->data;
-        (void)cache_chunk_part(chunk, 20, 40, &place);
+        (void)cache_chunk_slice(chunk, 20, 40, &cursor);
         cache_chunk_release(chunk);
 
         int64_t first = dropped ? 0 : 15;
@@ -382,7 +382,7 @@ TEST(cache_chunk_part, forgets_the_place_in_a_chunk_that_was_cut_or_dropped)
 
         chunk = cache_acquire(&log, 40);
         CHECK(chunk->data == memory);
-        struct bytes part = cache_chunk_part(chunk, 40, 60, &place);
+        struct bytes part = cache_chunk_slice(chunk, 40, 60, &cursor);
         size_t before = (size_t)first * 70 + (size_t)(40 - first) * 100;
         CHECK(part.data == chunk->data + before);
         CHECK_INT(part.count, 2000);

@@ -14,7 +14,7 @@ static struct log_state state_sample(void)
 {
     return (struct log_state){.id = {.value = {1, 2, 3}},
                               .name = "orders-7",
-                              .promise = 2049,
+                              .promised_epoch = 2049,
                               .epoch_last = 2049,
                               .offset_start = 10,
                               .offset_end = 4711,
@@ -29,27 +29,29 @@ static struct log_state state_sample(void)
                               .epoch_count = 2};
 }
 
-static const uint8_t heard[3] = {7, 8, 9};
+static const uint8_t peer_acks[3] = {7, 8, 9};
 
 /* Encode a body with one entry and return its size. */
 static size_t body_build(uint8_t *body, const struct log_state *state)
 {
-    state_header_put(body, 1);
-    return state_header_bytes() + state_row_put(body + state_header_bytes(), state);
+    checkpoint_header_encode(body, 1);
+    return checkpoint_header_bytes() +
+           checkpoint_entry_encode(body + checkpoint_header_bytes(), state);
 }
 
 /* STA-1: decoding returns what was encoded. */
-TEST(state_row, comes_back_as_it_was_put)
+TEST(checkpoint_entry, round_trips)
 {
     uint8_t body[BODY_BYTES];
     const struct log_state put = state_sample();
     size_t bytes = body_build(body, &put);
     struct log_state got;
     uint32_t count = 0;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
 
-    enum pyr_err header_err = state_header_get((struct bytes){body, bytes}, &count, NULL);
-    enum pyr_err row_err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err header_err = checkpoint_header_decode((struct bytes){body, bytes}, &count, NULL);
+    enum pyr_err row_err =
+        checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
 
     CHECK_INT(header_err, PYR_OK);
     CHECK_INT(row_err, PYR_OK);
@@ -57,7 +59,7 @@ TEST(state_row, comes_back_as_it_was_put)
     CHECK_INT(position, bytes);
     CHECK(log_id_equal(&got.id, &put.id));
     CHECK_TEXT(got.name, "orders-7");
-    CHECK_INT(got.promise, 2049);
+    CHECK_INT(got.promised_epoch, 2049);
     CHECK_INT(got.offset_start, 10);
     CHECK_INT(got.offset_end, 4711);
     CHECK_INT(got.segment_base, 700);
@@ -67,13 +69,13 @@ TEST(state_row, comes_back_as_it_was_put)
     CHECK_INT(got.clock_ms, put.clock_ms);
     CHECK_INT(got.cleaned_to, 5);
     CHECK_INT(got.purged_to, 4);
-    CHECK_INT(state_epoch_get(&got, 1).epoch, 2049);
-    CHECK_INT(state_epoch_get(&got, 1).offset_start, 700);
+    CHECK_INT(checkpoint_entry_epoch(&got, 1).epoch, 2049);
+    CHECK_INT(checkpoint_entry_epoch(&got, 1).offset_start, 700);
 }
 
 /* A tail longer than its segment position would make recovery write before the start of the
  * file. */
-TEST(state_row, refuses_what_no_log_can_be)
+TEST(checkpoint_entry, rejects_impossible_bounds)
 {
     static const uint8_t tail[100] = {1};
     struct log_state bad[2] = {state_sample(), state_sample()};
@@ -84,71 +86,73 @@ TEST(state_row, refuses_what_no_log_can_be)
         uint8_t body[BODY_BYTES];
         struct log_state got;
         size_t bytes = body_build(body, &bad[index]);
-        size_t position = state_header_bytes();
-        enum pyr_err err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+        size_t position = checkpoint_header_bytes();
+        enum pyr_err err =
+            checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
         CHECK_INT(err, PYR_ERR_CORRUPT);
     }
 }
 
 /* A truncated body must fail at every length, without reading past its end. */
-TEST(state_row, refuses_every_truncation)
+TEST(checkpoint_entry, refuses_every_truncation)
 {
     uint8_t body[BODY_BYTES];
     const struct log_state put = state_sample();
     size_t bytes = body_build(body, &put);
 
-    for (size_t cut = state_header_bytes(); cut < bytes; cut++) {
+    for (size_t cut = checkpoint_header_bytes(); cut < bytes; cut++) {
         uint8_t *copy = malloc(cut);
         assert_non_null(copy);
         memcpy(copy, body, cut);
         struct log_state got;
-        size_t position = state_header_bytes();
-        enum pyr_err err = state_row_get((struct bytes){copy, cut}, &position, &got, NULL);
+        size_t position = checkpoint_header_bytes();
+        enum pyr_err err =
+            checkpoint_entry_decode((struct bytes){copy, cut}, &position, &got, NULL);
         free(copy);
         CHECK_INT(err, PYR_ERR_CORRUPT);
-        CHECK_INT(position, state_header_bytes());
+        CHECK_INT(position, checkpoint_header_bytes());
     }
 }
 
 /* PAR-9: uncommitted batches are in no segment, so the entry must hold them. */
-TEST(state_row, carries_the_batches_of_a_replica)
+TEST(checkpoint_entry, includes_uncommitted_batches)
 {
     uint8_t body[BODY_BYTES];
     struct log_state put = state_sample();
     put.is_replicated = true;
-    put.heard = (struct bytes){heard, sizeof heard};
-    put.had = (struct quorum_position){2050, 5000};
+    put.peer_acks = (struct bytes){peer_acks, sizeof peer_acks};
+    put.previous_log_end = (struct quorum_position){2050, 5000};
     put.cached_bytes = 5;
     size_t bytes = body_build(body, &put);
     static const uint8_t batch[5] = {1, 2, 3, 4, 5};
     memcpy(body + bytes - sizeof batch, batch, sizeof batch);
     struct log_state got;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
 
-    enum pyr_err err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
 
     CHECK_INT(err, PYR_OK);
     CHECK(got.is_replicated);
-    CHECK_INT(got.had.epoch, 2050);
-    CHECK_INT(got.had.end, 5000);
-    CHECK_INT(got.heard.count, sizeof heard);
-    CHECK_BYTES(got.heard.data, heard, sizeof heard);
+    CHECK_INT(got.previous_log_end.epoch, 2050);
+    CHECK_INT(got.previous_log_end.end, 5000);
+    CHECK_INT(got.peer_acks.count, sizeof peer_acks);
+    CHECK_BYTES(got.peer_acks.data, peer_acks, sizeof peer_acks);
     CHECK_INT(got.cached.count, 5);
     CHECK_INT(memcmp(got.cached.data, batch, sizeof batch), 0);
 }
 
 /* Version 1 entries end after the tail. */
-TEST(state_row, of_version_1_is_a_log_alone)
+TEST(checkpoint_entry, version_1_is_unreplicated)
 {
     uint8_t body[BODY_BYTES];
     const struct log_state put = state_sample();
     size_t bytes = body_build(body, &put) - 32;
     put_le16(body + 4, 1);
-    put_le32(body + state_header_bytes(), (uint32_t)(bytes - state_header_bytes()));
+    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
     struct log_state got;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
 
-    enum pyr_err err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
 
     CHECK_INT(err, PYR_OK);
     CHECK(!got.is_replicated);
@@ -156,25 +160,25 @@ TEST(state_row, of_version_1_is_a_log_alone)
     CHECK_INT(got.cached.count, 0);
 }
 
-TEST(state_row, of_version_2_has_lost_no_deletions)
+TEST(checkpoint_entry, version_2_has_no_purge_offset)
 {
     uint8_t body[BODY_BYTES];
     struct log_state put = state_sample();
     put.is_replicated = true;
     size_t bytes = body_build(body, &put) - 24;
     put_le16(body + 4, 2);
-    put_le32(body + state_header_bytes(), (uint32_t)(bytes - state_header_bytes()));
+    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
     struct log_state got;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
 
-    enum pyr_err err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
 
     CHECK_INT(err, PYR_OK);
     CHECK(got.is_replicated);
     CHECK_INT(got.purged_to, 0);
 }
 
-TEST(state_row, of_version_3_has_heard_nothing)
+TEST(checkpoint_entry, version_3_has_no_peer_acks)
 {
     uint8_t body[BODY_BYTES];
     struct log_state put = state_sample();
@@ -182,19 +186,19 @@ TEST(state_row, of_version_3_has_heard_nothing)
     put.cached_bytes = 1;
     size_t bytes = body_build(body, &put) - 16;
     put_le16(body + 4, 3);
-    put_le32(body + state_header_bytes(), (uint32_t)(bytes - state_header_bytes()));
+    put_le32(body + checkpoint_header_bytes(), (uint32_t)(bytes - checkpoint_header_bytes()));
     struct log_state got;
-    size_t position = state_header_bytes();
+    size_t position = checkpoint_header_bytes();
 
-    enum pyr_err err = state_row_get((struct bytes){body, bytes}, &position, &got, NULL);
+    enum pyr_err err = checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(got.purged_to, 4);
-    CHECK_INT(got.heard.count, 0);
+    CHECK_INT(got.peer_acks.count, 0);
     CHECK_INT(got.cached.count, 1);
 }
 
-TEST(state_header, refuses_a_newer_version_by_number)
+TEST(checkpoint_header, refuses_a_newer_version_by_number)
 {
     uint8_t body[BODY_BYTES];
     const struct log_state put = state_sample();
@@ -203,7 +207,7 @@ TEST(state_header, refuses_a_newer_version_by_number)
     uint32_t count = 0;
     struct pyr_error error;
 
-    enum pyr_err err = state_header_get((struct bytes){body, bytes}, &count, &error);
+    enum pyr_err err = checkpoint_header_decode((struct bytes){body, bytes}, &count, &error);
 
     CHECK_INT(err, PYR_ERR_VERSION);
     CHECK(strstr(error.message, "version 5") != NULL);

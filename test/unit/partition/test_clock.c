@@ -13,7 +13,7 @@
 
 #define HOUR_MS INT64_C(3600000)
 
-static struct shard_life life;
+static struct shard_fixture life;
 
 /* Open the replica on @disk, with no other log in its shard. */
 static struct partition *replica_open(struct sim_disk *disk, uint64_t seed)
@@ -33,7 +33,7 @@ static struct partition *replica_open(struct sim_disk *disk, uint64_t seed)
 }
 
 /* Append a clock record from the leader of @epoch to @replica. */
-static void stamp_follow(struct partition *replica, int32_t epoch, int64_t clock_ms)
+static void append_leader_clock(struct partition *replica, int32_t epoch, int64_t clock_ms)
 {
     uint8_t data[CONTROL_BATCH_BYTES_MAX];
     const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = clock_ms};
@@ -41,27 +41,27 @@ static void stamp_follow(struct partition *replica, int32_t epoch, int64_t clock
     size_t taken = 0;
     batch_set_offset_and_epoch(batch, replica->offset_end, epoch);
     assert_int_equal(partition_promise(replica, epoch, &life.error), PYR_OK);
-    assert_int_equal(
-        partition_follow(replica, (struct bytes){batch.data, batch.count}, 0, &taken, &life.error),
-        PYR_OK);
+    assert_int_equal(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
+                                               &taken, &life.error),
+                     PYR_OK);
     assert_int_equal(taken, batch.count);
 }
 
 static void turn(int turns)
 {
     for (int index = 0; index < turns; index++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 }
 
 /* Otherwise a new leader would use its own wall clock and could expire everything at once. */
-TEST(clock_replica, goes_by_the_stamps_of_its_leader_alone)
+TEST(clock_replica, uses_only_the_leaders_clock_records)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 1);
     int64_t stamp_ms = clock_now_ms(replica) - 100 * HOUR_MS;
 
-    stamp_follow(replica, 1025, stamp_ms);
+    append_leader_clock(replica, 1025, stamp_ms);
 
     CHECK_INT(replica->clock_ms, stamp_ms);
     CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
@@ -70,14 +70,14 @@ TEST(clock_replica, goes_by_the_stamps_of_its_leader_alone)
 }
 
 /* An uncommitted clock record may come from a leader whose clock was hours ahead. */
-TEST(clock_replica, goes_back_with_a_cut)
+TEST(clock_replica, rewinds_on_truncation)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 2);
     int64_t stamp_ms = clock_now_ms(replica);
-    stamp_follow(replica, 1025, stamp_ms);
-    stamp_follow(replica, 1025, stamp_ms + 1000);
-    stamp_follow(replica, 1025, stamp_ms + 50 * HOUR_MS);
+    append_leader_clock(replica, 1025, stamp_ms);
+    append_leader_clock(replica, 1025, stamp_ms + 1000);
+    append_leader_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
 
     CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
 
@@ -89,24 +89,24 @@ TEST(clock_replica, goes_back_with_a_cut)
 
 /* Flushed but unsynced batches can be lost in a crash. If the checkpoint kept their time, this
  * replica would expire data that others keep. */
-TEST(clock_replica, is_claimed_as_far_as_the_log_is)
+TEST(clock_replica, is_checkpointed_as_of_the_synced_end)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 5);
     int64_t stamp_ms = clock_now_ms(replica);
     struct log_state row;
-    stamp_follow(replica, 1025, stamp_ms);
+    append_leader_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(replica->offset_synced, 1);
-    stamp_follow(replica, 1025, stamp_ms + HOUR_MS);
+    append_leader_clock(replica, 1025, stamp_ms + HOUR_MS);
     CHECK_INT(partition_commit_to(replica, 2, NULL), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 2);
     CHECK_INT(replica->offset_synced, 1);
 
-    checkpoint_row_fill(replica, &row);
+    checkpoint_entry_fill(replica, &row);
 
     CHECK_INT(row.offset_end, 1);
     CHECK_INT(row.clock_ms, stamp_ms);
@@ -116,16 +116,16 @@ TEST(clock_replica, is_claimed_as_far_as_the_log_is)
 
 /* The remaining record is in a segment, and the truncated one in a checkpoint that precedes the
  * truncation. */
-TEST(clock_replica, is_the_same_after_a_start)
+TEST(clock_replica, survives_a_restart)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 3);
     int64_t stamp_ms = clock_now_ms(replica);
-    stamp_follow(replica, 1025, stamp_ms);
+    append_leader_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 1);
-    stamp_follow(replica, 1025, stamp_ms + 50 * HOUR_MS);
+    append_leader_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
@@ -145,7 +145,7 @@ TEST(clock_replica, is_the_same_after_a_start)
 
 /* If the newest segment is lost, the log uses the previous segment's clock, which must not include
  * later records. */
-TEST(clock_replica, is_in_each_segment_that_of_its_own_stamps)
+TEST(clock_replica, is_stored_exactly_in_each_segment)
 {
     enum { STAMPS = 250 };
 
@@ -153,7 +153,7 @@ TEST(clock_replica, is_in_each_segment_that_of_its_own_stamps)
     struct partition *replica = replica_open(disk, 6);
     int64_t stamp_ms = clock_now_ms(replica);
     for (int index = 0; index < STAMPS; index++) {
-        stamp_follow(replica, 1025, stamp_ms + index);
+        append_leader_clock(replica, 1025, stamp_ms + index);
         CHECK_INT(partition_commit_to(replica, index + 1, NULL), PYR_OK);
     }
     for (int patience = 0; replica->offset_written < STAMPS; patience++) {
@@ -163,7 +163,7 @@ TEST(clock_replica, is_in_each_segment_that_of_its_own_stamps)
 
     CHECK(replica->segments->count > 1);
     for (uint32_t index = 0; index < replica->segments->count; index++) {
-        const struct segment_point *end = &replica->segments->rows[index]->shape.end;
+        const struct digest_entry *end = &replica->segments->rows[index]->info.end;
         CHECK_INT(end->clock_ms, stamp_ms + end->offset - 1);
     }
     shard_case_end(&life);

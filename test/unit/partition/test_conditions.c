@@ -31,13 +31,13 @@ static void fixture_init(struct fixture *fixture)
     producers_init(&fixture->producers, &options, 0);
 }
 
-static struct condition_answer judge(const struct fixture *fixture,
-                                     int64_t id,
-                                     int32_t sequence,
-                                     struct condition_request request)
+static struct condition_response validate(const struct fixture *fixture,
+                                          int64_t id,
+                                          int32_t sequence,
+                                          struct condition_request request)
 {
     struct producer_batch batch = {.id = id, .sequence_first = sequence, .sequence_count = 1};
-    return conditions_judge(&fixture->conditions, &fixture->producers, &batch, &request);
+    return conditions_validate(&fixture->conditions, &fixture->producers, &batch, &request);
 }
 
 static void check_equal(const struct fixture *fixture)
@@ -62,17 +62,17 @@ static void check_equal(const struct fixture *fixture)
     for (int64_t expected = 0; expected <= end + 1; expected++) {
         struct condition_request request = {.token = CONDITION_NONE, .expected_end = expected};
         bool holds = expected >= users_end && expected <= end;
-        CHECK_INT(judge(fixture, PRODUCER_NO_ID, 0, request).reason,
+        CHECK_INT(validate(fixture, PRODUCER_NO_ID, 0, request).reason,
                   holds ? CONDITION_HOLDS : CONDITION_END);
     }
     for (int64_t asked = 0; asked < 12; asked++) {
         struct condition_request request = {.token = asked, .expected_end = CONDITION_NONE};
-        CHECK_INT(judge(fixture, PRODUCER_NO_ID, 0, request).reason,
+        CHECK_INT(validate(fixture, PRODUCER_NO_ID, 0, request).reason,
                   asked < token ? CONDITION_TOKEN : CONDITION_HOLDS);
     }
 }
 
-static void cut(struct fixture *fixture, int64_t offset_end)
+static void truncate_log(struct fixture *fixture, int64_t offset_end)
 {
     while (fixture->count > 0 && fixture->batches[fixture->count - 1].offset_end > offset_end) {
         fixture->count--;
@@ -89,7 +89,7 @@ static void cut(struct fixture *fixture, int64_t offset_end)
 }
 
 /* Return a random batch boundary at or past the commit offset. */
-static int64_t draw_place(struct prng *prng, const struct fixture *fixture)
+static int64_t random_boundary(struct prng *prng, const struct fixture *fixture)
 {
     int64_t committed = fixture->conditions.committed;
     if (fixture->count == 0) {
@@ -100,16 +100,16 @@ static int64_t draw_place(struct prng *prng, const struct fixture *fixture)
     return place > committed ? place : committed;
 }
 
-static void happen(struct prng *prng, struct fixture *fixture)
+static void random_step(struct prng *prng, struct fixture *fixture)
 {
-    int64_t place = draw_place(prng, fixture);
+    int64_t place = random_boundary(prng, fixture);
     uint64_t draw = prng_below(prng, 10);
     if (draw == 0) {
         conditions_commit(&fixture->conditions, place);
         return;
     }
     if (draw == 1) {
-        cut(fixture, place);
+        truncate_log(fixture, place);
         return;
     }
     struct condition_batch *batch = &fixture->batches[fixture->count++];
@@ -121,14 +121,14 @@ static void happen(struct prng *prng, struct fixture *fixture)
 }
 
 /* CND-3: random appends, commits, truncations and rebuilds. */
-TEST(conditions, are_what_the_log_says)
+TEST(conditions, match_the_model_log)
 {
     struct prng prng = prng_of(1, 1);
     struct fixture fixture;
     for (int round = 0; round < 200; round++) {
         fixture_init(&fixture);
         while (fixture.count < BATCHES_MAX) {
-            happen(&prng, &fixture);
+            random_step(&prng, &fixture);
             check_equal(&fixture);
         }
     }
@@ -136,7 +136,7 @@ TEST(conditions, are_what_the_log_says)
 
 /* CND-1, CND-2: the order is duplicate, token, expected end. A refusal consumes its sequence
  * number, and a retry gets the same refusal. */
-TEST(conditions, are_asked_in_their_order)
+TEST(conditions, are_checked_in_order)
 {
     struct fixture fixture;
     fixture_init(&fixture);
@@ -145,10 +145,10 @@ TEST(conditions, are_asked_in_their_order)
     conditions_append(&fixture.conditions, &first[0]);
     conditions_append(&fixture.conditions, &first[1]);
     struct condition_request both = {.token = 4, .expected_end = 0};
-    CHECK_INT(judge(&fixture, 1, 0, both).action, CONDITION_REFUSE);
-    CHECK_INT(judge(&fixture, 1, 0, both).reason, CONDITION_TOKEN);
+    CHECK_INT(validate(&fixture, 1, 0, both).action, CONDITION_REFUSE);
+    CHECK_INT(validate(&fixture, 1, 0, both).reason, CONDITION_TOKEN);
     both.token = 5;
-    CHECK_INT(judge(&fixture, 1, 0, both).reason, CONDITION_END);
+    CHECK_INT(validate(&fixture, 1, 0, both).reason, CONDITION_END);
 
     struct producer_batch refusal = {.id = 1,
                                      .sequence_count = 1,
@@ -159,14 +159,14 @@ TEST(conditions, are_asked_in_their_order)
     conditions_append(&fixture.conditions,
                       &(struct condition_batch){true, CONDITION_NONE, CONDITION_NONE, 3});
     struct condition_request good = {.token = 5, .expected_end = 1};
-    struct condition_answer again = judge(&fixture, 1, 0, good);
-    CHECK_INT(again.action, CONDITION_ANSWER);
-    CHECK_INT(again.producer.verdict, PRODUCER_DUPLICATE);
+    struct condition_response again = validate(&fixture, 1, 0, good);
+    CHECK_INT(again.action, CONDITION_RESPONSE);
+    CHECK_INT(again.producer.result, PRODUCER_DUPLICATE);
     CHECK_INT(again.reason, CONDITION_END); /* The result of the first attempt. */
-    CHECK_INT(judge(&fixture, 1, 1, good).action, CONDITION_APPEND);
+    CHECK_INT(validate(&fixture, 1, 1, good).action, CONDITION_APPEND);
 
     /* Without a producer nothing is appended, and the response waits for the log end to commit. */
-    struct condition_answer held = judge(&fixture, PRODUCER_NO_ID, 0, both);
-    CHECK_INT(held.action, CONDITION_ANSWER);
+    struct condition_response held = validate(&fixture, PRODUCER_NO_ID, 0, both);
+    CHECK_INT(held.action, CONDITION_RESPONSE);
     CHECK_INT(held.producer.offset_end, 3);
 }

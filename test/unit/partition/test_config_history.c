@@ -14,7 +14,7 @@ static void begin(struct membership *membership)
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
     membership_init(membership, io);
-    assert_int_equal(membership_begin(membership, NULL, 0, 0), PYR_OK);
+    assert_int_equal(membership_start(membership, NULL, 0, 0), PYR_OK);
     membership->is_known = true;
 }
 
@@ -32,8 +32,8 @@ static struct quorum_config config_of(int32_t first, int32_t voters, int32_t lea
         .rules = {.voter_count = voters, .write_quorum = voters, .read_quorum = 1},
         .learner_count = learners};
     for (int32_t index = 0; index < voters + learners; index++) {
-        const struct quorum_member member = {.node = {first + index},
-                                             .storage = {{(uint8_t)(first + index), 0xee}}};
+        const struct replica_id member = {.node = {first + index},
+                                          .storage = {{(uint8_t)(first + index), 0xee}}};
         if (index < voters) {
             config.voters[index] = member;
         } else {
@@ -68,7 +68,7 @@ static int32_t newest(const struct membership *membership)
 }
 
 /* Round-trips the largest joint configuration, and checks a small one against golden bytes. */
-TEST(membership, reads_what_it_wrote)
+TEST(membership, round_trips)
 {
     const struct membership_row rows[] = {
         {.is_joint = true, .config = config_of(1, 9, 0), .next = config_of(5, 9, 9)},
@@ -97,7 +97,7 @@ TEST(membership, reads_what_it_wrote)
 
 /* MBS-1: truncation restores earlier configurations, and rows before the committed one are
  * dropped. */
-TEST(membership, goes_back_and_forth_with_the_log)
+TEST(membership, follows_appends_and_truncations)
 {
     struct membership membership;
     begin(&membership);
@@ -120,7 +120,7 @@ TEST(membership, goes_back_and_forth_with_the_log)
 }
 
 /* The log then falls back to its initial configuration. */
-TEST(membership, ends_where_the_log_has_none)
+TEST(membership, is_empty_after_truncating_everything)
 {
     struct membership membership;
     begin(&membership);

@@ -26,7 +26,7 @@ static struct fixture fixture_open(void)
     const struct io_loop_options loop_options = {.ops_max = 8};
     assert_int_equal(io_create(&options, &fixture.io, NULL), PYR_OK);
     assert_int_equal(io_loop_create(fixture.io, &loop_options, &fixture.loop), 0);
-    (void)snprintf(fixture.path, sizeof fixture.path, "%s/data", case_folder());
+    (void)snprintf(fixture.path, sizeof fixture.path, "%s/data", case_dir());
     return fixture;
 }
 
@@ -36,18 +36,16 @@ static void fixture_close(struct fixture *fixture)
     io_destroy(fixture->io);
 }
 
-static enum pyr_err folder_try(struct fixture *fixture,
-                               struct folder *folder,
-                               struct pyr_error *error)
+static enum pyr_err dir_try(struct fixture *fixture, struct dir *dir, struct pyr_error *error)
 {
-    const struct folder_options options = {.path = fixture->path, .shards = 1};
-    return folder_open(fixture->loop, &options, folder, error);
+    const struct dir_options options = {.path = fixture->path, .shards = 1};
+    return dir_open(fixture->loop, &options, dir, error);
 }
 
-static void file_write(const char *folder, const char *name, const char *text)
+static void file_write(const char *dir, const char *name, const char *text)
 {
     char path[600];
-    (void)snprintf(path, sizeof path, "%s/%s", folder, name);
+    (void)snprintf(path, sizeof path, "%s/%s", dir, name);
     FILE *file = fopen(path, "w");
     assert_non_null(file);
     (void)fputs(text, file);
@@ -55,32 +53,32 @@ static void file_write(const char *folder, const char *name, const char *text)
 }
 
 /* If the storage id changed, every file that records it would look foreign. */
-TEST(folder_open, keeps_the_identity_that_it_drew)
+TEST(dir_open, keeps_its_storage_id)
 {
     struct fixture fixture = fixture_open();
-    struct folder first;
-    struct folder second;
-    CHECK_INT(folder_try(&fixture, &first, NULL), PYR_OK);
+    struct dir first;
+    struct dir second;
+    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
     CHECK(first.is_new);
-    CHECK_INT(folder_set_ready(&first, NULL), PYR_OK);
-    folder_close(&first);
+    CHECK_INT(dir_set_ready(&first, NULL), PYR_OK);
+    dir_close(&first);
 
-    enum pyr_err err = folder_try(&fixture, &second, NULL);
+    enum pyr_err err = dir_try(&fixture, &second, NULL);
 
     CHECK_INT(err, PYR_OK);
     CHECK(!second.is_new);
-    CHECK_BYTES(first.storage_id, second.storage_id, FOLDER_STORAGE_ID_BYTES);
-    folder_close(&second);
+    CHECK_BYTES(first.storage_id, second.storage_id, DIR_STORAGE_ID_BYTES);
+    dir_close(&second);
     fixture_close(&fixture);
 }
 
-TEST(folder_open, makes_private_files_whatever_the_umask)
+TEST(dir_open, makes_private_files_whatever_the_umask)
 {
     struct fixture fixture = fixture_open();
-    struct folder folder;
+    struct dir dir;
     mode_t before = umask(0);
 
-    enum pyr_err err = folder_try(&fixture, &folder, NULL);
+    enum pyr_err err = dir_try(&fixture, &dir, NULL);
 
     (void)umask(before);
     CHECK_INT(err, PYR_OK);
@@ -91,20 +89,20 @@ TEST(folder_open, makes_private_files_whatever_the_umask)
     (void)snprintf(marker, sizeof marker, "%s/pyralog.store", fixture.path);
     CHECK_INT(stat(marker, &info), 0);
     CHECK_INT(info.st_mode & 0777, 0600);
-    folder_close(&folder);
+    dir_close(&dir);
     fixture_close(&fixture);
 }
 
 /* FLD-1: a mistyped path must not leave files in an unrelated directory. */
-TEST(folder_open, leaves_a_foreign_folder_as_it_is)
+TEST(dir_open, leaves_a_foreign_directory_as_it_is)
 {
     struct fixture fixture = fixture_open();
     CHECK_INT(mkdir(fixture.path, 0700), 0);
     file_write(fixture.path, "letter.txt", "dear diary");
-    struct folder folder;
+    struct dir dir;
     struct pyr_error error;
 
-    enum pyr_err err = folder_try(&fixture, &folder, &error);
+    enum pyr_err err = dir_try(&fixture, &dir, &error);
 
     CHECK_INT(err, PYR_ERR_FOREIGN);
     CHECK(strstr(error.message, "not a Pyralog store") != NULL);
@@ -116,32 +114,32 @@ TEST(folder_open, leaves_a_foreign_folder_as_it_is)
 }
 
 /* FLD-2: two writers would corrupt the WAL. */
-TEST(folder_open, refuses_a_second_holder_and_names_the_first)
+TEST(dir_open, refuses_a_second_holder_and_names_the_first)
 {
     struct fixture fixture = fixture_open();
-    struct folder first;
-    struct folder second;
+    struct dir first;
+    struct dir second;
     struct pyr_error error;
     char holder[64];
     (void)snprintf(holder, sizeof holder, "process %d", (int)getpid());
-    CHECK_INT(folder_try(&fixture, &first, NULL), PYR_OK);
+    CHECK_INT(dir_try(&fixture, &first, NULL), PYR_OK);
 
-    enum pyr_err err = folder_try(&fixture, &second, &error);
+    enum pyr_err err = dir_try(&fixture, &second, &error);
 
     CHECK_INT(err, PYR_ERR_LOCKED);
     CHECK(strstr(error.message, holder) != NULL);
-    folder_close(&first);
-    CHECK_INT(folder_try(&fixture, &second, &error), PYR_OK);
-    folder_close(&second);
+    dir_close(&first);
+    CHECK_INT(dir_try(&fixture, &second, &error), PYR_OK);
+    dir_close(&second);
     fixture_close(&fixture);
 }
 
-TEST(folder_open, notices_every_flipped_bit_of_the_marker)
+TEST(dir_open, notices_every_flipped_bit_of_the_marker)
 {
     struct fixture fixture = fixture_open();
-    struct folder folder;
-    CHECK_INT(folder_try(&fixture, &folder, NULL), PYR_OK);
-    folder_close(&folder);
+    struct dir dir;
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
+    dir_close(&dir);
     char marker[600];
     char text[1024];
     (void)snprintf(marker, sizeof marker, "%s/pyralog.store", fixture.path);
@@ -157,7 +155,7 @@ TEST(folder_open, notices_every_flipped_bit_of_the_marker)
         assert_non_null(file);
         CHECK_INT(fwrite(text, 1, bytes, file), bytes);
         (void)fclose(file);
-        enum pyr_err err = folder_try(&fixture, &folder, NULL);
+        enum pyr_err err = dir_try(&fixture, &dir, NULL);
         CHECK(err == PYR_ERR_CORRUPT || err == PYR_ERR_VERSION);
         text[bit / 8] = (char)(text[bit / 8] ^ (1 << (bit % 8)));
     }
@@ -165,42 +163,42 @@ TEST(folder_open, notices_every_flipped_bit_of_the_marker)
 }
 
 /* Simulates a crash between creating the directory and writing the marker file. */
-TEST(folder_open, finishes_an_interrupted_first_open)
+TEST(dir_open, finishes_an_interrupted_first_open)
 {
     struct fixture fixture = fixture_open();
     CHECK_INT(mkdir(fixture.path, 0700), 0);
     file_write(fixture.path, "lock", "");
     file_write(fixture.path, "pyralog.store.new", "pyralog-st");
-    struct folder folder;
+    struct dir dir;
 
-    enum pyr_err err = folder_try(&fixture, &folder, NULL);
+    enum pyr_err err = dir_try(&fixture, &dir, NULL);
 
     CHECK_INT(err, PYR_OK);
-    CHECK(folder.is_new);
-    folder_close(&folder);
+    CHECK(dir.is_new);
+    dir_close(&dir);
     fixture_close(&fixture);
 }
 
 /* FLD-3: quarantined entries keep their name, with a unique suffix. */
-TEST(folder_quarantine, moves_and_never_overwrites)
+TEST(dir_quarantine, moves_and_never_overwrites)
 {
     struct fixture fixture = fixture_open();
-    struct folder folder;
-    CHECK_INT(folder_try(&fixture, &folder, NULL), PYR_OK);
+    struct dir dir;
+    CHECK_INT(dir_try(&fixture, &dir, NULL), PYR_OK);
     file_write(fixture.path, "odd", "first");
-    CHECK_INT(folder_quarantine(&folder, "odd", NULL), PYR_OK);
+    CHECK_INT(dir_quarantine(&dir, "odd", NULL), PYR_OK);
     file_write(fixture.path, "odd", "second");
 
-    enum pyr_err err = folder_quarantine(&folder, "odd", NULL);
+    enum pyr_err err = dir_quarantine(&dir, "odd", NULL);
 
     CHECK_INT(err, PYR_OK);
-    CHECK_INT(folder.quarantined, 2);
+    CHECK_INT(dir.quarantined, 2);
     char path[600];
     (void)snprintf(path, sizeof path, "%s/quarantine/odd.0", fixture.path);
     CHECK_INT(access(path, F_OK), 0);
     (void)snprintf(path, sizeof path, "%s/quarantine/odd.1", fixture.path);
     CHECK_INT(access(path, F_OK), 0);
-    folder_close(&folder);
+    dir_close(&dir);
     fixture_close(&fixture);
 }
 
@@ -208,7 +206,7 @@ TEST(folder_quarantine, moves_and_never_overwrites)
 struct simulated {
     struct sim *sim;
     struct io_loop *loop;
-    struct folder folder;
+    struct dir dir;
     enum pyr_err err; /* The result of opening it. */
 };
 
@@ -217,7 +215,7 @@ static struct simulated simulated_open(struct sim_disk *disk, uint64_t seed)
     struct simulated one = {.sim = sim_create(&(struct sim_options){.disk = disk, .seed = seed})};
     CHECK_INT(io_loop_create(sim_io(one.sim), &(struct io_loop_options){.ops_max = 8}, &one.loop),
               0);
-    one.err = folder_open(one.loop, &(struct folder_options){.path = "/data"}, &one.folder, NULL);
+    one.err = dir_open(one.loop, &(struct dir_options){.path = "/data"}, &one.dir, NULL);
     return one;
 }
 
@@ -229,7 +227,7 @@ static bool simulated_has(const struct simulated *one, const char *path)
 
 static void simulated_close(struct simulated *one)
 {
-    folder_close(&one->folder);
+    dir_close(&one->dir);
     io_loop_destroy(one->loop);
     sim_destroy(one->sim);
 }
@@ -238,10 +236,10 @@ enum left { LEFT_OLD, LEFT_REFUSED, LEFT_NEW, LEFT_END };
 
 /* Classify @image, a crash image of the store @storage_id while it was being quarantined. Frees
  * @image. */
-static enum left left_judge(struct sim_disk *image, const uint8_t *storage_id)
+static enum left classify_image(struct sim_disk *image, const uint8_t *storage_id)
 {
     struct simulated one = simulated_open(image, 2);
-    bool is_old = memcmp(one.folder.storage_id, storage_id, FOLDER_STORAGE_ID_BYTES) == 0;
+    bool is_old = memcmp(one.dir.storage_id, storage_id, DIR_STORAGE_ID_BYTES) == 0;
     enum left left = one.err != PYR_OK ? LEFT_REFUSED : is_old ? LEFT_OLD : LEFT_NEW;
     bool is_here = simulated_has(&one, "/data/kept");
     CHECK(is_here || simulated_has(&one, "/data/quarantine/store.0/kept")); /* FLD-3 */
@@ -254,26 +252,26 @@ static enum left left_judge(struct sim_disk *image, const uint8_t *storage_id)
 
 /* FLD-5: the old storage id with only some of its files would vote as if it had them all, and a new
  * id must not adopt old files. */
-TEST(folder_set_aside, leaves_no_half_store_that_opens)
+TEST(dir_quarantine_store, never_leaves_a_partial_store_openable)
 {
     struct sim_disk *disk = sim_disk_create();
     struct simulated one = simulated_open(disk, 1);
-    const struct folder before = one.folder;
+    const struct dir before = one.dir;
     char path[PATH_BYTES_MAX];
     int seen[LEFT_END] = {0};
     const struct bytes data = {(const uint8_t *)"x", 1};
     CHECK_INT(segment_file_replace(sim_io(one.sim), "/data", "kept", data, NULL), PYR_OK);
     sim_record_start(disk);
 
-    CHECK_INT(folder_set_aside(&one.folder, path, NULL), PYR_OK);
+    CHECK_INT(dir_quarantine_store(&one.dir, path, NULL), PYR_OK);
 
     CHECK_TEXT(path, "/data/quarantine/store.0");
-    CHECK_INT(left_judge(sim_disk_crash(disk, SIM_CRASH_NONE, 0), before.storage_id), LEFT_NEW);
+    CHECK_INT(classify_image(sim_disk_crash(disk, SIM_CRASH_NONE, 0), before.storage_id), LEFT_NEW);
     for (size_t event = 0; event < sim_record_count(disk); event++) {
         for (uint64_t seed = 0; seed < 32; seed++) {
             uint64_t mark = 0;
             struct sim_disk *image = sim_record_image(disk, event, SIM_CRASH_RANDOM, seed, &mark);
-            seen[left_judge(image, before.storage_id)]++;
+            seen[classify_image(image, before.storage_id)]++;
         }
     }
     CHECK(seen[LEFT_OLD] > 0 && seen[LEFT_REFUSED] > 0 && seen[LEFT_NEW] > 0);
@@ -281,23 +279,23 @@ TEST(folder_set_aside, leaves_no_half_store_that_opens)
     sim_disk_destroy(disk);
 }
 
-TEST(folder_close, accepts_what_is_not_open)
+TEST(dir_close, accepts_a_closed_directory)
 {
     struct fixture fixture = fixture_open();
     struct pyr_error error;
-    struct folder folder = {0};
-    folder_close(&folder);
-    assert_int_equal(folder_try(&fixture, &folder, &error), PYR_OK);
+    struct dir dir = {0};
+    dir_close(&dir);
+    assert_int_equal(dir_try(&fixture, &dir, &error), PYR_OK);
 
-    folder_close(&folder);
-    folder_close(&folder);
+    dir_close(&dir);
+    dir_close(&dir);
 
-    assert_null(folder.lock);
+    assert_null(dir.lock);
     fixture_close(&fixture);
 }
 
 /* The mapping is part of the on-disk format and must never change. */
-TEST(folder_shard_of, keeps_to_its_rule)
+TEST(dir_shard_of, matches_golden_values)
 {
     static const struct {
         const char *name;
@@ -315,27 +313,27 @@ TEST(folder_shard_of, keeps_to_its_rule)
     };
 
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
-        CHECK_INT(folder_shard_of(rows[index].name, rows[index].shards), rows[index].shard);
+        CHECK_INT(dir_shard_of(rows[index].name, rows[index].shards), rows[index].shard);
     }
 }
 
 /* The error must name the shard count instead of reporting corruption. */
-TEST(folder_open, refuses_more_shards_than_it_can_open)
+TEST(dir_open, refuses_more_shards_than_it_can_open)
 {
     struct fixture fixture = fixture_open();
     char text[512];
     int bytes = snprintf(text, sizeof text,
                          "pyralog-store 1\nstorage 00112233445566778899aabbccddeeff\nshards %d\n"
                          "journals 1\nstate ready\ncreated-by 0.1.0\n",
-                         FOLDER_SHARDS_MAX + 1);
+                         DIR_SHARDS_MAX + 1);
     uint32_t crc = checksum_crc32c(0, (struct bytes){(const uint8_t *)text, (size_t)bytes});
     (void)snprintf(text + bytes, sizeof text - (size_t)bytes, "check %08x\n", crc);
     CHECK_INT(mkdir(fixture.path, 0700), 0);
     file_write(fixture.path, "pyralog.store", text);
-    struct folder folder;
+    struct dir dir;
     struct pyr_error error;
 
-    enum pyr_err err = folder_try(&fixture, &folder, &error);
+    enum pyr_err err = dir_try(&fixture, &dir, &error);
 
     CHECK_INT(err, PYR_ERR_UNSUPPORTED);
     CHECK(strstr(error.message, "has 1025 shards; this program opens at most 1024") != NULL);

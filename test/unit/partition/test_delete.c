@@ -21,14 +21,14 @@ enum {
 
 /* -- Helpers -- */
 
-static void life_begin(struct shard_life *life, struct sim_disk *disk)
+static void open_store(struct shard_fixture *life, struct sim_disk *disk)
 {
     shard_case_init(life, disk, 5);
     life->mask = 1U << LOG | 1U << OTHER;
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
-static void fill(struct shard_life *life, size_t log, int records)
+static void fill(struct shard_fixture *life, size_t log, int records)
 {
     for (int count = 0; count < records; count += 10) {
         assert_int_equal(shard_case_append(life, log, 10), PYR_OK);
@@ -36,34 +36,34 @@ static void fill(struct shard_life *life, size_t log, int records)
     assert_int_equal(shard_case_settle(life), PYR_OK);
 }
 
-static enum pyr_err delete_log(struct shard_life *life)
+static enum pyr_err delete_log(struct shard_fixture *life)
 {
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_delete(life->shard, shard_case_name(LOG), &life->error);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     return err;
 }
 
-static enum pyr_err restore_log(struct shard_life *life, const struct log_id *id)
+static enum pyr_err restore_log(struct shard_fixture *life, const struct log_id *id)
 {
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_restore(life->shard, shard_case_name(LOG), id, &life->error);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     return err;
 }
 
-static void let_go(struct shard_life *life)
+static void release_log(struct shard_fixture *life)
 {
     shard_partition_release(life->logs[LOG]);
     life->logs[LOG] = NULL;
 }
 
 /* Open or create log LOG. */
-static void open_log(struct shard_life *life)
+static void open_log(struct shard_fixture *life)
 {
     const struct partition_options options = {.is_cached = true, .segment_bytes = 16 << 10};
     CHECK_INT(shard_partition_open(life->shard, shard_case_name(LOG), &options, &life->logs[LOG],
@@ -72,42 +72,42 @@ static void open_log(struct shard_life *life)
     life->ends[LOG] = 0;
 }
 
-static bool folder_is_there(struct shard_life *life, const struct log_id *id)
+static bool dir_is_there(struct shard_fixture *life, const struct log_id *id)
 {
     char name[DELETED_NAME_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct io_stat stat;
-    deleted_name_put(shard_case_name(LOG), id, name);
-    folder_path(&life->folder, name, path);
+    deleted_name_format(shard_case_name(LOG), id, name);
+    dir_path(&life->dir, name, path);
     return io_stat(life->io, path, &stat) == 0;
 }
 
 /* -- Names -- */
 
-TEST(deleted_name, goes_there_and_back)
+TEST(deleted_name, round_trips)
 {
     const struct log_id id = {{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0xab, 0xcd, 0xef, 13, 14, 255}};
     char entry[DELETED_NAME_BYTES_MAX];
     char name[LOG_NAME_BYTES_MAX];
     struct log_id found;
 
-    deleted_name_put("a.b-c-0", &id, entry);
+    deleted_name_format("a.b-c-0", &id, entry);
     CHECK_TEXT(entry, "a.b-c-0.00010203040506070809abcdef0d0eff-deleted");
-    CHECK(deleted_name_get(entry, name, &found));
+    CHECK(deleted_name_parse(entry, name, &found));
     CHECK_TEXT(name, "a.b-c-0");
     CHECK(log_id_equal(&id, &found));
 
-    CHECK(!deleted_name_get("orders-0", name, &found));
-    CHECK(!deleted_name_get("-deleted", name, &found));
-    CHECK(!deleted_name_get(".00010203040506070809abcdef0d0eff-deleted", name, &found));
-    CHECK(!deleted_name_get("a-0.00010203040506070809abcdef0d0efg-deleted", name, &found));
-    CHECK(!deleted_name_get("a-0-00010203040506070809abcdef0d0eff-deleted", name, &found));
+    CHECK(!deleted_name_parse("orders-0", name, &found));
+    CHECK(!deleted_name_parse("-deleted", name, &found));
+    CHECK(!deleted_name_parse(".00010203040506070809abcdef0d0eff-deleted", name, &found));
+    CHECK(!deleted_name_parse("a-0.00010203040506070809abcdef0d0efg-deleted", name, &found));
+    CHECK(!deleted_name_parse("a-0-00010203040506070809abcdef0d0eff-deleted", name, &found));
     char longest[LOG_NAME_BYTES_MAX];
     memset(longest, 'x', sizeof longest);
     longest[214] = '\0';
-    deleted_name_put(longest, &id, entry);
+    deleted_name_format(longest, &id, entry);
     CHECK_INT(strlen(entry), 255);
-    CHECK(deleted_name_get(entry, name, &found));
+    CHECK(deleted_name_parse(entry, name, &found));
     CHECK_TEXT(name, longest);
 
     /* A longer name is shortened, and the short form maps to the same directory. */
@@ -115,42 +115,42 @@ TEST(deleted_name, goes_there_and_back)
     longest[253] = '-';
     longest[254] = '7';
     longest[255] = '\0';
-    deleted_name_put(longest, &id, entry);
+    deleted_name_format(longest, &id, entry);
     CHECK(strlen(entry) <= 255);
-    CHECK(deleted_name_get(entry, name, &found));
+    CHECK(deleted_name_parse(entry, name, &found));
     CHECK(log_id_equal(&id, &found));
     CHECK(strchr(name, '~'));
     char again[DELETED_NAME_BYTES_MAX];
-    deleted_name_put(name, &found, again);
+    deleted_name_format(name, &found, again);
     CHECK_TEXT(again, entry);
 }
 
 /* -- Deleting -- */
 
 /* Open handles fail at once, the name can be reused, and other logs are unaffected. */
-TEST(partition_delete, is_final_at_once)
+TEST(partition_delete, takes_effect_immediately)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     fill(&life, LOG, RECORDS);
     fill(&life, OTHER, 50);
     struct partition_view view;
-    struct bytes_mut room;
+    struct bytes_mut space;
     struct log_id id = life.logs[LOG]->id;
 
     CHECK_INT(delete_log(&life), PYR_OK);
 
     struct partition *log = life.logs[LOG];
-    CHECK_INT(partition_view_take(log, 5, &(struct cache_place){0}, &view, &life.error),
+    CHECK_INT(partition_view_acquire(log, 5, &(struct cache_cursor){0}, &view, &life.error),
               PYR_ERR_NOT_FOUND);
-    CHECK_INT(partition_reserve(log, 100, &room, &life.error), PYR_ERR_NOT_FOUND);
+    CHECK_INT(partition_reserve(log, 100, &space, &life.error), PYR_ERR_NOT_FOUND);
     CHECK_INT(partition_delete_before(log, 5, &life.error), PYR_ERR_NOT_FOUND);
     CHECK(strstr(life.error.message, "was deleted"));
     CHECK_INT(shard_partition_delete(life.shard, "orders-0", NULL), PYR_ERR_NOT_FOUND);
     CHECK_INT(shard_partitions(life.shard), 1);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    CHECK(folder_is_there(&life, &id));
+    CHECK(dir_is_there(&life, &id));
     struct partition *old = life.logs[LOG];
     open_log(&life);
     fill(&life, LOG, 30);
@@ -165,7 +165,7 @@ TEST(partition_delete, is_final_at_once)
 
 /* Delete log LOG while the @nth directory operation of @kind fails. Returns whether the error
  * message contains @text. */
-static bool delete_fails(struct shard_life *life,
+static bool delete_fails(struct shard_fixture *life,
                          enum sim_kind kind,
                          uint64_t nth,
                          const char *text,
@@ -187,8 +187,8 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
     bool is_own = false;
     for (uint64_t nth = 1; !is_own; nth++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk);
+        struct shard_fixture life;
+        open_store(&life, disk);
         enum pyr_err err = PYR_OK;
 
         is_own = delete_fails(&life, SIM_RENAME, nth, "rename '/data/orders-0' to", &err);
@@ -200,7 +200,7 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
             fill(&life, LOG, 50);
             CHECK(shard_case_check(&life, LOG, false));
             CHECK_INT(delete_log(&life), PYR_OK);
-            let_go(&life);
+            release_log(&life);
             CHECK_INT(shard_partitions_deleted(life.shard), 1);
         }
         shard_case_end(&life);
@@ -210,21 +210,20 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
 
 /* After a failed fsync either name may be on disk. The next startup finds the whole log under one
  * of them. */
-TEST(partition_delete, ends_the_shard_if_the_sync_of_the_folder_fails)
+TEST(partition_delete, fails_the_shard_if_the_directory_sync_fails)
 {
     bool is_own = false;
     for (uint64_t nth = 1; !is_own; nth++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk);
+        struct shard_fixture life;
+        open_store(&life, disk);
         enum pyr_err err = PYR_OK;
 
-        is_own =
-            delete_fails(&life, SIM_SYNC_FOLDER, nth, "'orders-0': sync directory '/data'", &err);
+        is_own = delete_fails(&life, SIM_SYNC_DIR, nth, "'orders-0': sync directory '/data'", &err);
 
         CHECK(!is_own || shard_health(life.shard, &life.error) == PYR_ERR_FAILED);
         shard_case_end(&life);
-        life_begin(&life, disk);
+        open_store(&life, disk);
         int64_t found = life.logs[LOG]->offset_end;
         CHECK(found == RECORDS || (found == 0 && shard_partitions_deleted(life.shard) == 1));
         CHECK_INT(life.logs[OTHER]->offset_end, 50);
@@ -240,12 +239,12 @@ TEST(partition_restore, brings_every_record_back)
 {
     for (int round = 0; round < 3; round++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk);
+        struct shard_fixture life;
+        open_store(&life, disk);
         fill(&life, LOG, RECORDS);
         CHECK_INT(partition_delete_before(life.logs[LOG], 20, NULL), PYR_OK);
         CHECK_INT(delete_log(&life), PYR_OK);
-        let_go(&life);
+        release_log(&life);
         struct sim_disk *image = NULL;
         if (round > 0) {
             image = sim_disk_crash(disk, round == 1 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 3);
@@ -281,13 +280,13 @@ TEST(partition_restore, brings_every_record_back)
 TEST(partition_restore, refuses_a_name_in_use)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct log_id first = life.logs[LOG]->id;
     fill(&life, LOG, 30);
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_NOT_FOUND);
     CHECK_INT(delete_log(&life), PYR_OK);
-    let_go(&life);
+    release_log(&life);
     open_log(&life);
     fill(&life, LOG, 20);
 
@@ -295,7 +294,7 @@ TEST(partition_restore, refuses_a_name_in_use)
 
     CHECK(strstr(life.error.message, "already exists"));
     CHECK_INT(delete_log(&life), PYR_OK);
-    let_go(&life);
+    release_log(&life);
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_CONDITION);
     CHECK_INT(restore_log(&life, &first), PYR_OK);
     open_log(&life);
@@ -304,7 +303,7 @@ TEST(partition_restore, refuses_a_name_in_use)
     sim_disk_destroy(disk);
 }
 
-static void long_init(struct shard_life *life, struct sim_disk *disk, uint32_t shards)
+static void long_init(struct shard_fixture *life, struct sim_disk *disk, uint32_t shards)
 {
     shard_case_init(life, disk, 5);
     life->shards_wanted = shards;
@@ -313,7 +312,7 @@ static void long_init(struct shard_life *life, struct sim_disk *disk, uint32_t s
 }
 
 /* Open the store on @disk with @shards, and return the shard of the log @name. */
-static struct shard *long_begin(struct shard_life *life,
+static struct shard *long_begin(struct shard_fixture *life,
                                 struct sim_disk *disk,
                                 uint32_t shards,
                                 const char *name)
@@ -321,11 +320,11 @@ static struct shard *long_begin(struct shard_life *life,
     long_init(life, disk, shards);
     CHECK_INT(shard_case_open(life), PYR_OK);
     CHECK_INT(life->report.quarantined, 0);
-    return life->shards[folder_shard_of(name, shards)];
+    return life->shards[dir_shard_of(name, shards)];
 }
 
 /* Append to the log @name, which must have @end records, and delete it. */
-static void long_delete(struct shard_life *life, struct shard *shard, const char *name, int end)
+static void long_delete(struct shard_fixture *life, struct shard *shard, const char *name, int end)
 {
     const struct partition_options options = {.is_cached = true, .segment_bytes = 16 << 10};
     struct partition *log = NULL;
@@ -336,15 +335,15 @@ static void long_delete(struct shard_life *life, struct shard *shard, const char
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_delete(shard, name, &life->error);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     CHECK_INT(err, PYR_OK);
-    let_go(life);
+    release_log(life);
 }
 
 /* A log whose directory name must be shortened can be deleted, restored across restarts and
  * reshards, and finally removed. */
-TEST(partition_delete, takes_the_longest_names)
+TEST(partition_delete, supports_the_longest_names)
 {
     char name[256];
     memset(name, 'x', sizeof name);
@@ -352,9 +351,9 @@ TEST(partition_delete, takes_the_longest_names)
     int number = 4711;
     do {
         (void)snprintf(name + 250, sizeof name - 250, "-%d", number++);
-    } while (folder_shard_of(name, 2) == 0 || folder_shard_of(name, 3) == 0);
+    } while (dir_shard_of(name, 2) == 0 || dir_shard_of(name, 3) == 0);
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     struct shard *shard = long_begin(&life, disk, 2, name);
     long_delete(&life, shard, name, 0);
     for (int round = 1; round < 4; round++) {
@@ -368,7 +367,7 @@ TEST(partition_delete, takes_the_longest_names)
 
     sim_advance(life.sim, UINT64_C(61000000000));
     for (int turn = 0; turn < 300; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
     CHECK_INT(shard_partitions_deleted(shard), 0);
@@ -378,13 +377,13 @@ TEST(partition_delete, takes_the_longest_names)
 
 /* With only the shortened name the log could not be restored, so a read error fails the startup.
  * The next startup succeeds. */
-TEST(partition_delete, waits_for_a_long_name_that_cannot_be_read)
+TEST(partition_delete, fails_startup_if_a_long_name_is_unreadable)
 {
     char name[256];
     memset(name, 'x', sizeof name);
     memcpy(name + 250, "-4711", sizeof "-4711");
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     struct shard *shard = long_begin(&life, disk, 1, name);
     long_delete(&life, shard, name, 0);
     shard_case_end(&life);
@@ -404,10 +403,10 @@ TEST(partition_delete, waits_for_a_long_name_that_cannot_be_read)
     sim_disk_destroy(disk);
 }
 
-TEST(deleted, goes_after_the_grace)
+TEST(deleted, is_removed_after_the_grace_period)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = UINT64_C(60000000000);
@@ -415,23 +414,23 @@ TEST(deleted, goes_after_the_grace)
     fill(&life, LOG, RECORDS);
     struct log_id id = life.logs[LOG]->id;
     CHECK_INT(delete_log(&life), PYR_OK);
-    let_go(&life);
+    release_log(&life);
 
     sim_advance(life.sim, UINT64_C(59000000000));
     for (int turn = 0; turn < 300; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
-    CHECK(folder_is_there(&life, &id));
+    CHECK(dir_is_there(&life, &id));
     sim_advance(life.sim, UINT64_C(1000000000));
     for (int turn = 0; turn < 300; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
-    CHECK(!folder_is_there(&life, &id));
+    CHECK(!dir_is_there(&life, &id));
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_NOT_FOUND);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    struct shard_life after;
+    struct shard_fixture after;
     shard_case_init(&after, image, 6);
     after.mask = 1U << OTHER;
     CHECK_INT(shard_case_open(&after), PYR_OK);
@@ -445,18 +444,18 @@ TEST(deleted, goes_after_the_grace)
 /* -- Crashes -- */
 
 /* The last outcome reported to the workload before a crash point. */
-enum told {
-    TOLD_NOTHING,
-    TOLD_LIVE,     /* The log has all its records. */
-    TOLD_DELETING, /* A delete or restore is in progress. */
-    TOLD_DELETED,
-    TOLD_NEW, /* The name belongs to a new log with NEW_RECORDS. */
-    TOLD_END,
+enum outcome {
+    OUTCOME_NONE,
+    OUTCOME_LIVE,     /* The log has all its records. */
+    OUTCOME_DELETING, /* A delete or restore is in progress. */
+    OUTCOME_DELETED,
+    OUTCOME_NEW, /* The name belongs to a new log with NEW_RECORDS. */
+    OUTCOME_END,
 };
 
 enum { NEW_RECORDS = 20 };
 
-static void told(struct shard_life *life, enum told what)
+static void outcome(struct shard_fixture *life, enum outcome what)
 {
     sim_record_mark(life->disk, what);
 }
@@ -464,41 +463,41 @@ static void told(struct shard_life *life, enum told what)
 /* Delete, restore, delete again, reuse the name, let the grace period expire, and shut down. */
 static void workload(struct sim_disk *disk)
 {
-    struct shard_life life;
+    struct shard_fixture life;
     sim_record_start(disk);
-    sim_record_mark(disk, TOLD_NOTHING);
+    sim_record_mark(disk, OUTCOME_NONE);
     shard_case_init(&life, disk, 5);
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = UINT64_C(60000000000);
     CHECK_INT(shard_case_open(&life), PYR_OK);
     fill(&life, LOG, RECORDS);
-    told(&life, TOLD_LIVE);
+    outcome(&life, OUTCOME_LIVE);
     fill(&life, OTHER, 20);
     for (int round = 0; round < 2; round++) {
-        told(&life, TOLD_DELETING);
+        outcome(&life, OUTCOME_DELETING);
         CHECK_INT(delete_log(&life), PYR_OK);
-        told(&life, TOLD_DELETED);
-        let_go(&life);
+        outcome(&life, OUTCOME_DELETED);
+        release_log(&life);
         fill(&life, OTHER, 20);
         if (round == 1) {
             break;
         }
-        told(&life, TOLD_DELETING);
+        outcome(&life, OUTCOME_DELETING);
         CHECK_INT(restore_log(&life, NULL), PYR_OK);
-        told(&life, TOLD_LIVE);
+        outcome(&life, OUTCOME_LIVE);
         fill(&life, OTHER, 20);
         open_log(&life);
         life.ends[LOG] = RECORDS;
         for (int turn = 0; turn < 40; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
     }
     open_log(&life);
     fill(&life, LOG, NEW_RECORDS);
-    told(&life, TOLD_NEW);
+    outcome(&life, OUTCOME_NEW);
     sim_advance(life.sim, UINT64_C(60000000000));
     for (int turn = 0; turn < 300; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);
@@ -506,27 +505,30 @@ static void workload(struct sim_disk *disk)
 }
 
 /* Check that the store on @image is consistent with the reported outcome @what. */
-static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct pyr_error *error)
+static bool check_image(struct sim_disk *image,
+                        enum outcome what,
+                        uint64_t seed,
+                        struct pyr_error *error)
 {
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, image, seed);
     life.mask = 1U << OTHER;
     bool is_good = shard_case_open(&life) == PYR_OK;
-    struct partition *log = is_good ? logs_named(life.shard, shard_case_name(LOG)) : NULL;
-    if (is_good && (what == TOLD_LIVE || what == TOLD_NEW)) {
+    struct partition *log = is_good ? logs_find_by_name(life.shard, shard_case_name(LOG)) : NULL;
+    if (is_good && (what == OUTCOME_LIVE || what == OUTCOME_NEW)) {
         is_good = log != NULL;
     }
-    if (is_good && what == TOLD_DELETED && log) {
+    if (is_good && what == OUTCOME_DELETED && log) {
         is_good = log->offset_end < RECORDS; /* It may be the new log, being created. */
     }
     if (is_good && log) {
         open_log(&life);
         life.ends[LOG] = life.logs[LOG]->offset_end;
         int64_t end = life.logs[LOG]->offset_end;
-        bool is_whole = what == TOLD_LIVE || what == TOLD_DELETING ? end == RECORDS : true;
-        is_whole &= what != TOLD_NEW || end == NEW_RECORDS;
+        bool is_whole = what == OUTCOME_LIVE || what == OUTCOME_DELETING ? end == RECORDS : true;
+        is_whole &= what != OUTCOME_NEW || end == NEW_RECORDS;
         is_good = is_whole && shard_case_check(&life, LOG, false);
-    } else if (is_good && what == TOLD_DELETING) {
+    } else if (is_good && what == OUTCOME_DELETING) {
         is_good = restore_log(&life, NULL) == PYR_OK;
         if (is_good) {
             open_log(&life);
@@ -535,26 +537,26 @@ static bool judge(struct sim_disk *image, enum told what, uint64_t seed, struct 
         }
     }
     /* A partly created directory may lack its metadata and be quarantined. */
-    bool is_making = what == TOLD_NOTHING || what == TOLD_DELETED;
+    bool is_making = what == OUTCOME_NONE || what == OUTCOME_DELETED;
     is_good = is_good && (is_making || life.report.quarantined == 0);
     is_good = is_good && shard_case_check(&life, OTHER, false);
     *error = life.error;
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     return is_good;
 }
 
 /* Crash after event @index, and check that the store opens with OTHER intact. */
-static void cut_without(const struct sim_disk *disk, size_t index)
+static void crash_and_check_other(const struct sim_disk *disk, size_t index)
 {
     uint64_t mark = 0;
-    struct shard_life life;
+    struct shard_fixture life;
     struct sim_disk *image = sim_record_image(disk, index, SIM_CRASH_RANDOM, 7 * index, &mark);
     shard_case_init(&life, image, 6);
     life.mask = 1U << OTHER;
     bool is_good = shard_case_open(&life) == PYR_OK && life.report.quarantined == 0 &&
                    shard_case_check(&life, OTHER, false);
     struct pyr_error error = life.error;
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     if (!is_good) {
         fail_msg("event %zu '%s': %s", index, sim_record_text(disk, index), error.message);
     }
@@ -563,10 +565,10 @@ static void cut_without(const struct sim_disk *disk, size_t index)
 
 /* DEL-2: even with no grace period, the directory outlives all references in the WAL and the
  * checkpoint. */
-TEST(deleted, is_missed_by_no_start)
+TEST(deleted, is_never_removed_while_referenced)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = 1;
@@ -575,30 +577,30 @@ TEST(deleted, is_missed_by_no_start)
     fill(&life, OTHER, 20);
     sim_record_start(disk);
     CHECK_INT(delete_log(&life), PYR_OK);
-    let_go(&life);
+    release_log(&life);
     for (int turn = 0; turn < 300 || shard_partitions_deleted(life.shard) > 0; turn++) {
         CHECK(turn < TURNS_MAX);
         CHECK_INT(shard_case_append(&life, OTHER, 1), PYR_OK);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     shard_case_end(&life);
     sim_record_stop(disk);
 
     for (size_t index = 0; index < sim_record_count(disk); index += (size_t)case_step()) {
-        cut_without(disk, index);
+        crash_and_check_other(disk, index);
     }
     sim_disk_destroy(disk);
 }
 
 /* Crash after event @index and check the result. */
-static void cut(const struct sim_disk *disk, size_t index, uint64_t seed)
+static void crash_and_check(const struct sim_disk *disk, size_t index, uint64_t seed)
 {
     uint64_t mark = 0;
     enum sim_crash how = seed == 0 ? SIM_CRASH_NONE : SIM_CRASH_RANDOM;
     struct sim_disk *image = sim_record_image(disk, index, how, seed, &mark);
     struct pyr_error error = {0};
-    CHECK(mark < TOLD_END);
-    if (!judge(image, (enum told)mark, 9 + seed, &error)) {
+    CHECK(mark < OUTCOME_END);
+    if (!check_image(image, (enum outcome)mark, 9 + seed, &error)) {
         fail_msg("event %zu '%s', seed %" PRIu64 ", outcome %d: %s", index,
                  sim_record_text(disk, index), seed, (int)mark, error.message);
     }
@@ -613,9 +615,9 @@ TEST(partition_delete, survives_a_crash_at_every_event)
     workload(disk);
     size_t count = sim_record_count(disk);
     for (size_t index = 0; index < count; index += (size_t)case_step()) {
-        cut(disk, index, 0);
-        cut(disk, index, 1);
-        cut(disk, index, 2);
+        crash_and_check(disk, index, 0);
+        crash_and_check(disk, index, 1);
+        crash_and_check(disk, index, 2);
     }
     sim_disk_destroy(disk);
 }

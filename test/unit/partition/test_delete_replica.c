@@ -13,7 +13,7 @@
 
 enum { TURNS_MAX = 20000, EPOCH = 1025, PROMISE = 2050, BATCHES = 3, COMMITTED = 1 };
 
-static struct shard_life life;
+static struct shard_fixture life;
 
 static void life_open(struct sim_disk *disk, uint64_t seed)
 {
@@ -44,9 +44,9 @@ static void follow(struct partition *replica)
     size_t taken = 0;
     batch_set_offset_and_epoch(batch, replica->offset_end, EPOCH);
     assert_int_equal(partition_promise(replica, EPOCH, &life.error), PYR_OK);
-    assert_int_equal(
-        partition_follow(replica, (struct bytes){batch.data, batch.count}, 0, &taken, &life.error),
-        PYR_OK);
+    assert_int_equal(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
+                                               &taken, &life.error),
+                     PYR_OK);
 }
 
 static void delete_now(void)
@@ -54,7 +54,7 @@ static void delete_now(void)
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_delete(life.shard, NAME, &life.error);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
 }
@@ -64,7 +64,7 @@ static void restore_now(void)
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_restore(life.shard, NAME, NULL, &life.error);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
 }
@@ -80,7 +80,7 @@ static void replica_check(const struct partition *replica)
 
 /* Other replicas may have committed a batch based on this one's acknowledgement, so a restore must
  * bring it back. Deletion must also work when no leader is left to commit it. */
-TEST(replica_delete, keeps_what_is_not_committed)
+TEST(replica_delete, keeps_uncommitted_batches)
 {
     for (int round = 0; round < 3; round++) {
         struct sim_disk *disk = sim_disk_create();
@@ -118,7 +118,7 @@ TEST(replica_delete, keeps_what_is_not_committed)
 
 /* The assignment epoch survives deletion, and a request to expire an older assignment is
  * ignored. */
-TEST(replica_delete, goes_only_with_its_stay)
+TEST(replica_delete, expires_only_for_its_assignment_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = NULL;
@@ -126,11 +126,11 @@ TEST(replica_delete, goes_only_with_its_stay)
                                               .is_cached = true,
                                               .is_replicated = true,
                                               .id = {.value = {7, 7}},
-                                              .stay = 3,
+                                              .assignment_epoch = 3,
                                               .segment_bytes = 16 << 10};
     life_open(disk, 5);
     CHECK_INT(shard_partition_open(life.shard, NAME, &options, &replica, &life.error), PYR_OK);
-    CHECK_INT(replica->stay, 3);
+    CHECK_INT(replica->assignment_epoch, 3);
     delete_now();
     shard_partition_release(replica);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 3);
@@ -141,7 +141,7 @@ TEST(replica_delete, goes_only_with_its_stay)
     shard_deleted_expire(life.shard, &options.id, 2);
     CHECK(!shard_deleted_first(life.shard)->is_expired);
     restore_now();
-    CHECK_INT(replica_open()->stay, 3);
+    CHECK_INT(replica_open()->assignment_epoch, 3);
     delete_now();
     shard_deleted_expire(life.shard, &options.id, 3);
     CHECK(shard_deleted_first(life.shard)->is_expired);

@@ -10,33 +10,33 @@
 
 #define DAY_MS INT64_C(86400000)
 
-static struct shard_life life_begin(struct sim_disk *disk)
+static struct shard_fixture open_store(struct sim_disk *disk)
 {
-    struct shard_life life;
+    struct shard_fixture life;
     assert_int_equal(shard_case_begin(&life, disk, 5), PYR_OK);
     return life;
 }
 
 /* Append @rounds batches to log 0 and wait until they are flushed. */
-static void fill(struct shard_life *life, int rounds)
+static void fill(struct shard_fixture *life, int rounds)
 {
     for (int round = 0; round < rounds; round++) {
         assert_int_equal(shard_case_append(life, 0, 10), PYR_OK);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     assert_int_equal(shard_case_settle(life), PYR_OK);
     for (int turn = 0; turn < 60; turn++) {
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
 }
 
 /* Run the event loop for @seconds of simulated time. */
-static void pass(struct shard_life *life, int seconds)
+static void run_for(struct shard_fixture *life, int seconds)
 {
     for (int second = 0; second < seconds; second++) {
         sim_advance(life->sim, UINT64_C(1000000000));
         for (int turn = 0; turn < 30; turn++) {
-            shard_case_turn(life);
+            shard_case_tick(life);
         }
     }
 }
@@ -45,7 +45,7 @@ static void pass(struct shard_life *life, int seconds)
 TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     size_t segments = segment_log_segments(log->segments);
@@ -54,15 +54,15 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
     CHECK_INT(partition_delete_before(log, 300, NULL), PYR_OK);
 
     struct partition_view view;
-    CHECK_INT(partition_view_take(log, 299, &(struct cache_place){0}, &view, NULL),
+    CHECK_INT(partition_view_acquire(log, 299, &(struct cache_cursor){0}, &view, NULL),
               PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(segment_log_segments(log->segments), segments);
-    pass(&life, 2);
+    run_for(&life, 2);
     CHECK_INT(log->start_durable, 300);
     CHECK(segment_log_segments(log->segments) < segments);
     CHECK(shard_case_check(&life, 0, false));
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    struct shard_life after = life_begin(image);
+    struct shard_fixture after = open_store(image);
     CHECK_INT(after.logs[0]->offset_start, 300);
     CHECK(shard_case_check(&after, 0, false));
     shard_case_end(&after);
@@ -74,7 +74,7 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
 TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     fill(&life, 1);
 
     CHECK_INT(partition_delete_before(life.logs[0], 11, NULL), PYR_ERR_OUT_OF_RANGE);
@@ -87,13 +87,13 @@ TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
 TEST(retention, by_bytes_removes_the_oldest)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     uint64_t bytes = segment_log_bytes(log->segments);
     log->options.retention_bytes = bytes / 2;
 
-    pass(&life, 3);
+    run_for(&life, 3);
 
     CHECK(log->offset_start > 0);
     CHECK(segment_log_bytes(log->segments) <= bytes / 2 + 2 * log->options.segment_bytes);
@@ -105,20 +105,20 @@ TEST(retention, by_bytes_removes_the_oldest)
 
 /* A quiet log has clock records after its segment's last digest entry. Recovery must find them, or
  * the segment would expire early. */
-TEST(retention, takes_a_segment_for_as_young_after_a_start)
+TEST(retention, keeps_segment_age_across_a_restart)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     life.logs[0]->options.retention_ms = (uint64_t)DAY_MS;
     for (int round = 0; round < 3; round++) {
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
-        pass(&life, 5);
+        run_for(&life, 5);
     }
     int64_t clock_ms = segment_log_clock(life.logs[0]->segments);
     CHECK_INT(clock_ms, life.logs[0]->clock_ms);
     shard_case_end(&life);
 
-    life = life_begin(disk);
+    life = open_store(disk);
 
     CHECK_INT(segment_log_clock(life.logs[0]->segments), clock_ms);
     shard_case_end(&life);
@@ -130,14 +130,14 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
     const int64_t steps_ms[] = {3650 * DAY_MS, -3650 * DAY_MS};
     for (size_t index = 0; index < 2; index++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life = life_begin(disk);
+        struct shard_fixture life = open_store(disk);
         struct partition *log = life.logs[0];
         log->options.retention_ms = (uint64_t)DAY_MS;
         (void)clock_now_ms(log);
         int64_t before_ms = clock_now_ms(log);
 
         sim_step_wall(life.sim, steps_ms[index]);
-        pass(&life, 3);
+        run_for(&life, 3);
 
         int64_t after_ms = clock_now_ms(log);
         CHECK(log->is_clock_held);
@@ -154,7 +154,7 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
 TEST(clock, follows_small_steps_and_never_goes_back)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     int64_t first_ms = clock_now_ms(log);
 
@@ -172,15 +172,15 @@ TEST(clock, follows_small_steps_and_never_goes_back)
 }
 
 /* The clock record precedes the append and survives a restart. */
-TEST(clock, stamps_a_log_that_expires_by_time)
+TEST(clock, is_recorded_for_time_retention)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[2];
     log->options.retention_ms = (uint64_t)DAY_MS;
-    struct bytes_mut room;
+    struct bytes_mut space;
 
-    CHECK_INT(partition_reserve(log, 100, &room, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
     CHECK_INT(log->offset_end, 1); /* The clock record takes one offset. */
@@ -188,7 +188,7 @@ TEST(clock, stamps_a_log_that_expires_by_time)
     CHECK(stamp_ms > 0);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
-    life = life_begin(disk);
+    life = open_store(disk);
     CHECK_INT(life.logs[2]->clock_ms, stamp_ms);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -198,7 +198,7 @@ TEST(clock, stamps_a_log_that_expires_by_time)
 TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     CHECK(segment_log_segments(log->segments) > 2);
@@ -206,7 +206,7 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
     log->options.retention_ms = (uint64_t)DAY_MS;
     fill(&life, 4);
 
-    pass(&life, 3);
+    run_for(&life, 3);
 
     CHECK(log->clock_ms > 0);
     CHECK_INT(log->offset_start, 0);
@@ -214,15 +214,15 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
     sim_disk_destroy(disk);
 }
 
-TEST(clock, stamps_a_log_that_rolls_by_age)
+TEST(clock, is_recorded_for_rolling_by_age)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[2];
     log->options.segment_age_ms = (uint64_t)DAY_MS;
-    struct bytes_mut room;
+    struct bytes_mut space;
 
-    CHECK_INT(partition_reserve(log, 100, &room, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
     CHECK(log->clock_ms > 0);
@@ -232,20 +232,20 @@ TEST(clock, stamps_a_log_that_rolls_by_age)
 
 /* The clock keeps running while retention is off. Otherwise newer segments would look old and
  * expire when it is turned on again. */
-TEST(clock, goes_on_once_there_was_a_stamp)
+TEST(clock, keeps_running_once_started)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[2];
     log->options.retention_ms = (uint64_t)DAY_MS;
-    struct bytes_mut room;
-    CHECK_INT(partition_reserve(log, 100, &room, NULL), PYR_OK);
+    struct bytes_mut space;
+    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
     partition_unreserve(log);
     int64_t stamp_ms = log->clock_ms;
     log->options.retention_ms = 0;
     sim_advance(life.sim, UINT64_C(5000000000));
 
-    CHECK_INT(partition_reserve(log, 100, &room, NULL), PYR_OK);
+    CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
     CHECK(log->clock_ms >= stamp_ms + 5000);
@@ -253,13 +253,13 @@ TEST(clock, goes_on_once_there_was_a_stamp)
     sim_disk_destroy(disk);
 }
 
-TEST(compaction, leaves_other_logs_alone)
+TEST(compaction, skips_logs_that_are_not_compacted)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     fill(&life, 40);
 
-    pass(&life, 3);
+    run_for(&life, 3);
 
     CHECK(life.logs[0]->compact == NULL);
     CHECK_INT(life.logs[0]->records_compacted, 0);

@@ -9,18 +9,21 @@
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define MINUTE_S  UINT64_C(60)
-#define HOUR_S    UINT64_C(3600)
-#define YEAR_MS   INT64_C(31536000000)
-#define NOTES     "/data/wal/1.0/notes"
+#define SECOND_NS  UINT64_C(1000000000)
+#define MINUTE_S   UINT64_C(60)
+#define HOUR_S     UINT64_C(3600)
+#define YEAR_MS    INT64_C(31536000000)
+#define HINTS_PATH "/data/wal/1.0/notes"
 
 enum { LOG = 0, OTHER = 2, TURNS_MAX = 1000 };
 
 /* -- Helpers -- */
 
 /* Open a store with a one-hour grace period that scrubs at @rate. */
-static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t mask, uint64_t rate)
+static void open_store(struct shard_fixture *life,
+                       struct sim_disk *disk,
+                       uint32_t mask,
+                       uint64_t rate)
 {
     shard_case_init(life, disk, 5);
     life->mask = mask;
@@ -30,7 +33,7 @@ static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t 
 }
 
 /* Run the idle shard for @seconds. */
-static void rest(struct shard_life *life, uint64_t seconds)
+static void run_idle(struct shard_fixture *life, uint64_t seconds)
 {
     uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
     while (io_now_mono_ns(life->io) < end_ns) {
@@ -40,21 +43,21 @@ static void rest(struct shard_life *life, uint64_t seconds)
     }
 }
 
-static void fill(struct shard_life *life, size_t log, int rounds)
+static void fill(struct shard_fixture *life, size_t log, int rounds)
 {
     for (int round = 0; round < rounds; round++) {
         assert_int_equal(shard_case_append(life, log, 10), PYR_OK);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     assert_int_equal(shard_case_settle(life), PYR_OK);
 }
 
-static void delete_one(struct shard_life *life, size_t log)
+static void delete_one(struct shard_fixture *life, size_t log)
 {
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_delete(life->shard, shard_case_name(log), &life->error);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     assert_int_equal(err, PYR_OK);
     if (life->logs[log]) {
@@ -63,98 +66,98 @@ static void delete_one(struct shard_life *life, size_t log)
     }
 }
 
-static void delete_log(struct shard_life *life)
+static void delete_log(struct shard_fixture *life)
 {
     delete_one(life, LOG);
 }
 
 /* Open a store and delete one of its logs. */
-static void deleted_begin(struct shard_life *life, struct sim_disk *disk)
+static void deleted_begin(struct shard_fixture *life, struct sim_disk *disk)
 {
-    life_begin(life, disk, 1U << LOG | 1U << OTHER, 0);
+    open_store(life, disk, 1U << LOG | 1U << OTHER, 0);
     fill(life, LOG, 4);
     fill(life, OTHER, 2);
     delete_log(life);
 }
 
-static bool has_notes(struct shard_life *life)
+static bool has_hints(struct shard_fixture *life)
 {
     struct io_stat stat;
-    return io_stat(life->io, NOTES, &stat) == 0;
+    return io_stat(life->io, HINTS_PATH, &stat) == 0;
 }
 
 /* -- Grace periods -- */
 
 /* With ten minutes of uptime per run, a one-hour grace period ends after six runs, and not
  * before. */
-TEST(notes, add_up_the_waits_of_short_lives)
+TEST(hints, accumulate_grace_time_across_restarts)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     deleted_begin(&life, disk);
     for (int day = 0; day < 5; day++) {
-        rest(&life, 10 * MINUTE_S);
+        run_idle(&life, 10 * MINUTE_S);
         shard_case_end(&life);
         CHECK_INT(life.allocations_live, 0);
-        life_begin(&life, disk, 1U << OTHER, 0);
+        open_store(&life, disk, 1U << OTHER, 0);
     }
 
-    rest(&life, 9 * MINUTE_S);
+    run_idle(&life, 9 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    rest(&life, 2 * MINUTE_S);
+    run_idle(&life, 2 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* A crash loses only a minute or two of the elapsed grace period. */
-TEST(notes, survive_a_kill)
+TEST(hints, survive_a_kill)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     deleted_begin(&life, disk);
     for (int day = 0; day < 6; day++) {
-        rest(&life, 10 * MINUTE_S);
+        run_idle(&life, 10 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
         struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-        shard_case_abandon(&life);
+        shard_case_crash(&life);
         sim_disk_destroy(disk);
         disk = image;
-        life_begin(&life, disk, 1U << OTHER, 0);
+        open_store(&life, disk, 1U << OTHER, 0);
     }
 
-    rest(&life, 12 * MINUTE_S);
+    run_idle(&life, 12 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
-TEST(notes, forget_a_log_that_is_restored)
+TEST(hints, forget_a_log_that_is_restored)
 {
     for (int round = 0; round < 2; round++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
+        struct shard_fixture life;
         deleted_begin(&life, disk);
-        rest(&life, 50 * MINUTE_S);
+        run_idle(&life, 50 * MINUTE_S);
         shard_case_end(&life);
-        life_begin(&life, disk, 1U << OTHER, 0);
+        open_store(&life, disk, 1U << OTHER, 0);
         enum pyr_err err = PYR_ERR_BUSY;
         for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
             err = shard_partition_restore(life.shard, shard_case_name(LOG), NULL, &life.error);
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
         CHECK_INT(err, PYR_OK);
         delete_log(&life);
 
         struct sim_disk *image =
             sim_disk_crash(disk, round == 0 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 1);
-        shard_case_abandon(&life);
-        life_begin(&life, image, 1U << OTHER, 0);
-        rest(&life, 55 * MINUTE_S);
+        shard_case_crash(&life);
+        open_store(&life, image, 1U << OTHER, 0);
+        run_idle(&life, 55 * MINUTE_S);
 
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
-        rest(&life, 6 * MINUTE_S);
+        run_idle(&life, 6 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 0);
         shard_case_end(&life);
         sim_disk_destroy(image);
@@ -164,10 +167,10 @@ TEST(notes, forget_a_log_that_is_restored)
 
 /* A restore removes the hints file. It must be rewritten soon, or a crash would lose the other
  * logs' elapsed time. */
-TEST(notes, of_other_logs_are_written_soon_after_a_restore)
+TEST(hints, of_other_logs_are_written_soon_after_a_restore)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = 128 * HOUR_S * SECOND_NS;
@@ -176,40 +179,40 @@ TEST(notes, of_other_logs_are_written_soon_after_a_restore)
     fill(&life, OTHER, 4);
     delete_one(&life, OTHER);
     delete_log(&life);
-    rest(&life, 2 * HOUR_S + MINUTE_S);
-    CHECK(has_notes(&life));
+    run_idle(&life, 2 * HOUR_S + MINUTE_S);
+    CHECK(has_hints(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
-    CHECK(!has_notes(&life));
+    CHECK(!has_hints(&life));
     shard_step(life.shard);
 
-    rest(&life, 2 * MINUTE_S);
+    run_idle(&life, 2 * MINUTE_S);
 
-    CHECK(has_notes(&life));
+    CHECK(has_hints(&life));
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    shard_case_abandon(&life);
-    life_begin(&life, image, 1U << LOG, 0);
+    shard_case_crash(&life);
+    open_store(&life, image, 1U << LOG, 0);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     CHECK(life.shard->deleted->waited_ns >= 2 * HOUR_S * SECOND_NS);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     sim_disk_destroy(image);
     sim_disk_destroy(disk);
 }
 
 /* NTE-1: the same holds for a directory that was renamed back while the store was closed. */
-TEST(notes, forget_a_log_that_is_restored_by_hand)
+TEST(hints, forget_a_log_that_is_restored_by_hand)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     char name[DELETED_NAME_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     deleted_begin(&life, disk);
-    deleted_name_put(shard_case_name(LOG), &life.shard->deleted->id, name);
-    folder_path(&life.folder, name, path);
-    rest(&life, 50 * MINUTE_S);
+    deleted_name_format(shard_case_name(LOG), &life.shard->deleted->id, name);
+    dir_path(&life.dir, name, path);
+    run_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
     shard_case_init(&life, disk, 5);
     CHECK_INT(io_rename(life.io, path, "/data/orders-0"), 0);
-    CHECK_INT(io_sync_folder(life.io, "/data"), 0);
+    CHECK_INT(io_sync_dir(life.io, "/data"), 0);
     life.mask = 1U << LOG | 1U << OTHER;
     CHECK_INT(shard_case_open(&life), PYR_OK);
     CHECK_INT(life.logs[LOG]->offset_end, 40);
@@ -217,12 +220,12 @@ TEST(notes, forget_a_log_that_is_restored_by_hand)
     delete_log(&life);
 
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    shard_case_abandon(&life);
-    life_begin(&life, image, 1U << OTHER, 0);
-    rest(&life, 55 * MINUTE_S);
+    shard_case_crash(&life);
+    open_store(&life, image, 1U << OTHER, 0);
+    run_idle(&life, 55 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    rest(&life, 6 * MINUTE_S);
+    run_idle(&life, 6 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);
     sim_disk_destroy(image);
@@ -230,12 +233,12 @@ TEST(notes, forget_a_log_that_is_restored_by_hand)
 }
 
 /* Otherwise the running write would bring back the log's old entry. */
-TEST(notes, hold_up_a_restore_while_they_are_written)
+TEST(hints, block_a_restore_while_being_written)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     deleted_begin(&life, disk);
-    for (int turn = 0; !life.shard->notes.is_running; turn++) {
+    for (int turn = 0; !life.shard->hints.is_running; turn++) {
         CHECK(turn < TURNS_MAX);
         io_loop_wait(life.loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(life.loop);
@@ -244,20 +247,20 @@ TEST(notes, hold_up_a_restore_while_they_are_written)
 
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_ERR_BUSY);
 
-    rest(&life, 1);
-    CHECK(has_notes(&life));
+    run_idle(&life, 1);
+    CHECK(has_hints(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
-    CHECK(!has_notes(&life));
+    CHECK(!has_hints(&life));
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);
 }
 
 /* Setting the wall clock ten years ahead while the store is closed ends no grace period. */
-TEST(notes, believe_no_wall_clock)
+TEST(hints, ignore_the_wall_clock)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     deleted_begin(&life, disk);
     shard_case_end(&life);
     shard_case_init(&life, disk, 5);
@@ -265,7 +268,7 @@ TEST(notes, believe_no_wall_clock)
     sim_step_wall(life.sim, 10 * YEAR_MS);
     CHECK_INT(shard_case_open(&life), PYR_OK);
 
-    rest(&life, 59 * MINUTE_S);
+    run_idle(&life, 59 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     shard_case_end(&life);
@@ -273,55 +276,55 @@ TEST(notes, believe_no_wall_clock)
 }
 
 /* After any bit flip or truncation, the grace period starts over. */
-TEST(notes, are_believed_whole_or_not_at_all)
+TEST(hints, are_ignored_if_damaged)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     deleted_begin(&life, disk);
-    rest(&life, 50 * MINUTE_S);
+    run_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
     int64_t bytes = 0;
-    life_begin(&life, disk, 1U << OTHER, 0);
+    open_store(&life, disk, 1U << OTHER, 0);
     struct io_stat stat;
-    CHECK_INT(io_stat(life.io, NOTES, &stat), 0);
+    CHECK_INT(io_stat(life.io, HINTS_PATH, &stat), 0);
     bytes = stat.bytes;
     CHECK(life.shard->deleted->waited_ns >= 49 * MINUTE_S * SECOND_NS);
     CHECK(life.shard->deleted->waited_ns <= 51 * MINUTE_S * SECOND_NS);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
 
     for (int64_t at = 0; at < bytes; at++) {
-        CHECK(sim_disk_flip(disk, NOTES, at, (uint32_t)at % 8));
-        life_begin(&life, disk, 1U << OTHER, 0);
+        CHECK(sim_disk_flip(disk, HINTS_PATH, at, (uint32_t)at % 8));
+        open_store(&life, disk, 1U << OTHER, 0);
         CHECK_INT(life.shard->deleted->waited_ns, 0);
-        CHECK(!life.shard->notes.has_place);
-        shard_case_abandon(&life);
-        CHECK(sim_disk_flip(disk, NOTES, at, (uint32_t)at % 8));
+        CHECK(!life.shard->hints.has_position);
+        shard_case_crash(&life);
+        CHECK(sim_disk_flip(disk, HINTS_PATH, at, (uint32_t)at % 8));
     }
     for (int64_t end = bytes - 1; end >= 0; end--) {
-        life_begin(&life, disk, 0, 0);
+        open_store(&life, disk, 0, 0);
         struct io_file *file = NULL;
-        CHECK_INT(io_open(life.io, NOTES, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
+        CHECK_INT(io_open(life.io, HINTS_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
         CHECK_INT(io_truncate(life.io, file, end), 0);
         io_close(life.io, file);
-        shard_case_abandon(&life);
-        life_begin(&life, disk, 0, 0);
+        shard_case_crash(&life);
+        open_store(&life, disk, 0, 0);
         CHECK_INT(life.shard->deleted->waited_ns, 0);
-        shard_case_abandon(&life);
+        shard_case_crash(&life);
     }
     sim_disk_destroy(disk);
 }
 
-TEST(notes, are_not_written_without_need)
+TEST(hints, are_not_written_without_need)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, UINT32_MAX, 0);
+    struct shard_fixture life;
+    open_store(&life, disk, UINT32_MAX, 0);
     fill(&life, LOG, 4);
-    rest(&life, 10 * MINUTE_S);
-    CHECK(!has_notes(&life));
+    run_idle(&life, 10 * MINUTE_S);
+    CHECK(!has_hints(&life));
     shard_case_end(&life);
-    life_begin(&life, disk, UINT32_MAX, 0);
-    CHECK(!has_notes(&life));
+    open_store(&life, disk, UINT32_MAX, 0);
+    CHECK(!has_hints(&life));
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -331,13 +334,13 @@ TEST(notes, are_not_written_without_need)
 /* Create a store with two logs, and return the bytes that one scrub pass reads. */
 static uint64_t scrubbed_begin(struct sim_disk *disk)
 {
-    struct shard_life life;
-    life_begin(&life, disk, 1U << LOG | 1U << OTHER, 0);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << LOG | 1U << OTHER, 0);
     fill(&life, LOG, 60);
     fill(&life, OTHER, 60);
     shard_case_end(&life);
-    life_begin(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
-    rest(&life, 70);
+    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    run_idle(&life, 70);
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 1);
@@ -346,78 +349,78 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
 }
 
 /* Each short run resumes the pass, so that all data is read about once. */
-TEST(notes, keep_the_place_of_the_scrub)
+TEST(hints, keep_the_scrub_position)
 {
     struct sim_disk *disk = sim_disk_create();
     uint64_t whole = scrubbed_begin(disk);
     struct shard_scrub_report report = {0};
     uint64_t read = 0;
-    int lives = 0;
-    for (; report.passes == 0; lives++) {
-        struct shard_life life;
-        CHECK(lives < 40);
-        life_begin(&life, disk, 1U << LOG | 1U << OTHER, 16 << 10);
-        rest(&life, 62);
+    int runs = 0;
+    for (; report.passes == 0; runs++) {
+        struct shard_fixture life;
+        CHECK(runs < 40);
+        open_store(&life, disk, 1U << LOG | 1U << OTHER, 16 << 10);
+        run_idle(&life, 62);
         shard_scrub_report(life.shard, &report);
         read += report.bytes;
         CHECK_INT(report.damages + report.errors, 0);
         shard_case_end(&life);
     }
 
-    CHECK(lives > 10);
+    CHECK(runs > 10);
     CHECK(read >= whole);
     CHECK(read <= whole + whole / 8);
     sim_disk_destroy(disk);
 }
 
 /* After a crash, the scrub repeats only the part since the last hints write. */
-TEST(notes, keep_the_place_of_the_scrub_through_kills)
+TEST(hints, keep_the_scrub_position_across_crashes)
 {
     struct sim_disk *disk = sim_disk_create();
     uint64_t whole = scrubbed_begin(disk);
     struct shard_scrub_report report = {0};
     uint64_t read = 0;
-    int lives = 0;
-    for (; report.passes == 0; lives++) {
-        struct shard_life life;
-        CHECK(lives < 10);
-        life_begin(&life, disk, 1U << LOG | 1U << OTHER, 4 << 10);
-        rest(&life, 125);
+    int runs = 0;
+    for (; report.passes == 0; runs++) {
+        struct shard_fixture life;
+        CHECK(runs < 10);
+        open_store(&life, disk, 1U << LOG | 1U << OTHER, 4 << 10);
+        run_idle(&life, 125);
         shard_scrub_report(life.shard, &report);
         read += report.bytes;
         struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-        shard_case_abandon(&life);
+        shard_case_crash(&life);
         sim_disk_destroy(disk);
         disk = image;
     }
 
-    CHECK(lives > 1);
+    CHECK(runs > 1);
     CHECK(read >= whole);
     sim_disk_destroy(disk);
 }
 
 /* If the log at the saved position is gone, the pass continues with the next id. */
-TEST(notes, lose_the_place_with_its_log)
+TEST(hints, skip_a_missing_log)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
     fill(&life, LOG, 10);
     fill(&life, OTHER, 10);
-    life.shard->notes.has_place = true;
-    memset(life.shard->notes.place.log.value, 0xff, LOG_ID_BYTES);
-    life.shard->notes.is_stale = true;
+    life.shard->hints.has_position = true;
+    memset(life.shard->hints.position.log.value, 0xff, LOG_ID_BYTES);
+    life.shard->hints.is_stale = true;
     shard_case_end(&life);
-    life_begin(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
-    CHECK(life.shard->notes.has_place);
+    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    CHECK(life.shard->hints.has_position);
 
-    rest(&life, 70);
+    run_idle(&life, 70);
 
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 1); /* No log follows the saved position. */
     CHECK_INT(report.bytes, 0);
-    rest(&life, 25 * HOUR_S);
+    run_idle(&life, 25 * HOUR_S);
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 2); /* The next pass starts from the first log. */
     CHECK(report.bytes > 0);

@@ -19,7 +19,7 @@ enum { ORDERS = 0, AUDIT = 2, KEYS = 3, SYNCED = 5 };
 
 /* -- Helpers -- */
 
-static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t mask)
+static void open_store(struct shard_fixture *life, struct sim_disk *disk, uint32_t mask)
 {
     shard_case_init(life, disk, 5);
     life->mask = mask;
@@ -28,7 +28,7 @@ static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t 
 
 /* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
  * steps. */
-static int rest(struct shard_life *life, uint64_t seconds)
+static int run_idle(struct shard_fixture *life, uint64_t seconds)
 {
     int turns = 0;
     uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
@@ -44,26 +44,26 @@ static int rest(struct shard_life *life, uint64_t seconds)
 }
 
 /* Append to log @index, @seconds apart. */
-static void fill(struct shard_life *life, size_t index, int rounds, uint64_t seconds)
+static void fill(struct shard_fixture *life, size_t index, int rounds, uint64_t seconds)
 {
     for (int round = 0; round < rounds; round++) {
         assert_int_equal(shard_case_append(life, index, 10), PYR_OK);
         assert_int_equal(shard_case_settle(life), PYR_OK);
-        (void)rest(life, seconds);
+        (void)run_idle(life, seconds);
     }
 }
 
 /* Set the retention time and maximum segment age of log @index. */
-static struct partition *limit(struct shard_life *life,
-                               size_t index,
-                               int64_t keep_ms,
-                               int64_t age_ms)
+static struct partition *set_age_limits(struct shard_fixture *life,
+                                        size_t index,
+                                        int64_t keep_ms,
+                                        int64_t age_ms)
 {
     struct partition *log = life->logs[index];
     log->options.retention_ms = (uint64_t)keep_ms;
     log->options.segment_age_ms = (uint64_t)age_ms;
     segment_log_configure(log->segments, (int64_t)log->options.segment_bytes, age_ms, false);
-    shard_look_soon(life->shard);
+    shard_check_soon(life->shard);
     return log;
 }
 
@@ -73,18 +73,18 @@ static struct partition *limit(struct shard_life *life,
 TEST(idle, lets_records_expire)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
-    struct partition *log = limit(&life, ORDERS, DAY_MS, 0);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
+    struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     fill(&life, ORDERS, 40, 2);
     size_t segments = segment_log_segments(log->segments);
     int64_t end = log->offset_end;
     CHECK(segments > 3);
 
-    (void)rest(&life, 86000);
+    (void)run_idle(&life, 86000);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
-    int turns = rest(&life, 1000);
+    int turns = run_idle(&life, 1000);
 
     CHECK_INT(segment_log_segments(log->segments), 1); /* The newest stays. */
     CHECK_INT(log->start_durable, log->offset_start);
@@ -103,12 +103,12 @@ TEST(idle, lets_no_record_expire_early)
 {
     enum { ROUNDS = 300, KEEP_MS = 3000 };
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     int64_t ends[ROUNDS];
     int64_t times_ms[ROUNDS];
     int gone = 0;
-    life_begin(&life, disk, 1U << ORDERS);
-    struct partition *log = limit(&life, ORDERS, KEEP_MS, 0);
+    open_store(&life, disk, 1U << ORDERS);
+    struct partition *log = set_age_limits(&life, ORDERS, KEEP_MS, 0);
 
     for (int round = 0; round < ROUNDS; round++) {
         times_ms[round] = io_now_wall_ms(life.io);
@@ -126,12 +126,12 @@ TEST(idle, lets_no_record_expire_early)
 }
 
 /* A quiet log must not grow by a clock record every second just because its shard is busy. */
-TEST(idle, writes_no_stamp_that_lets_nothing_expire)
+TEST(idle, writes_no_needless_clock_record)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS | 1U << AUDIT);
-    struct partition *log = limit(&life, ORDERS, DAY_MS, 0);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS | 1U << AUDIT);
+    struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     fill(&life, ORDERS, 40, 0);
     CHECK(segment_log_segments(log->segments) > 3);
     CHECK(log->clock_ms > 0);
@@ -146,21 +146,21 @@ TEST(idle, writes_no_stamp_that_lets_nothing_expire)
 
 /* When retention is enabled later, ages count from the first clock record, so an idle log must
  * write one. */
-TEST(idle, begins_the_clock_of_a_log_without_one)
+TEST(idle, writes_the_first_clock_record)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
     fill(&life, ORDERS, 40, 0);
     CHECK_INT(life.logs[ORDERS]->clock_ms, 0);
 
-    struct partition *log = limit(&life, ORDERS, DAY_MS, 0);
-    (void)rest(&life, 10);
+    struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
+    (void)run_idle(&life, 10);
 
     CHECK(log->clock_ms > 0);
     CHECK_INT(log->offset_end, 401);
     CHECK_INT(log->offset_start, 0);
-    (void)rest(&life, DAY_S + 60);
+    (void)run_idle(&life, DAY_S + 60);
     CHECK(log->offset_start > 300);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -170,15 +170,15 @@ TEST(idle, begins_the_clock_of_a_log_without_one)
 TEST(idle, follows_a_wall_clock_that_is_set_forward)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
-    struct partition *log = limit(&life, ORDERS, HOUR_MS, 0);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
+    struct partition *log = set_age_limits(&life, ORDERS, HOUR_MS, 0);
     fill(&life, ORDERS, 40, 0);
-    (void)rest(&life, 600);
+    (void)run_idle(&life, 600);
     CHECK_INT(log->offset_start, 0);
 
     sim_step_wall(life.sim, 55 * HOUR_MS / 60);
-    (void)rest(&life, 70);
+    (void)run_idle(&life, 70);
 
     CHECK(log->offset_start > 300);
     shard_case_end(&life);
@@ -188,14 +188,14 @@ TEST(idle, follows_a_wall_clock_that_is_set_forward)
 TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
-    struct partition *log = limit(&life, ORDERS, DAY_MS, HOUR_MS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
+    struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     fill(&life, ORDERS, 40, 0);
     int64_t end = log->offset_end;
 
     sim_step_wall(life.sim, 3650 * DAY_MS);
-    (void)rest(&life, 600);
+    (void)run_idle(&life, 600);
 
     CHECK(log->is_clock_held);
     CHECK_INT(log->offset_start, 0);
@@ -208,49 +208,49 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 
 /* The active segment rolls once so that it can expire. Further rolls would fill the directory with
  * segments of clock records. */
-TEST(idle, leaves_an_old_segment_once)
+TEST(idle, rolls_an_old_segment_once)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
-    struct partition *log = limit(&life, ORDERS, DAY_MS, HOUR_MS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
+    struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     fill(&life, ORDERS, 1, 2);
     int64_t end = log->offset_end;
     CHECK_INT(segment_log_segments(log->segments), 1);
 
-    (void)rest(&life, 3500);
+    (void)run_idle(&life, 3500);
     CHECK_INT(log->offset_end, end);
-    (void)rest(&life, 36000);
+    (void)run_idle(&life, 36000);
     CHECK_INT(log->offset_end, end + 1);
     CHECK_INT(segment_log_segments(log->segments), 2);
-    (void)rest(&life, DAY_S);
+    (void)run_idle(&life, DAY_S);
 
     CHECK_INT(log->offset_start, end); /* All data records are gone. */
     int64_t stamps_end = log->offset_end;
     CHECK(stamps_end <= end + 2);
-    int turns = rest(&life, 40 * DAY_S);
+    int turns = run_idle(&life, 40 * DAY_S);
     CHECK_INT(log->offset_end, stamps_end); /* No more clock records are written. */
     CHECK(turns < 10);
     shard_case_end(&life);
-    life_begin(&life, disk, 1U << ORDERS);
-    log = limit(&life, ORDERS, DAY_MS, HOUR_MS);
-    (void)rest(&life, 40 * DAY_S);
+    open_store(&life, disk, 1U << ORDERS);
+    log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
+    (void)run_idle(&life, 40 * DAY_S);
     CHECK(log->offset_end <= stamps_end + 1);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* Append one record of @bytes to @log. */
-static void append_one(struct shard_life *life, struct partition *log, size_t bytes)
+static void append_one(struct shard_fixture *life, struct partition *log, size_t bytes)
 {
     static const uint8_t value[8 << 10];
-    struct bytes_mut room;
-    assert_int_equal(partition_reserve(log, 16 << 10, &room, &life->error), PYR_OK);
+    struct bytes_mut space;
+    assert_int_equal(partition_reserve(log, 16 << 10, &space, &life->error), PYR_OK);
     struct builder builder;
-    builder_init(&builder, room);
+    builder_init(&builder, space);
     struct record record = {.timestamp = 1, .value = {value, bytes}};
     assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     int64_t offset = 0;
     size_t count = builder_seal(&builder, &stamp).count;
     assert_int_equal(partition_append(log, count, 0, &offset, &life->error), PYR_OK);
@@ -259,33 +259,33 @@ static void append_one(struct shard_life *life, struct partition *log, size_t by
 
 /* After a restart, a single data record in the last segment must not be mistaken for a clock
  * record, which would never expire. */
-TEST(idle, lets_a_record_expire_that_stands_alone)
+TEST(idle, expires_a_single_record_segment)
 {
     const size_t bytes[] = {8 << 10, 1};
     for (size_t index = 0; index < 2; index++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 1U << ORDERS);
-        struct partition *log = limit(&life, ORDERS, DAY_MS, HOUR_MS);
+        struct shard_fixture life;
+        open_store(&life, disk, 1U << ORDERS);
+        struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
         segment_log_configure(log->segments, 4 << 10, HOUR_MS, false);
         append_one(&life, log, 8 << 10);
         append_one(&life, log, 8 << 10);
         append_one(&life, log, bytes[index]);
         int64_t end = log->offset_end;
         CHECK_INT(partition_delete_before(log, end - 1, NULL), PYR_OK);
-        (void)rest(&life, 10);
+        (void)run_idle(&life, 10);
         CHECK_INT(log->start_durable, end - 1);
         shard_case_end(&life);
 
-        life_begin(&life, disk, 1U << ORDERS);
-        log = limit(&life, ORDERS, DAY_MS, HOUR_MS);
+        open_store(&life, disk, 1U << ORDERS);
+        log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
         CHECK_INT(log->offset_start, end - 1);
         CHECK_INT(segment_log_end(log->segments).segment, end - 1);
-        (void)rest(&life, 3 * DAY_S);
+        (void)run_idle(&life, 3 * DAY_S);
 
         CHECK(log->offset_start >= end); /* Only clock records are left. */
         CHECK(log->offset_end <= end + 2);
-        CHECK(rest(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
+        CHECK(run_idle(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
         shard_case_end(&life);
         sim_disk_destroy(disk);
     }
@@ -297,21 +297,21 @@ TEST(idle, lets_a_record_expire_that_stands_alone)
 TEST(idle, compacts)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << KEYS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
     struct partition *log = life.logs[KEYS];
     CHECK(segment_log_segments(log->segments) > 2);
     CHECK_INT(log->records_compacted, 0);
     CHECK_INT(life.shard->checkpoints, 0);
 
-    (void)rest(&life, 20);
+    (void)run_idle(&life, 20);
 
     CHECK(log->records_compacted > 0);
     CHECK(!log->compact);
     CHECK_INT(life.shard->checkpoints, 1);
     CHECK(shard_case_check(&life, KEYS, false));
-    CHECK(rest(&life, DAY_S) < 10);
+    CHECK(run_idle(&life, DAY_S) < 10);
     CHECK_INT(life.shard->checkpoints, 1);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -321,20 +321,20 @@ TEST(idle, compacts)
 TEST(idle, compacts_when_a_reader_has_gone)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << KEYS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
     shard_case_end(&life);
-    life_begin(&life, disk, 1U << KEYS); /* So that no file is open yet. */
+    open_store(&life, disk, 1U << KEYS); /* So that no file is open yet. */
     struct partition *log = life.logs[KEYS];
     struct segment_view view;
     CHECK_INT(segment_log_view(log->segments, 0, &view, NULL), PYR_OK);
-    (void)rest(&life, 20);
+    (void)run_idle(&life, 20);
     CHECK_INT(log->records_compacted, 0);
     CHECK(log->compact != NULL);
 
     segment_log_view_release(log->segments, &view);
-    (void)rest(&life, 20);
+    (void)run_idle(&life, 20);
 
     CHECK(log->records_compacted > 0);
     CHECK(!log->compact);
@@ -344,17 +344,17 @@ TEST(idle, compacts_when_a_reader_has_gone)
 
 /* -- Checkpoints, flushes and sleeping -- */
 
-TEST(idle, makes_a_checkpoint_that_failed)
+TEST(idle, retries_a_failed_checkpoint)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
     for (int turn = 0; turn < 100; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
-    (void)rest(&life, 10);
+    (void)run_idle(&life, 10);
     CHECK_INT(life.shard->checkpoints, 1);
     shard_checkpoint_request(life.shard);
     io_testing_fail_allocation(life.io, 1);
@@ -362,7 +362,7 @@ TEST(idle, makes_a_checkpoint_that_failed)
     io_testing_fail_allocation(life.io, 0);
     CHECK(life.shard->checkpoint_retry_ns > 0);
 
-    (void)rest(&life, 5);
+    (void)run_idle(&life, 5);
 
     CHECK_INT(life.shard->checkpoints, 2);
     shard_case_end(&life);
@@ -371,15 +371,15 @@ TEST(idle, makes_a_checkpoint_that_failed)
 
 /* A maintenance check between a checkpoint's failure and its retry time must not cancel the retry
  * timer. */
-TEST(idle, makes_a_checkpoint_that_failed_just_before_a_look)
+TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
-    (void)rest(&life, 10);
+    (void)run_idle(&life, 10);
     CHECK_INT(life.shard->checkpoints, 1);
     shard_step(life.shard); /* Runs a maintenance check. */
     sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
@@ -389,21 +389,21 @@ TEST(idle, makes_a_checkpoint_that_failed_just_before_a_look)
     io_testing_fail_allocation(life.io, 0);
     CHECK(life.shard->checkpoint_retry_ns > life.shard->retention_due_ns);
 
-    (void)rest(&life, 5);
+    (void)run_idle(&life, 5);
 
     CHECK_INT(life.shard->checkpoints, 2);
-    CHECK(rest(&life, DAY_S) < 10);
+    CHECK(run_idle(&life, DAY_S) < 10);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* Fails each allocation of a checkpoint in turn, including those of its flush. */
-TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
+TEST(idle, checkpoints_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 1U << ORDERS);
+        struct shard_fixture life;
+        open_store(&life, disk, 1U << ORDERS);
         life.shard->options.buffer_time_ns = 60 * SECOND_NS;
         fill(&life, ORDERS, 1, 3);
         CHECK_INT(life.logs[ORDERS]->offset_written, 0);
@@ -414,7 +414,7 @@ TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
         io_testing_fail_allocation(life.io, nth);
         shard_step(life.shard);
 
-        (void)rest(&life, 10);
+        (void)run_idle(&life, 10);
 
         CHECK(life.shard->checkpoints >= 1);
         CHECK_INT(life.logs[ORDERS]->offset_synced, 10);
@@ -425,12 +425,12 @@ TEST(idle, makes_a_checkpoint_though_memory_fails_anywhere)
 }
 
 /* A flush that runs out of memory after its timer fired must be retried without another append. */
-TEST(idle, writes_though_memory_fails_anywhere)
+TEST(idle, flushes_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 1U << ORDERS);
+        struct shard_fixture life;
+        open_store(&life, disk, 1U << ORDERS);
         life.shard->options.buffer_time_ns = 10 * SECOND_NS;
         fill(&life, ORDERS, 1, 9);
         struct partition *log = life.logs[ORDERS];
@@ -442,7 +442,7 @@ TEST(idle, writes_though_memory_fails_anywhere)
         io_testing_fail_allocation(life.io, nth);
         shard_step(life.shard);
 
-        (void)rest(&life, 5);
+        (void)run_idle(&life, 5);
 
         CHECK_INT(log->cached.bytes_unwritten, 0);
         CHECK_INT(log->offset_written, 10);
@@ -454,19 +454,19 @@ TEST(idle, writes_though_memory_fails_anywhere)
 
 /* With sync_on_write the appender is blocked, so the shard must retry a failed flush or sync by
  * itself. */
-TEST(idle, syncs_though_memory_fails_anywhere)
+TEST(idle, syncs_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 1U << SYNCED);
-        (void)rest(&life, 3);
+        struct shard_fixture life;
+        open_store(&life, disk, 1U << SYNCED);
+        (void)run_idle(&life, 3);
         struct partition *log = life.logs[SYNCED];
         CHECK_INT(shard_case_append(&life, SYNCED, 10), PYR_OK);
-        shard_sync_begin(life.shard);
+        shard_sync_start(life.shard);
         io_testing_fail_allocation(life.io, nth);
 
-        (void)rest(&life, 5);
+        (void)run_idle(&life, 5);
 
         CHECK_INT(log->offset_committed, 10);
         CHECK_INT(log->offset_synced, 10);
@@ -480,15 +480,15 @@ TEST(idle, syncs_though_memory_fails_anywhere)
 TEST(idle, writes_all_segments_within_the_buffer_time)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS);
     life.shard->options.buffer_time_ns = 10 * SECOND_NS;
     for (int round = 0; round < 20; round++) {
         CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
     }
     CHECK(life.logs[ORDERS]->offset_written < 200);
 
-    (void)rest(&life, 11);
+    (void)run_idle(&life, 11);
 
     CHECK(segment_log_segments(life.logs[ORDERS]->segments) > 3);
     CHECK_INT(life.logs[ORDERS]->offset_written, 200);
@@ -498,10 +498,10 @@ TEST(idle, writes_all_segments_within_the_buffer_time)
 
 /* A large flush that ends at a roll leaves a small remainder at the front of the dirty list. It
  * must not delay the older logs after it. */
-TEST(idle, writes_others_in_time_behind_the_rest_of_a_cut_append)
+TEST(idle, flushes_other_logs_on_time_after_a_roll)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U << ORDERS | 1U << AUDIT;
     life.cache_bytes_max = 16 << 20;
@@ -513,57 +513,57 @@ TEST(idle, writes_others_in_time_behind_the_rest_of_a_cut_append)
     fill(&life, AUDIT, 1, 8);
     while (large->cached.bytes_unwritten < FLUSH_BYTES_TARGET + FLUSH_BYTES_TARGET / 5) {
         CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
-        shard_case_turn(&life); /* Lets the WAL make space for the next append. */
+        shard_case_tick(&life); /* Lets the WAL make space for the next append. */
         CHECK_INT(large->offset_written, 0);
     }
     CHECK_INT(life.shard->checkpoints, 0);
 
-    (void)rest(&life, 1);
+    (void)run_idle(&life, 1);
 
     CHECK_INT(segment_log_segments(large->segments), 2);
     CHECK_INT(large->offset_written, large->offset_end);
     CHECK_INT(life.logs[AUDIT]->offset_written, 0);
-    (void)rest(&life, 2);
+    (void)run_idle(&life, 2);
     CHECK_INT(life.logs[AUDIT]->offset_written, 10);
     CHECK_INT(life.shard->checkpoints, 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
-TEST(idle, sleeps_where_nothing_is_due)
+TEST(idle, sleeps_when_nothing_is_due)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, UINT32_MAX);
+    struct shard_fixture life;
+    open_store(&life, disk, UINT32_MAX);
     fill(&life, ORDERS, 10, 0);
     fill(&life, KEYS, 10, 0);
-    (void)rest(&life, 20);
+    (void)run_idle(&life, 20);
 
-    int turns = rest(&life, 10 * DAY_S);
+    int turns = run_idle(&life, 10 * DAY_S);
 
     CHECK(turns <= 2);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
-TEST(idle, clears_a_deleted_log_it_found)
+TEST(idle, removes_a_log_deleted_before_startup)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 1U << ORDERS | 1U << AUDIT);
+    struct shard_fixture life;
+    open_store(&life, disk, 1U << ORDERS | 1U << AUDIT);
     fill(&life, ORDERS, 4, 0);
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < 1000; turn++) {
         err = shard_partition_delete(life.shard, shard_case_name(ORDERS), NULL);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
     shard_partition_release(life.logs[ORDERS]);
     shard_case_end(&life);
-    life_begin(&life, disk, 0);
+    open_store(&life, disk, 0);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
 
-    (void)rest(&life, 3600 + 60);
+    (void)run_idle(&life, 3600 + 60);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);

@@ -14,24 +14,24 @@
 #include "partition/recovery/load.h"
 
 enum {
-    MANY = 3 * SHARD_OPENINGS_MAX + 5,
+    MANY = 3 * SHARD_LOADS_MAX + 5,
     TOGETHER = 2,
     SEEDS = 10,
     TURNS_MAX = 20000,
-    CROWD = 2 * SHARD_LOG_CHAINS,
+    CROWD = 2 * SHARD_LOG_BUCKETS,
 };
 
 #define PATIENCE_NS UINT64_C(20000000000)
 
 /* -- Helpers -- */
 
-static void life_open(struct shard_life *life, struct sim_disk *disk, uint64_t seed)
+static void life_open(struct shard_fixture *life, struct sim_disk *disk, uint64_t seed)
 {
     shard_case_init(life, disk, seed);
     life->mask = 1;
 }
 
-static struct partition *log_open(struct shard_life *life, int number)
+static struct partition *log_open(struct shard_fixture *life, int number)
 {
     const struct partition_options options = {.is_cached = true};
     struct partition *log = NULL;
@@ -42,7 +42,7 @@ static struct partition *log_open(struct shard_life *life, int number)
 }
 
 /* Create MANY logs and store their ids in @ids. */
-static void logs_make(struct shard_life *life, struct log_id *ids)
+static void logs_create(struct shard_fixture *life, struct log_id *ids)
 {
     for (int number = 0; number < MANY; number++) {
         struct partition *log = log_open(life, number);
@@ -54,7 +54,7 @@ static void logs_make(struct shard_life *life, struct log_id *ids)
 }
 
 /* Check that the shard has exactly the logs in @ids, under the right names. */
-static void logs_check(struct shard_life *life, const struct log_id *ids)
+static void logs_check(struct shard_fixture *life, const struct log_id *ids)
 {
     CHECK_INT(shard_partitions(life->shard), MANY + 1);
     CHECK_INT(life->report.partitions, MANY + 1);
@@ -65,32 +65,32 @@ static void logs_check(struct shard_life *life, const struct log_id *ids)
         (void)snprintf(name, sizeof name, "many-%d", number);
         CHECK(log);
         CHECK_TEXT(log->name, name);
-        CHECK(logs_named(life->shard, name) == log);
+        CHECK(logs_find_by_name(life->shard, name) == log);
     }
     CHECK(shard_case_check(life, 0, false));
 }
 
-static void remove_metadata(struct shard_life *life, const char *log)
+static void remove_metadata(struct shard_fixture *life, const char *log)
 {
-    char folder[PATH_BYTES_MAX];
+    char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    folder_path(&life->folder, log, folder);
-    CHECK(segment_path_join(path, folder, SEGMENT_METADATA_FILE_NAME));
+    dir_path(&life->dir, log, dir);
+    CHECK(segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME));
     CHECK_INT(io_remove(life->io, path), 0);
 }
 
 /* -- Startup -- */
 
 /* Opens more logs than there are job slots, both as orphans after a crash and from a checkpoint. */
-TEST(start, opens_many_logs)
+TEST(startup, opens_many_logs)
 {
     static struct log_id ids[MANY];
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     life_open(&life, disk, 1);
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    logs_make(&life, ids);
-    shard_case_abandon(&life);
+    logs_create(&life, ids);
+    shard_case_crash(&life);
 
     life_open(&life, disk, 2);
     CHECK_INT(shard_case_open(&life), PYR_OK);
@@ -106,39 +106,39 @@ TEST(start, opens_many_logs)
 }
 
 /* Create the log @name on the thread pool while stepping the shard. */
-static enum pyr_err log_make_beside(struct shard_life *life, const char *name)
+static enum pyr_err log_create_async(struct shard_fixture *life, const char *name)
 {
     const struct partition_options options = {.is_cached = true};
-    struct opening *making = NULL;
-    enum pyr_err err = shard_making_begin(life->shard, name, &options, &making, &life->error);
+    struct log_load *making = NULL;
+    enum pyr_err err = shard_create_log_start(life->shard, name, &options, &making, &life->error);
     if (err != PYR_OK) {
         return err;
     }
     CHECK(!shard_partition_find(life->shard, name));
-    while (!shard_making_is_done(making)) {
-        shard_case_turn(life);
+    while (!shard_create_log_is_done(making)) {
+        shard_case_tick(life);
     }
-    return shard_making_end(making, &life->error);
+    return shard_create_log_finish(making, &life->error);
 }
 
 /* Background creation adds a normal log. A failure reports its cause and leaks nothing (PAR-7). */
-TEST(shard_making, makes_a_log_beside_the_shard)
+TEST(shard_create_log, creates_a_log_in_the_background)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     life_open(&life, disk, 1);
     CHECK_INT(shard_case_open(&life), PYR_OK);
 
-    CHECK_INT(log_make_beside(&life, "many-0"), PYR_OK);
+    CHECK_INT(log_create_async(&life, "many-0"), PYR_OK);
     CHECK(shard_partition_find(life.shard, "many-0"));
     shard_partition_release(log_open(&life, 0));
-    CHECK_INT(log_make_beside(&life, "../many-1"), PYR_ERR_INVALID);
-    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_MAKE_FOLDER, .name = "many-1"});
-    CHECK_INT(log_make_beside(&life, "many-1"), PYR_ERR_IO);
+    CHECK_INT(log_create_async(&life, "../many-1"), PYR_ERR_INVALID);
+    sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_MAKE_DIR, .name = "many-1"});
+    CHECK_INT(log_create_async(&life, "many-1"), PYR_ERR_IO);
     CHECK(!shard_partition_find(life.shard, "many-1"));
     for (uint64_t blocks = 0; !shard_partition_find(life.shard, "many-1"); blocks++) {
         sim_disk_set_space(disk, blocks); /* Creation fails one step later each time. */
-        enum pyr_err err = log_make_beside(&life, "many-1");
+        enum pyr_err err = log_create_async(&life, "many-1");
         CHECK(err == PYR_OK || err == PYR_ERR_DISK_FULL);
         CHECK(blocks < 20);
     }
@@ -150,14 +150,14 @@ TEST(shard_making, makes_a_log_beside_the_shard)
 
 /* With two broken logs, the same one is reported whichever job finishes first, and no log stays
  * open (PAR-7). */
-TEST(start, reports_the_first_error)
+TEST(startup, reports_the_first_error)
 {
     static struct log_id ids[MANY];
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     life_open(&life, disk, 1);
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    logs_make(&life, ids);
+    logs_create(&life, ids);
     remove_metadata(&life, "many-7");
     remove_metadata(&life, "many-11");
     shard_case_end(&life);
@@ -176,10 +176,10 @@ TEST(start, reports_the_first_error)
 }
 
 /* A copied directory has another log's id and would receive its WAL entries (PAR-6). */
-TEST(start, puts_a_copied_log_aside)
+TEST(startup, quarantines_a_copied_log)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     life_open(&life, disk, 1);
     CHECK_INT(shard_case_open(&life), PYR_OK);
     CHECK_INT(shard_case_append(&life, 0, 5), PYR_OK);
@@ -190,7 +190,7 @@ TEST(start, puts_a_copied_log_aside)
     char path[PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s", "copy-0");
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    folder_path(&life.folder, "copy-0", path);
+    dir_path(&life.dir, "copy-0", path);
     CHECK_INT(segment_log_create(life.io, path, &metadata, NULL), PYR_OK);
     shard_case_end(&life);
 
@@ -200,7 +200,7 @@ TEST(start, puts_a_copied_log_aside)
     CHECK_INT(life.report.quarantined, 1);
     CHECK_INT(shard_partitions(life.shard), 1);
     CHECK(io_stat(life.io, path, &stat) != 0);
-    folder_path(&life.folder, "quarantine/copy-0.0", path);
+    dir_path(&life.dir, "quarantine/copy-0.0", path);
     CHECK_INT(io_stat(life.io, path, &stat), 0);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_end(&life);
@@ -209,14 +209,14 @@ TEST(start, puts_a_copied_log_aside)
 }
 
 /* Copy the directory @from to @to, adding one byte to each segment file. */
-static void copy_and_extend(struct shard_life *life, const char *from, const char *to)
+static void copy_and_extend(struct shard_fixture *life, const char *from, const char *to)
 {
-    enum { ROOM_BYTES = 1 << 20 };
+    enum { SPACE_BYTES = 1 << 20 };
 
-    uint8_t *room = malloc(ROOM_BYTES);
+    uint8_t *space = malloc(SPACE_BYTES);
     struct io_entries entries;
-    CHECK(room);
-    CHECK_INT(io_make_folder(life->io, to), 0);
+    CHECK(space);
+    CHECK_INT(io_create_dir(life->io, to), 0);
     CHECK_INT(io_list(life->io, from, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
@@ -226,29 +226,30 @@ static void copy_and_extend(struct shard_life *life, const char *from, const cha
         CHECK(segment_path_join(path, from, name));
         CHECK_INT(io_open(life->io, path, IO_OPEN_READ, &file), 0);
         CHECK_INT(
-            io_read_whole(life->io, file, (struct bytes_mut){room, ROOM_BYTES - 1}, 0, &count), 0);
+            io_read_whole(life->io, file, (struct bytes_mut){space, SPACE_BYTES - 1}, 0, &count),
+            0);
         io_close(life->io, file);
         CHECK(segment_path_join(path, to, name));
         CHECK_INT(io_open(life->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
         bool is_log = strstr(name, ".log");
-        room[count] = 'x';
-        struct bytes bytes = {room, is_log ? count + 1 : count};
+        space[count] = 'x';
+        struct bytes bytes = {space, is_log ? count + 1 : count};
         CHECK_INT(io_write_whole(life->io, file, bytes, 0, false), 0);
         io_close(life->io, file);
     }
     io_entries_free(life->io, &entries);
-    free(room);
+    free(space);
 }
 
-static int64_t log_bytes(struct shard_life *life, const char *folder)
+static int64_t log_bytes(struct shard_fixture *life, const char *dir)
 {
     struct io_entries entries;
     int64_t bytes = 0;
-    CHECK_INT(io_list(life->io, folder, &entries), 0);
+    CHECK_INT(io_list(life->io, dir, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
         struct io_stat stat;
         char path[PATH_BYTES_MAX];
-        CHECK(segment_path_join(path, folder, entries.rows[index].name));
+        CHECK(segment_path_join(path, dir, entries.rows[index].name));
         CHECK_INT(io_stat(life->io, path, &stat), 0);
         const char *end = strstr(entries.rows[index].name, ".log");
         bytes += end && strcmp(end, ".log") == 0 ? stat.bytes : 0;
@@ -258,10 +259,10 @@ static int64_t log_bytes(struct shard_life *life, const char *folder)
 }
 
 /* A copy of a restored log is quarantined without being truncated to its deleted.state (FLD-3). */
-TEST(start, leaves_a_copied_log_as_it_is)
+TEST(startup, does_not_modify_a_copied_log)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     char from[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     life_open(&life, disk, 1);
@@ -270,7 +271,7 @@ TEST(start, leaves_a_copied_log_as_it_is)
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_delete(life.shard, "orders-0", NULL);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
     shard_partition_release(life.logs[0]);
@@ -278,11 +279,11 @@ TEST(start, leaves_a_copied_log_as_it_is)
     err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
         err = shard_partition_restore(life.shard, "orders-0", NULL, NULL);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK_INT(err, PYR_OK);
-    folder_path(&life.folder, "orders-0", from);
-    folder_path(&life.folder, "copy-0", path);
+    dir_path(&life.dir, "orders-0", from);
+    dir_path(&life.dir, "copy-0", path);
     copy_and_extend(&life, from, path);
     int64_t bytes = log_bytes(&life, path);
     shard_case_end(&life);
@@ -290,7 +291,7 @@ TEST(start, leaves_a_copied_log_as_it_is)
     life_open(&life, disk, 2);
     CHECK_INT(shard_case_open(&life), PYR_OK);
     CHECK_INT(life.report.quarantined, 1);
-    folder_path(&life.folder, "quarantine/copy-0.0", path);
+    dir_path(&life.dir, "quarantine/copy-0.0", path);
     CHECK_INT(log_bytes(&life, path), bytes);
     CHECK_INT(life.logs[0]->offset_end, 5);
     shard_case_end(&life);
@@ -301,33 +302,33 @@ TEST(start, leaves_a_copied_log_as_it_is)
 /* -- Parallelism -- */
 
 /* Wait until another job is running at the same time. */
-static bool look_together(struct opening *opening)
+static bool wait_for_other_job(struct log_load *load)
 {
-    atomic_int *here = opening->ctx;
-    struct io *io = opening->shard->io;
+    atomic_int *here = load->ctx;
+    struct io *io = load->shard->io;
     uint64_t deadline_ns = io_now_mono_ns(io) + PATIENCE_NS;
     atomic_fetch_add(here, 1);
     while (atomic_load(here) < TOGETHER && io_now_mono_ns(io) < deadline_ns) {
         (void)sched_yield();
     }
-    opening->err = atomic_load(here) >= TOGETHER
-                       ? PYR_OK
-                       : err_set(&opening->error, PYR_ERR_TIMEOUT, "no other job ran concurrently");
+    load->err = atomic_load(here) >= TOGETHER
+                    ? PYR_OK
+                    : err_set(&load->error, PYR_ERR_TIMEOUT, "no other job ran concurrently");
     return false;
 }
 
-static enum pyr_err take_none(struct openings *openings,
-                              struct opening *opening,
-                              struct pyr_error *reterr)
+static enum pyr_err count_loaded(struct log_loader *loader,
+                                 struct log_load *load,
+                                 struct pyr_error *reterr)
 {
     (void)reterr;
-    CHECK(!opening->partition);
-    openings->report->segments++;
+    CHECK(!load->partition);
+    loader->report->segments++;
     return PYR_OK;
 }
 
 /* Otherwise a cold startup would take the sum of all disk waits. */
-TEST(openings, run_side_by_side)
+TEST(loader, runs_jobs_in_parallel)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .job_threads = TOGETHER};
     const struct io_loop_options loop_options = {.ops_max = 8};
@@ -343,17 +344,17 @@ TEST(openings, run_side_by_side)
 
     struct pyr_error error = {.code = PYR_OK};
     struct shard_report report = {0};
-    struct openings openings = {.shard = shard, .report = &report, .take = take_none};
-    CHECK_INT(openings_begin(&openings, NULL), PYR_OK);
+    struct log_loader loader = {.shard = shard, .report = &report, .on_loaded = count_loaded};
+    CHECK_INT(log_loader_init(&loader, NULL), PYR_OK);
     for (int number = 0; number < TOGETHER; number++) {
-        struct opening *opening = openings_next(&openings);
-        CHECK(opening);
-        opening->look = look_together;
-        opening->ctx = &here;
-        openings_start(&openings);
+        struct log_load *load = log_loader_next(&loader);
+        CHECK(load);
+        load->prepare = wait_for_other_job;
+        load->ctx = &here;
+        log_loader_submit(&loader);
     }
 
-    CHECK_INT(openings_end(&openings, &error), PYR_OK);
+    CHECK_INT(log_loader_finish(&loader, &error), PYR_OK);
     CHECK_INT(report.segments, TOGETHER);
     io_free(io, shard);
     io_loop_destroy(loop);
@@ -380,7 +381,7 @@ TEST(logs, are_found_until_removed)
     for (uint32_t number = 0; number < CROWD; number++) {
         struct partition *wanted = number % 2 == 0 ? &logs[number] : NULL;
         CHECK(logs_find(shard, &logs[number].id) == wanted);
-        CHECK(logs_named(shard, logs[number].name) == wanted);
+        CHECK(logs_find_by_name(shard, logs[number].name) == wanted);
     }
     free(logs);
     free(shard);

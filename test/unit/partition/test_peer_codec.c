@@ -5,46 +5,47 @@
 #include "lib/case.h"
 #include "node/peer/codec.h"
 
-enum { FRAME_BYTES = 1024, KINDS = REPLICA_MESSAGE_KINDS };
+enum { FRAME_BYTES = 1024, KINDS = CONSENSUS_MESSAGE_KINDS };
 
 /* One message of each kind. All values differ, so swapped fields are detected. */
-static const struct replica_message messages[KINDS] = {
-    [REPLICA_PREVOTE] = {.as.candidacy = {.log = {11, 12}, .handed_over = 13}},
-    [REPLICA_PREVOTE_ANSWER] = {.as.ballot = {.is_granted = false, .is_removed = true}},
-    [REPLICA_VOTE] = {.as.candidacy = {.log = {14, 15}, .handed_over = 16}},
-    [REPLICA_VOTE_ANSWER] = {.as.ballot = {.is_granted = true, .is_removed = false}},
-    [REPLICA_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38}},
-    [REPLICA_APPEND_ANSWER] = {.as.answer = {REPLICA_OUTCOME_FORK, 22, 23, 49, {24, 25}}},
-    [REPLICA_TAIL] = {.as.tail = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}}},
-    [REPLICA_TAIL_ANSWER] = {.as.tail = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}}},
-    [REPLICA_HEAD] = {.as.head = {{34, 35}, 36, 37}},
-    [REPLICA_MEND] = {.as.mend = {43, 44}},
-    [REPLICA_MEND_ANSWER] = {.as.mend = {45, 46}},
+static const struct consensus_message messages[KINDS] = {
+    [CONSENSUS_PREVOTE] = {.as.vote_request = {.log = {11, 12}, .transfer_epoch = 13}},
+    [CONSENSUS_PREVOTE_RESPONSE] = {.as.vote_response = {.is_granted = false, .is_removed = true}},
+    [CONSENSUS_VOTE] = {.as.vote_request = {.log = {14, 15}, .transfer_epoch = 16}},
+    [CONSENSUS_VOTE_RESPONSE] = {.as.vote_response = {.is_granted = true, .is_removed = false}},
+    [CONSENSUS_APPEND] = {.as.batches = {{17, 18}, 19, 20, 21, 38}},
+    [CONSENSUS_APPEND_RESPONSE] =
+        {.as.response = {CONSENSUS_OUTCOME_DIVERGED, 22, 23, 49, {24, 25}}},
+    [CONSENSUS_GET_LOG_END] = {.as.log_end = {26, 27, {28, 29}, {39, 40}, 47, {50, 51}}},
+    [CONSENSUS_GET_LOG_END_RESPONSE] = {.as.log_end = {30, 31, {32, 33}, {41, 42}, 48, {52, 53}}},
+    [CONSENSUS_INSTALL_SNAPSHOT] = {.as.install_snapshot = {{34, 35}, 36, 37}},
+    [CONSENSUS_REPAIR] = {.as.repair = {43, 44}},
+    [CONSENSUS_REPAIR_RESPONSE] = {.as.repair = {45, 46}},
 };
 
-static const struct replica_envelope envelope = {.log = {{1, 2}},
-                                                 .from = {{3}, {{4, 5}}},
-                                                 .incarnation = 6,
-                                                 .run = 7};
+static const struct consensus_envelope envelope = {.log = {{1, 2}},
+                                                   .from = {{3}, {{4, 5}}},
+                                                   .incarnation = 6,
+                                                   .boot_id = 7};
 
-/* Encode @letter as a frame and decode it again. */
-static struct member_letter pass(const struct member_letter *letter)
+/* Encode @msg as a frame and decode it again. */
+static struct peer_msg round_trip(const struct peer_msg *msg)
 {
     static uint8_t frame[FRAME_BYTES];
     struct wire_message message = {.version = WIRE_VERSION};
-    letter_to_wire(letter, &message);
+    peer_msg_to_wire(msg, &message);
     size_t bytes = 0;
-    struct bytes_mut room = {frame, sizeof frame};
-    CHECK_INT(wire_encode(&message, room, &bytes, NULL), PYR_OK);
+    struct bytes_mut space = {frame, sizeof frame};
+    CHECK_INT(wire_encode(&message, space, &bytes, NULL), PYR_OK);
     if (message.payload.count > 0) {
         memcpy(frame + bytes, message.payload.data, message.payload.count);
     }
-    struct wire_room rows = {0};
-    struct wire_message heard;
+    struct wire_arena rows = {0};
+    struct wire_message decoded;
     struct bytes whole = {frame, bytes + message.payload.count};
-    CHECK_INT(wire_decode(whole, &rows, &heard, NULL), PYR_OK);
-    struct member_letter found;
-    CHECK(letter_from_wire(&heard, &found));
+    CHECK_INT(wire_decode(whole, &rows, &decoded, NULL), PYR_OK);
+    struct peer_msg found;
+    CHECK(peer_msg_from_wire(&decoded, &found));
     return found;
 }
 
@@ -53,90 +54,91 @@ static bool is_same_position(struct quorum_position left, struct quorum_position
     return left.epoch == right.epoch && left.end == right.end;
 }
 
-static bool is_same(const struct replica_message *left, const struct replica_message *right)
+static bool is_same(const struct consensus_message *left, const struct consensus_message *right)
 {
-    const struct replica_batches *batches[] = {&left->as.batches, &right->as.batches};
-    const struct replica_answer *answers[] = {&left->as.answer, &right->as.answer};
-    const struct replica_tail *tails[] = {&left->as.tail, &right->as.tail};
+    const struct consensus_batches *batches[] = {&left->as.batches, &right->as.batches};
+    const struct consensus_append_response *responses[] = {&left->as.response, &right->as.response};
+    const struct consensus_log_end *tails[] = {&left->as.log_end, &right->as.log_end};
     switch (left->kind) {
-    case REPLICA_PREVOTE:
-    case REPLICA_VOTE:
-        return is_same_position(left->as.candidacy.log, right->as.candidacy.log) &&
-               left->as.candidacy.handed_over == right->as.candidacy.handed_over;
-    case REPLICA_PREVOTE_ANSWER:
-    case REPLICA_VOTE_ANSWER:
-        return left->as.ballot.is_granted == right->as.ballot.is_granted &&
-               left->as.ballot.is_removed == right->as.ballot.is_removed;
-    case REPLICA_APPEND:
+    case CONSENSUS_PREVOTE:
+    case CONSENSUS_VOTE:
+        return is_same_position(left->as.vote_request.log, right->as.vote_request.log) &&
+               left->as.vote_request.transfer_epoch == right->as.vote_request.transfer_epoch;
+    case CONSENSUS_PREVOTE_RESPONSE:
+    case CONSENSUS_VOTE_RESPONSE:
+        return left->as.vote_response.is_granted == right->as.vote_response.is_granted &&
+               left->as.vote_response.is_removed == right->as.vote_response.is_removed;
+    case CONSENSUS_APPEND:
         return is_same_position(batches[0]->before, batches[1]->before) &&
                batches[0]->epoch == batches[1]->epoch &&
                batches[0]->offset_end == batches[1]->offset_end &&
                batches[0]->committed == batches[1]->committed &&
                batches[0]->durable == batches[1]->durable;
-    case REPLICA_APPEND_ANSWER:
-        return answers[0]->outcome == answers[1]->outcome &&
-               answers[0]->place == answers[1]->place &&
-               answers[0]->durable == answers[1]->durable &&
-               is_same_position(answers[0]->fork, answers[1]->fork);
-    case REPLICA_TAIL:
-    case REPLICA_TAIL_ANSWER:
-        return tails[0]->run == tails[1]->run && tails[0]->number == tails[1]->number &&
+    case CONSENSUS_APPEND_RESPONSE:
+        return responses[0]->outcome == responses[1]->outcome &&
+               responses[0]->position == responses[1]->position &&
+               responses[0]->durable == responses[1]->durable &&
+               is_same_position(responses[0]->epoch_end, responses[1]->epoch_end);
+    case CONSENSUS_GET_LOG_END:
+    case CONSENSUS_GET_LOG_END_RESPONSE:
+        return tails[0]->boot_id == tails[1]->boot_id && tails[0]->number == tails[1]->number &&
                is_same_position(tails[0]->log, tails[1]->log) &&
-               is_same_position(tails[0]->seen, tails[1]->seen) &&
-               tails[0]->seen_batch == tails[1]->seen_batch;
-    case REPLICA_HEAD:
-        return is_same_position(left->as.head.place, right->as.head.place) &&
-               left->as.head.digest == right->as.head.digest &&
-               left->as.head.committed == right->as.head.committed;
-    case REPLICA_MEND:
-    case REPLICA_MEND_ANSWER:
-        return left->as.mend.offset == right->as.mend.offset &&
-               left->as.mend.offset_end == right->as.mend.offset_end;
-    case REPLICA_HAND_OVER:
-    case REPLICA_MESSAGE_NONE:
-    case REPLICA_MESSAGE_KINDS:
+               is_same_position(tails[0]->reported, tails[1]->reported) &&
+               tails[0]->reported_batch_epoch == tails[1]->reported_batch_epoch;
+    case CONSENSUS_INSTALL_SNAPSHOT:
+        return is_same_position(left->as.install_snapshot.position,
+                                right->as.install_snapshot.position) &&
+               left->as.install_snapshot.digest == right->as.install_snapshot.digest &&
+               left->as.install_snapshot.committed == right->as.install_snapshot.committed;
+    case CONSENSUS_REPAIR:
+    case CONSENSUS_REPAIR_RESPONSE:
+        return left->as.repair.offset == right->as.repair.offset &&
+               left->as.repair.offset_end == right->as.repair.offset_end;
+    case CONSENSUS_TIMEOUT_NOW:
+    case CONSENSUS_MESSAGE_NONE:
+    case CONSENSUS_MESSAGE_KINDS:
         return true;
     }
     return false;
 }
 
-TEST(letter, comes_as_it_went)
+TEST(msg, round_trips)
 {
-    for (int kind = REPLICA_PREVOTE; kind < REPLICA_MESSAGE_KINDS; kind++) {
-        struct member_letter letter = {.envelope = envelope, .message = messages[kind]};
-        letter.message.kind = (enum replica_message_kind)kind;
-        letter.message.epoch = 8;
-        letter.message.promise = 9;
-        letter.message.config_end = 10;
-        bool has_batches =
-            kind == REPLICA_APPEND || kind == REPLICA_HEAD || kind == REPLICA_MEND_ANSWER;
-        letter.batches = bytes_of_text(has_batches ? "batches" : "");
+    for (int kind = CONSENSUS_PREVOTE; kind < CONSENSUS_MESSAGE_KINDS; kind++) {
+        struct peer_msg msg = {.envelope = envelope, .message = messages[kind]};
+        msg.message.kind = (enum consensus_message_kind)kind;
+        msg.message.epoch = 8;
+        msg.message.promised_epoch = 9;
+        msg.message.config_end = 10;
+        bool has_batches = kind == CONSENSUS_APPEND || kind == CONSENSUS_INSTALL_SNAPSHOT ||
+                           kind == CONSENSUS_REPAIR_RESPONSE;
+        msg.batches = bytes_of_text(has_batches ? "batches" : "");
 
-        struct member_letter found = pass(&letter);
+        struct peer_msg found = round_trip(&msg);
 
         CHECK_INT(found.message.kind, kind);
         CHECK_INT(found.message.epoch, 8);
-        CHECK_INT(found.message.promise, 9);
+        CHECK_INT(found.message.promised_epoch, 9);
         CHECK_INT(found.message.config_end, 10);
-        CHECK(is_same(&found.message, &letter.message));
-        CHECK(bytes_equal(found.batches, letter.batches));
+        CHECK(is_same(&found.message, &msg.message));
+        CHECK(bytes_equal(found.batches, msg.batches));
         CHECK(log_id_equal(&found.envelope.log, &envelope.log));
-        CHECK(quorum_member_equal(&found.envelope.from, &envelope.from));
+        CHECK(replica_id_equal(&found.envelope.from, &envelope.from));
         CHECK_INT(found.envelope.incarnation, 6);
-        CHECK_INT(found.envelope.run, 7);
+        CHECK_INT(found.envelope.boot_id, 7);
     }
 }
 
 /* Other frame kinds and out-of-range values must not reach the consensus state machine. */
-TEST(letter, is_not_made_of_anything_else)
+TEST(msg, rejects_invalid_frames)
 {
-    struct member_letter letter;
-    struct wire_message message = {.kind = WIRE_BEAT};
-    CHECK(!letter_from_wire(&message, &letter));
+    struct peer_msg msg;
+    struct wire_message message = {.kind = WIRE_HEARTBEAT};
+    CHECK(!peer_msg_from_wire(&message, &msg));
 
-    message.kind = WIRE_APPEND_ANSWER;
-    message.as.append_answer.outcome = REPLICA_OUTCOME_UNKNOWN + 1;
-    CHECK(!letter_from_wire(&message, &letter));
-    message.as.append_answer.outcome = REPLICA_OUTCOME_UNKNOWN;
-    CHECK(letter_from_wire(&message, &letter));
+    message.kind = WIRE_APPEND_RESPONSE;
+    message.as.append_response.outcome = CONSENSUS_OUTCOME_UNKNOWN + 1;
+    CHECK(!peer_msg_from_wire(&message, &msg));
+    message.as.append_response.outcome = CONSENSUS_OUTCOME_UNKNOWN;
+    CHECK(peer_msg_from_wire(&message, &msg));
 }

@@ -86,7 +86,7 @@ static int model_idle(const struct model *model)
 }
 
 /* Evict the producer @idle, unless it is -1. */
-static void model_lose(struct model *model, int idle, int64_t offset_end)
+static void model_evict(struct model *model, int idle, int64_t offset_end)
 {
     if (idle < 0) {
         return;
@@ -109,7 +109,7 @@ static void model_batch(struct model *model, const struct history *history, int 
     struct known *known = &model->known[batch->id];
     if (!known->has_row) {
         int idle = model_idle(model);
-        model_lose(model, idle, batch->offset_end);
+        model_evict(model, idle, batch->offset_end);
         known->count = 0;
     } else if (known->is_expired || known->epoch != batch->epoch ||
                model_next(&history->steps[known->newest].batch) != batch->sequence_first) {
@@ -140,7 +140,7 @@ static void model_stamp(struct model *model, const struct step *step, int64_t ex
     }
 }
 
-static void model_fold(struct model *model, const struct history *history, int64_t expiry_ms)
+static void model_replay(struct model *model, const struct history *history, int64_t expiry_ms)
 {
     *model = (struct model){.lost_id = -1, .lost_epoch = -1, .stamp_ms = -1};
     for (int index = 0; index < history->count; index++) {
@@ -153,63 +153,63 @@ static void model_fold(struct model *model, const struct history *history, int64
 }
 
 /* Return the expected result for an unknown or expired producer. */
-static struct producer_answer model_unknown(const struct model *model,
-                                            const struct history *history,
-                                            int64_t expiry_ms,
-                                            const struct producer_batch *batch)
+static struct producer_response model_unknown(const struct model *model,
+                                              const struct history *history,
+                                              int64_t expiry_ms,
+                                              const struct producer_batch *batch)
 {
-    struct producer_answer answer = {.verdict = PRODUCER_ACCEPTED};
+    struct producer_response response = {.result = PRODUCER_ACCEPTED};
     if (batch->id <= model->lost_id &&
         (batch->epoch <= model->lost_epoch || batch->sequence_first != 0)) {
-        answer.verdict = PRODUCER_LOST;
+        response.result = PRODUCER_LOST;
         bool is_clock = expiry_ms > 0 && model->stamp_end > model->lost_end;
-        answer.offset_end = is_clock ? model->stamp_end : model->lost_end;
-        return answer;
+        response.offset_end = is_clock ? model->stamp_end : model->lost_end;
+        return response;
     }
     if (!model->known[batch->id].has_row && batch->sequence_first != 0) {
-        answer.verdict = PRODUCER_GAP;
-        return answer;
+        response.result = PRODUCER_GAP;
+        return response;
     }
     int idle = model_idle(model);
     if (model->known[batch->id].has_row || idle < 0 || model->known[idle].is_expired) {
-        return answer;
+        return response;
     }
     int newest = model->known[idle].newest;
     bool is_full = history->steps[newest].batch.offset_end > history->committed;
-    answer.verdict = is_full ? PRODUCER_FULL : PRODUCER_ACCEPTED;
-    return answer;
+    response.result = is_full ? PRODUCER_FULL : PRODUCER_ACCEPTED;
+    return response;
 }
 
 /* Return the expected result for a producer in its current epoch. */
-static struct producer_answer model_known(const struct known *known,
-                                          const struct history *history,
-                                          const struct producer_batch *batch)
+static struct producer_response model_known(const struct known *known,
+                                            const struct history *history,
+                                            const struct producer_batch *batch)
 {
     for (int index = 0; index < known->count; index++) {
         const struct producer_batch *had = &history->steps[known->steps[index]].batch;
         if (had->sequence_first == batch->sequence_first &&
             had->sequence_count == batch->sequence_count) {
-            return (struct producer_answer){.verdict = PRODUCER_DUPLICATE,
-                                            .entry = {.offset_first = had->offset_first,
-                                                      .offset_end = had->offset_end,
-                                                      .refusal = had->refusal},
-                                            .offset_end = had->offset_end};
+            return (struct producer_response){.result = PRODUCER_DUPLICATE,
+                                              .entry = {.offset_first = had->offset_first,
+                                                        .offset_end = had->offset_end,
+                                                        .refusal = had->refusal},
+                                              .offset_end = had->offset_end};
         }
     }
     const struct producer_batch *newest = &history->steps[known->newest].batch;
     int64_t ahead = (int64_t)batch->sequence_first - model_next(newest);
     if (ahead == 0) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
     ahead += ahead < 0 ? (int64_t)INT32_MAX + 1 : 0;
-    return (struct producer_answer){.verdict = ahead > INT32_MAX / 2 ? PRODUCER_OLD : PRODUCER_GAP,
-                                    .offset_end = newest->offset_end};
+    return (struct producer_response){.result = ahead > INT32_MAX / 2 ? PRODUCER_OLD : PRODUCER_GAP,
+                                      .offset_end = newest->offset_end};
 }
 
-static struct producer_answer model_check(const struct model *model,
-                                          const struct history *history,
-                                          int64_t expiry_ms,
-                                          const struct producer_batch *batch)
+static struct producer_response model_check(const struct model *model,
+                                            const struct history *history,
+                                            int64_t expiry_ms,
+                                            const struct producer_batch *batch)
 {
     const struct known *known = &model->known[batch->id];
     if (!known->has_row || known->is_expired) {
@@ -219,18 +219,18 @@ static struct producer_answer model_check(const struct model *model,
         return model_known(known, history, batch);
     }
     if (batch->epoch > known->epoch && batch->sequence_first == 0) {
-        return (struct producer_answer){.verdict = PRODUCER_ACCEPTED};
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
     }
-    return (struct producer_answer){.verdict = batch->epoch < known->epoch ? PRODUCER_FENCED
-                                                                           : PRODUCER_GAP,
-                                    .offset_end = history->steps[known->newest].batch.offset_end};
+    return (struct producer_response){.result = batch->epoch < known->epoch ? PRODUCER_FENCED
+                                                                            : PRODUCER_GAP,
+                                      .offset_end = history->steps[known->newest].batch.offset_end};
 }
 
 /* -- Randomized test -- */
 
-static void check_answer(struct producer_answer found, struct producer_answer wanted)
+static void check_response(struct producer_response found, struct producer_response wanted)
 {
-    CHECK_INT(found.verdict, wanted.verdict);
+    CHECK_INT(found.result, wanted.result);
     CHECK_INT(found.offset_end, wanted.offset_end);
     CHECK_INT(found.entry.offset_first, wanted.entry.offset_first);
     CHECK_INT(found.entry.offset_end, wanted.entry.offset_end);
@@ -242,8 +242,8 @@ static void check_both(const struct producers *producers,
                        const struct history *history,
                        const struct producer_batch *batch)
 {
-    check_answer(producers_check(producers, batch),
-                 model_check(model, history, producers->expiry_ms, batch));
+    check_response(producers_check(producers, batch),
+                   model_check(model, history, producers->expiry_ms, batch));
 }
 
 /* Compare both for producer @id, around its last sequence number and epoch. */
@@ -268,7 +268,7 @@ static void check_around(const struct producers *producers,
 static void check_equal(const struct producers *producers, const struct history *history)
 {
     struct model model;
-    model_fold(&model, history, producers->expiry_ms);
+    model_replay(&model, history, producers->expiry_ms);
     for (int id = 0; id < IDS; id++) {
         check_around(producers, &model, history, id);
     }
@@ -279,24 +279,24 @@ static void check_equal(const struct producers *producers, const struct history 
     }
 }
 
-static void fold_step(struct producers *producers, const struct step *step)
+static void apply_step(struct producers *producers, const struct step *step)
 {
     if (step->stamp_ms < 0) {
         producers_append(producers, &step->batch);
     } else {
-        producers_stamp(producers, step->stamp_ms, step->batch.offset_end);
+        producers_apply_clock(producers, step->stamp_ms, step->batch.offset_end);
     }
 }
 
-static void fold_history(struct producers *producers, const struct history *history)
+static void replay_history(struct producers *producers, const struct history *history)
 {
     producers_reset(producers, 0);
     for (int index = 0; index < history->count; index++) {
-        fold_step(producers, &history->steps[index]);
+        apply_step(producers, &history->steps[index]);
     }
 }
 
-static void history_cut(struct history *history, int64_t offset_end)
+static void history_truncate(struct history *history, int64_t offset_end)
 {
     while (history->count > 0 && history->steps[history->count - 1].batch.offset_end > offset_end) {
         history->count--;
@@ -334,16 +334,16 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
 {
     struct step step = {.batch = draw_batch(prng, history), .stamp_ms = -1};
     struct model model;
-    model_fold(&model, history, producers->expiry_ms);
+    model_replay(&model, history, producers->expiry_ms);
     if (prng_chance(prng, 1, 10)) {
         step.stamp_ms = (model.stamp_ms < 0 ? 0 : model.stamp_ms) + prng_between(prng, -3, 20);
         step.stamp_ms = step.stamp_ms < 0 ? 0 : step.stamp_ms;
     } else {
-        struct producer_answer answer = producers_check(producers, &step.batch);
-        check_answer(answer, model_check(&model, history, producers->expiry_ms, &step.batch));
+        struct producer_response response = producers_check(producers, &step.batch);
+        check_response(response, model_check(&model, history, producers->expiry_ms, &step.batch));
         /* Occasionally apply a rejected batch, since a follower applies whatever its leader
          * wrote. */
-        if (answer.verdict != PRODUCER_ACCEPTED && !prng_chance(prng, 1, 30)) {
+        if (response.result != PRODUCER_ACCEPTED && !prng_chance(prng, 1, 30)) {
             return;
         }
     }
@@ -351,7 +351,7 @@ static void walk_append(struct prng *prng, struct producers *producers, struct h
     step.batch.offset_end = step.batch.offset_first + step.batch.sequence_count;
     history->offset_end = step.batch.offset_end;
     history->steps[history->count++] = step;
-    fold_step(producers, &step);
+    apply_step(producers, &step);
 }
 
 /* Two sets of arrays, used alternately. */
@@ -373,7 +373,7 @@ static void walk_grow(struct producers *producers)
     producers_move_undos(producers, pool.undos[turn], wanted);
 }
 
-static void walk_copy(struct producers *producers, const struct history *history)
+static void check_round_trip(struct producers *producers, const struct history *history)
 {
     uint8_t data[STATE_BYTES_MAX];
     size_t count = producers_encoded_bytes(producers);
@@ -393,7 +393,7 @@ static void walk_copy(struct producers *producers, const struct history *history
 }
 
 /* Check that a copy can be truncated to the commit offset without affecting the original. */
-static void walk_back(struct producers *producers, const struct history *history)
+static void check_copy_truncation(struct producers *producers, const struct history *history)
 {
     struct producer_row rows[ROWS];
     int32_t heads[ROWS];
@@ -404,24 +404,24 @@ static void walk_back(struct producers *producers, const struct history *history
     producers_copy(producers, rows, heads, &copy);
     if (producers_truncate(&copy, history->committed)) {
         *committed = *history;
-        history_cut(committed, history->committed);
+        history_truncate(committed, history->committed);
         fixture_init(other, UNDOS, producers->expiry_ms);
-        fold_history(&other->producers, committed);
+        replay_history(&other->producers, committed);
         CHECK(producers_equal(&copy, &other->producers));
     }
     free(committed);
     free(other);
 }
 
-static void walk_cut(struct prng *prng, struct producers *producers, struct history *history)
+static void walk_truncate(struct prng *prng, struct producers *producers, struct history *history)
 {
-    history_cut(history, prng_between(prng, history->committed, history->offset_end));
+    history_truncate(history, prng_between(prng, history->committed, history->offset_end));
     if (producers_truncate(producers, history->offset_end)) {
         return;
     }
     /* Only a too-short undo ring or a decoded state requires a rebuild. */
     CHECK(history->offset_end < producers->undo_start);
-    fold_history(producers, history);
+    replay_history(producers, history);
 }
 
 /* Check that the state equals that of a full replay. */
@@ -430,7 +430,7 @@ static void check_plain(const struct producers *producers, const struct history 
     struct fixture *plain = calloc(1, sizeof *plain);
     CHECK(plain);
     fixture_init(plain, UNDOS, producers->expiry_ms);
-    fold_history(&plain->producers, history);
+    replay_history(&plain->producers, history);
     CHECK(producers_equal(producers, &plain->producers));
     CHECK(producers_equal(&plain->producers, producers));
     free(plain);
@@ -457,12 +457,12 @@ static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
             history->committed = prng_between(&prng, history->committed, history->offset_end);
             producers_commit(producers, history->committed);
         } else if (draw < 96) {
-            walk_cut(&prng, producers, history);
+            walk_truncate(&prng, producers, history);
         } else if (draw < 98) {
-            fold_history(producers, history);
+            replay_history(producers, history);
         } else {
-            walk_copy(producers, history);
-            walk_back(producers, history);
+            check_round_trip(producers, history);
+            check_copy_truncation(producers, history);
         }
         if (undos == 0) {
             walk_grow(producers);
@@ -476,7 +476,7 @@ static void walk(uint64_t seed, uint32_t undos, int64_t expiry_ms)
 
 /* PRD-1, PRD-2, PRD-3, PRD-5: the state agrees with the model after every append, truncation and
  * rebuild. */
-TEST(producers, are_what_the_log_says)
+TEST(producers, match_the_model)
 {
     for (uint64_t seed = 1; seed <= 60; seed++) {
         walk(seed, UNDOS, seed % 2 == 0 ? EXPIRY_MS : 0);
@@ -502,15 +502,15 @@ static void append(struct producers *producers, struct producer_batch batch)
     producers_append(producers, &batch);
 }
 
-static enum producer_verdict verdict_of(const struct producers *producers,
-                                        struct producer_batch batch)
+static enum producer_result verdict_of(const struct producers *producers,
+                                       struct producer_batch batch)
 {
-    return producers_check(producers, &batch).verdict;
+    return producers_check(producers, &batch).result;
 }
 
 /* A new producer takes an expired row before an empty one, so the state does not depend on the
  * table size. */
-TEST(producers, take_rows_by_what_is_known)
+TEST(producers, do_not_depend_on_table_capacity)
 {
     struct fixture small;
     struct fixture large;
@@ -519,10 +519,10 @@ TEST(producers, take_rows_by_what_is_known)
     small.producers.row_count = 2;
     struct producers *both[] = {&small.producers, &large.producers};
     for (size_t index = 0; index < 2; index++) {
-        producers_stamp(both[index], 1, 1);
+        producers_apply_clock(both[index], 1, 1);
         append(both[index], batch_of(1, 0, 0, 1));
         append(both[index], batch_of(2, 0, 0, 1));
-        producers_stamp(both[index], 2 + EXPIRY_MS, both[index]->offset_end + 1);
+        producers_apply_clock(both[index], 2 + EXPIRY_MS, both[index]->offset_end + 1);
         CHECK(!producers_wants_row(both[index], 3));
         append(both[index], batch_of(3, 0, 0, 1));
     }
@@ -533,11 +533,11 @@ struct row {
     int16_t epoch;
     int32_t sequence;
     int32_t count;
-    enum producer_verdict verdict;
+    enum producer_result verdict;
 };
 
 /* The results after sequences 10..14 and 15..16 in epoch 3. */
-TEST(producers, judge_as_the_table_says)
+TEST(producers, validate_sequences_and_epochs)
 {
     static const struct row rows_wanted[] = {
         {3, 17, 1, PRODUCER_ACCEPTED},  {3, 17, 99, PRODUCER_ACCEPTED},
@@ -576,7 +576,7 @@ TEST(producers, wrap_where_kafka_wraps)
 }
 
 /* A client may have 16 batches in flight and retry all of them (PRD-1). */
-TEST(producers, remember_sixteen)
+TEST(producers, remember_sixteen_batches)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
@@ -586,15 +586,15 @@ TEST(producers, remember_sixteen)
     CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 0, 1)), PRODUCER_OLD);
     for (int32_t sequence = 1; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
         struct producer_batch batch = batch_of(1, 0, sequence, 1);
-        struct producer_answer answer = producers_check(&fixture.producers, &batch);
-        CHECK_INT(answer.verdict, PRODUCER_DUPLICATE);
-        CHECK_INT(answer.entry.offset_first, sequence);
+        struct producer_response response = producers_check(&fixture.producers, &batch);
+        CHECK_INT(response.result, PRODUCER_DUPLICATE);
+        CHECK_INT(response.entry.offset_first, sequence);
     }
 }
 
 /* PRD-4: a duplicate or a refusal is answered only once the batch that it depends on is
  * committed. */
-TEST(producers, hold_answers_until_what_they_rest_on_is_committed)
+TEST(producers, delay_responses_until_commit)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
@@ -603,8 +603,8 @@ TEST(producers, hold_answers_until_what_they_rest_on_is_committed)
     append(producers, batch_of(1, 0, 5, 5));
     struct producer_batch first = batch_of(1, 0, 0, 5);
     struct producer_batch gap = batch_of(1, 0, 11, 1);
-    struct producer_answer repeat = producers_check(producers, &first);
-    struct producer_answer refused = producers_check(producers, &gap);
+    struct producer_response repeat = producers_check(producers, &first);
+    struct producer_response refused = producers_check(producers, &gap);
     CHECK(!producers_is_settled(producers, &repeat));
     producers_commit(producers, 5);
     CHECK(producers_is_settled(producers, &repeat));
@@ -615,7 +615,7 @@ TEST(producers, hold_answers_until_what_they_rest_on_is_committed)
 
 /* PRD-5: the least recently used producer is evicted once its batches are committed, and then gets
  * PRODUCER_LOST. */
-TEST(producers, tell_who_lost_its_row)
+TEST(producers, report_eviction)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
@@ -637,7 +637,7 @@ TEST(producers, tell_who_lost_its_row)
 
 /* PRD-6: if a producer's second batch were accepted as its first, the retried first batch would be
  * reported as old and be lost. */
-TEST(producers, begin_with_their_first_batch)
+TEST(producers, must_start_at_sequence_zero)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, 0);
@@ -653,22 +653,22 @@ TEST(producers, expire_by_the_clock_of_the_log)
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, EXPIRY_MS);
     struct producers *producers = &fixture.producers;
-    producers_stamp(producers, 1000, 1);
+    producers_apply_clock(producers, 1000, 1);
     append(producers, batch_of(1, 5, 0, 1));
-    producers_stamp(producers, 1000 + EXPIRY_MS, 3);
+    producers_apply_clock(producers, 1000 + EXPIRY_MS, 3);
     CHECK_INT(verdict_of(producers, batch_of(1, 5, 7, 1)), PRODUCER_GAP);
-    producers_stamp(producers, 1001 + EXPIRY_MS, 4);
+    producers_apply_clock(producers, 1001 + EXPIRY_MS, 4);
     CHECK_INT(verdict_of(producers, batch_of(1, 0, 7, 1)), PRODUCER_ACCEPTED);
     CHECK(producers_truncate(producers, 3));
     CHECK_INT(verdict_of(producers, batch_of(1, 0, 7, 1)), PRODUCER_FENCED);
 }
 
 /* A damaged encoding is either rejected or re-encodes to the same bytes. */
-TEST(producers, take_no_copy_that_nobody_made)
+TEST(producers, reject_damaged_encodings)
 {
     struct fixture fixture;
     fixture_init(&fixture, UNDOS, EXPIRY_MS);
-    producers_stamp(&fixture.producers, 1000, 1);
+    producers_apply_clock(&fixture.producers, 1000, 1);
     for (int64_t id = 1; id <= ROWS + 1; id++) {
         append(&fixture.producers, batch_of(id, 1, 0, 2));
         append(&fixture.producers, batch_of(id, 1, 2, 1));
@@ -704,7 +704,7 @@ TEST(producers, take_no_copy_that_nobody_made)
 }
 
 /* Covers duplicate producers, overlapping batches and sequence gaps. */
-TEST(producers, take_no_copy_that_contradicts_itself)
+TEST(producers, reject_inconsistent_encodings)
 {
     enum { ENTRY = 56 + 24 + 32, ROW = ENTRY + 32 };
 

@@ -11,12 +11,14 @@
 #include "record/batch.h"
 #include "record/builder.h"
 
-enum { HOUR_NS_LOW = 3600, BATCH_ROOM = 4096 };
+enum { HOUR_NS_LOW = 3600, BATCH_SPACE = 4096 };
 
 static const uint64_t hour_ns = HOUR_NS_LOW * UINT64_C(1000000000);
 
 /* Open a store that flushes only when its cache is full. */
-static enum pyr_err life_open(struct shard_life *life, struct sim_disk *disk, uint64_t cache_bytes)
+static enum pyr_err open_store(struct shard_fixture *life,
+                               struct sim_disk *disk,
+                               uint64_t cache_bytes)
 {
     shard_case_init(life, disk, 5);
     life->cache_bytes_max = cache_bytes;
@@ -30,7 +32,7 @@ static enum pyr_err life_open(struct shard_life *life, struct sim_disk *disk, ui
 }
 
 /* Append @count one-record batches to log 0 and wait until they are durable. */
-static void append_each(struct shard_life *life, int count)
+static void append_each(struct shard_fixture *life, int count)
 {
     for (int index = 0; index < count; index++) {
         CHECK_INT(shard_case_append(life, 0, 1), PYR_OK);
@@ -39,16 +41,16 @@ static void append_each(struct shard_life *life, int count)
 }
 
 /* Write @entry to the WAL and crash once it is durable. */
-static void journal_and_crash(struct shard_life *life, const struct wal_entry *entry)
+static void write_entry_and_crash(struct shard_fixture *life, const struct wal_entry *entry)
 {
     const struct wal_need need = {.kind = WAL_NEED_DURABLE_NOW};
     struct wal *wal = life->shard->wal;
     uint64_t position = 0;
     CHECK_INT(wal_append(wal, entry, need, &position, &life->error), PYR_OK);
     while (wal_durable_position(wal) < position) {
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
-    shard_case_abandon(life);
+    shard_case_crash(life);
 }
 
 /* Return a WAL entry for @log at @offset, with the next higher epoch. */
@@ -65,16 +67,16 @@ static struct wal_entry entry_above(const struct partition *log,
 
 /* Truncated records must not reappear, and their replacements must survive another crash, although
  * the WAL holds both. */
-TEST(recovery, cuts_what_the_journal_truncates)
+TEST(recovery, replays_a_truncation)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    CHECK_INT(life_open(&life, disk, 0), PYR_OK);
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     append_each(&life, 5);
     const struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_TRUNCATE, 3);
-    journal_and_crash(&life, &entry);
+    write_entry_and_crash(&life, &entry);
 
-    enum pyr_err err = life_open(&life, disk, 0);
+    enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(life.logs[0]->offset_end, 3);
@@ -83,8 +85,8 @@ TEST(recovery, cuts_what_the_journal_truncates)
     life.salt = 2;
     append_each(&life, 4);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_abandon(&life);
-    CHECK_INT(life_open(&life, disk, 0), PYR_OK);
+    shard_case_crash(&life);
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     life.ends[0] = 3; /* The later records are from the second run. */
     life.salt = 2;
     CHECK_INT(life.logs[0]->offset_end, 7);
@@ -94,27 +96,27 @@ TEST(recovery, cuts_what_the_journal_truncates)
 }
 
 /* An append with a higher epoch implies a truncation to its offset. */
-TEST(recovery, cuts_where_a_higher_leader_appends)
+TEST(recovery, truncates_for_an_append_of_a_higher_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    CHECK_INT(life_open(&life, disk, 0), PYR_OK);
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     append_each(&life, 5);
-    uint8_t room[BATCH_ROOM];
+    uint8_t space[BATCH_SPACE];
     struct builder builder;
-    builder_init(&builder, (struct bytes_mut){room, sizeof room});
+    builder_init(&builder, (struct bytes_mut){space, sizeof space});
     struct record record = {.timestamp = 1, .value = {(const uint8_t *)"new", 3}};
     CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-    const struct batch_stamp stamp = BATCH_STAMP_NONE;
+    const struct batch_identity stamp = BATCH_IDENTITY_NONE;
     size_t bytes = builder_seal(&builder, &stamp).count;
     struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND, 2);
-    batch_set_offset_and_epoch((struct bytes_mut){room, bytes}, entry.offset, entry.epoch);
-    entry.parts[0] = (struct bytes){room, BATCH_HEADER_BYTES};
-    entry.parts[1] = (struct bytes){room + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
+    batch_set_offset_and_epoch((struct bytes_mut){space, bytes}, entry.offset, entry.epoch);
+    entry.parts[0] = (struct bytes){space, BATCH_HEADER_BYTES};
+    entry.parts[1] = (struct bytes){space + BATCH_HEADER_BYTES, bytes - BATCH_HEADER_BYTES};
     entry.checked_bytes = BATCH_HEADER_BYTES;
-    journal_and_crash(&life, &entry);
+    write_entry_and_crash(&life, &entry);
 
-    enum pyr_err err = life_open(&life, disk, 0);
+    enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_OK);
     CHECK_INT(life.logs[0]->offset_end, 3);
@@ -122,12 +124,12 @@ TEST(recovery, cuts_where_a_higher_leader_appends)
     CHECK(!shard_case_check(&life, 0, false)); /* Record 2 was replaced. */
     life.logs[0]->offset_committed = 2;
     CHECK(shard_case_check(&life, 0, false)); /* The earlier records are intact. */
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     sim_disk_destroy(disk);
 }
 
 /* Return how many records of all logs are in segments. */
-static int64_t written_in_all(const struct shard_life *life)
+static int64_t written_in_all(const struct shard_fixture *life)
 {
     int64_t written = 0;
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -140,27 +142,27 @@ static int64_t written_in_all(const struct shard_life *life)
 TEST(recovery, replays_more_than_the_cache_holds)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    CHECK_INT(life_open(&life, disk, 1 << 20), PYR_OK);
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 1 << 20), PYR_OK);
     static const size_t cached[] = {6, 0, 1, 2, 3};
 
     enum { CACHED = sizeof cached / sizeof cached[0] };
 
     for (size_t index = 0; index < (size_t)2 * CACHED; index++) {
         CHECK_INT(shard_case_append(&life, cached[index % CACHED], 30), PYR_OK);
-        shard_case_turn(&life); /* Avoid blocked appends, which would request a checkpoint. */
+        shard_case_tick(&life); /* Avoid blocked appends, which would request a checkpoint. */
     }
     /* The log with policy `os` was written first, so it is durable too. */
     for (size_t index = 1; index < CACHED; index++) {
         const struct partition *log = life.logs[cached[index]];
         while (log->offset_durable < log->offset_end) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
     }
     CHECK_INT(written_in_all(&life), 0); /* Nothing has been flushed. */
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
 
-    enum pyr_err err = life_open(&life, disk, CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN);
+    enum pyr_err err = open_store(&life, disk, CACHE_CHUNKS_MIN * CACHE_CHUNK_BYTES_MIN);
 
     CHECK_INT(err, PYR_OK);
     CHECK(written_in_all(&life) > 0);
@@ -172,17 +174,17 @@ TEST(recovery, replays_more_than_the_cache_holds)
     sim_disk_destroy(disk);
 }
 
-TEST(recovery, refuses_entries_of_a_log_whose_folder_is_missing)
+TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    CHECK_INT(life_open(&life, disk, 0), PYR_OK);
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     append_each(&life, 1);
     struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_TRUNCATE, 0);
     entry.log.value[0] ^= 0xff;
-    journal_and_crash(&life, &entry);
+    write_entry_and_crash(&life, &entry);
 
-    enum pyr_err err = life_open(&life, disk, 0);
+    enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "whose directory is missing") != NULL);
@@ -192,16 +194,16 @@ TEST(recovery, refuses_entries_of_a_log_whose_folder_is_missing)
 }
 
 /* Skipping an unsupported entry would leave a gap. */
-TEST(recovery, refuses_an_append_that_lies_elsewhere)
+TEST(recovery, refuses_an_indirect_append)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    CHECK_INT(life_open(&life, disk, 0), PYR_OK);
+    struct shard_fixture life;
+    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
     append_each(&life, 1);
     struct wal_entry entry = entry_above(life.logs[0], WAL_ENTRY_APPEND_INDIRECT, 1);
-    journal_and_crash(&life, &entry);
+    write_entry_and_crash(&life, &entry);
 
-    enum pyr_err err = life_open(&life, disk, 0);
+    enum pyr_err err = open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_UNSUPPORTED);
     CHECK(strstr(life.error.message, "indirect") != NULL);

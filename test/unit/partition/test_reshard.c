@@ -9,23 +9,25 @@
 #include "partition/reshard.h"
 #include "partition/shard/internal.h"
 
-static enum pyr_err life_try(struct shard_life *life, struct sim_disk *disk, uint32_t shards)
+static enum pyr_err try_open_store(struct shard_fixture *life,
+                                   struct sim_disk *disk,
+                                   uint32_t shards)
 {
     shard_case_init(life, disk, 3);
     life->shards_wanted = shards;
     return shard_case_open(life);
 }
 
-static void life_begin(struct shard_life *life, struct sim_disk *disk, uint32_t shards)
+static void open_store(struct shard_fixture *life, struct sim_disk *disk, uint32_t shards)
 {
-    enum pyr_err err = life_try(life, disk, shards);
+    enum pyr_err err = try_open_store(life, disk, shards);
     if (err != PYR_OK) {
         (void)print_message("# %s\n", life->error.message);
     }
     assert_int_equal(err, PYR_OK);
 }
 
-static void append_to_all(struct shard_life *life, size_t count)
+static void append_to_all(struct shard_fixture *life, size_t count)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         CHECK_INT(shard_case_append(life, index, count), PYR_OK);
@@ -33,7 +35,7 @@ static void append_to_all(struct shard_life *life, size_t count)
     CHECK_INT(shard_case_settle(life), PYR_OK);
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         while (life->logs[index]->offset_committed < life->logs[index]->offset_end) {
-            shard_case_turn(life);
+            shard_case_tick(life);
         }
     }
 }
@@ -41,12 +43,12 @@ static void append_to_all(struct shard_life *life, size_t count)
 /* Return a disk after a power failure, with records of all logs in the WALs of @shards shards. */
 static struct sim_disk *disk_with(uint32_t shards)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = sim_disk_create();
-    life_begin(&life, disk, shards);
+    open_store(&life, disk, shards);
     append_to_all(&life, 20);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_ALL, 0);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     sim_disk_destroy(disk);
     return image;
 }
@@ -54,14 +56,14 @@ static struct sim_disk *disk_with(uint32_t shards)
 TEST(reshard_run, keeps_every_record_from_1_to_3_to_2)
 {
     static const uint32_t numbers[] = {3, 2, 1};
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
     int64_t end = 20;
 
     for (size_t at = 0; at < sizeof numbers / sizeof *numbers; at++) {
-        life_begin(&life, disk, numbers[at]);
-        CHECK_INT(life.folder.shards, numbers[at]);
-        CHECK_INT(life.folder.journals, 2 + at);
+        open_store(&life, disk, numbers[at]);
+        CHECK_INT(life.dir.shards, numbers[at]);
+        CHECK_INT(life.dir.wal_generation, 2 + at);
         append_to_all(&life, 5);
         end += 5;
         for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -75,15 +77,15 @@ TEST(reshard_run, keeps_every_record_from_1_to_3_to_2)
 }
 
 /* Requesting 0 shards keeps the stored count. */
-TEST(reshard_run, leaves_the_number_that_the_folder_has)
+TEST(reshard_run, keeps_the_stored_shard_count)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(3);
 
-    life_begin(&life, disk, 0);
+    open_store(&life, disk, 0);
 
-    CHECK_INT(life.folder.shards, 3);
-    CHECK_INT(life.folder.journals, 1);
+    CHECK_INT(life.dir.shards, 3);
+    CHECK_INT(life.dir.wal_generation, 1);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -91,16 +93,16 @@ TEST(reshard_run, leaves_the_number_that_the_folder_has)
 /* RSH-3: each log is in exactly the shard that its name maps to. */
 TEST(reshard_run, spreads_the_logs_by_their_names)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
 
-    life_begin(&life, disk, 3);
+    open_store(&life, disk, 3);
 
     uint32_t logs = 0;
     for (uint32_t index = 0; index < 3; index++) {
         const struct partition *at = life.shards[index]->partitions;
         for (; at; at = at->next, logs++) {
-            CHECK_INT(folder_shard_of(at->name, 3), index);
+            CHECK_INT(dir_shard_of(at->name, 3), index);
         }
         CHECK(life.shards[index]->partition_count < SHARD_CASE_LOGS);
     }
@@ -112,14 +114,14 @@ TEST(reshard_run, spreads_the_logs_by_their_names)
 /* The recovery statistics of the old shards must survive their closing. */
 TEST(reshard_run, reports_what_the_old_shards_replayed)
 {
-    static struct shard_life plain;
-    static struct shard_life life;
+    static struct shard_fixture plain;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
     struct sim_disk *copy = sim_disk_copy(disk);
-    life_begin(&plain, copy, 0);
-    shard_case_abandon(&plain);
+    open_store(&plain, copy, 0);
+    shard_case_crash(&plain);
 
-    life_begin(&life, disk, 3);
+    open_store(&life, disk, 3);
 
     CHECK(!life.report.was_clean);
     CHECK(plain.report.batches > 0);
@@ -133,35 +135,35 @@ TEST(reshard_run, reports_what_the_old_shards_replayed)
 
 TEST(reshard_run, refuses_more_shards_than_the_limit_and_changes_nothing)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
 
-    enum pyr_err err = life_try(&life, disk, FOLDER_SHARDS_MAX + 1);
+    enum pyr_err err = try_open_store(&life, disk, DIR_SHARDS_MAX + 1);
 
     CHECK_INT(err, PYR_ERR_INVALID);
     CHECK(strstr(life.error.message, "above 1024") != NULL);
-    shard_case_abandon(&life);
-    life_begin(&life, disk, 0);
-    CHECK_INT(life.folder.shards, 1);
-    CHECK_INT(life.folder.journals, 1);
+    shard_case_crash(&life);
+    open_store(&life, disk, 0);
+    CHECK_INT(life.dir.shards, 1);
+    CHECK_INT(life.dir.wal_generation, 1);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
-TEST(reshard_run, on_a_full_disk_keeps_the_old_number)
+TEST(reshard_run, keeps_the_old_count_on_a_full_disk)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
-    life_begin(&life, disk, 0); /* Flushes everything to segments. */
+    open_store(&life, disk, 0); /* Flushes everything to segments. */
     shard_case_end(&life);
     sim_disk_set_space(disk, 40);
 
-    enum pyr_err err = life_try(&life, disk, 4);
+    enum pyr_err err = try_open_store(&life, disk, 4);
 
     CHECK_INT(err, PYR_ERR_DISK_FULL);
-    shard_case_abandon(&life);
-    life_begin(&life, disk, 0);
-    CHECK_INT(life.folder.shards, 1);
+    shard_case_crash(&life);
+    open_store(&life, disk, 0);
+    CHECK_INT(life.dir.shards, 1);
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         CHECK(shard_case_check(&life, index, false));
         CHECK_INT(life.logs[index]->offset_committed, 20);
@@ -170,60 +172,60 @@ TEST(reshard_run, on_a_full_disk_keeps_the_old_number)
     sim_disk_destroy(disk);
 }
 
-static void file_put(struct shard_life *life, const char *path)
+static void file_put(struct shard_fixture *life, const char *path)
 {
     struct io_file *file = NULL;
     CHECK_INT(io_open(life->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
     io_close(life->io, file);
 }
 
-static bool is_there(struct shard_life *life, const char *path)
+static bool is_there(struct shard_fixture *life, const char *path)
 {
     struct io_stat stat;
     return io_stat(life->io, path, &stat) == 0;
 }
 
 /* An interrupted first open leaves WALs but no logs, so the count can simply be set. */
-TEST(reshard_run, of_a_folder_that_was_never_ready_sets_the_number)
+TEST(reshard_run, sets_the_count_of_an_unfinished_store)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = sim_disk_create();
     shard_case_init(&life, disk, 3);
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 8}, &life.loop), 0);
-    const struct folder_options options = {.path = "/data"};
-    const struct shard_options shard_options = {.folder = &life.folder,
+    const struct dir_options options = {.path = "/data"};
+    const struct shard_options shard_options = {.dir = &life.dir,
                                                 .cache_bytes_max = CACHE_BYTES_MIN,
                                                 .wal_file_bytes = 65536};
-    CHECK_INT(folder_open(life.loop, &options, &life.folder, &life.error), PYR_OK);
+    CHECK_INT(dir_open(life.loop, &options, &life.dir, &life.error), PYR_OK);
     CHECK_INT(shard_open(life.loop, &shard_options, &life.shards[0], &life.report, &life.error),
               PYR_OK);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
 
-    life_begin(&life, disk, 3);
+    open_store(&life, disk, 3);
 
-    CHECK_INT(life.folder.shards, 3);
+    CHECK_INT(life.dir.shards, 3);
     CHECK(!is_there(&life, "/data/wal/1.0"));
     CHECK(!is_there(&life, "/data/quarantine"));
     append_to_all(&life, 5);
     shard_case_end(&life);
-    life_begin(&life, disk, 0);
-    CHECK_INT(life.folder.shards, 3);
+    open_store(&life, disk, 0);
+    CHECK_INT(life.dir.shards, 3);
     CHECK_INT(life.logs[0]->offset_committed, 5);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* RSH-2: a file that a repair left in a WAL directory may be the only copy of its data. */
-TEST(reshard_sweep, removes_what_a_journal_is_made_of_and_nothing_else)
+TEST(reshard_remove_old_wals, removes_only_wal_files)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(2);
-    life_begin(&life, disk, 0);
+    open_store(&life, disk, 0);
     file_put(&life, "/data/wal/1.1/00000000.wal.damaged");
     file_put(&life, "/data/wal/notes");
     shard_case_end(&life);
 
-    life_begin(&life, disk, 3);
+    open_store(&life, disk, 3);
 
     CHECK(!is_there(&life, "/data/wal/1.0"));
     CHECK(!is_there(&life, "/data/wal/1.1/00000000.wal"));
@@ -236,42 +238,42 @@ TEST(reshard_sweep, removes_what_a_journal_is_made_of_and_nothing_else)
 }
 
 /* Leftovers of an earlier attempt must not be mistaken for the new generation. */
-TEST(reshard_run, takes_a_number_of_journals_that_no_folder_has)
+TEST(reshard_run, picks_an_unused_wal_generation)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
-    life_begin(&life, disk, 0);
-    CHECK_INT(io_make_folder(life.io, "/data/wal/7.0"), 0);
+    open_store(&life, disk, 0);
+    CHECK_INT(io_create_dir(life.io, "/data/wal/7.0"), 0);
     file_put(&life, "/data/wal/7.0/kept");
     shard_case_end(&life);
 
-    life_begin(&life, disk, 2);
+    open_store(&life, disk, 2);
 
-    CHECK_INT(life.folder.journals, 8);
+    CHECK_INT(life.dir.wal_generation, 8);
     CHECK(is_there(&life, "/data/wal/7.0/kept"));
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
 
 /* RSH-3: a hand-edited marker file is detected before a log gets a second WAL. */
-TEST(recovery_run, refuses_the_row_of_a_log_that_is_another_shards)
+TEST(recovery_run, refuses_an_entry_of_another_shard)
 {
-    static struct shard_life life;
+    static struct shard_fixture life;
     struct sim_disk *disk = disk_with(1);
-    life_begin(&life, disk, 0);
+    open_store(&life, disk, 0);
     shard_case_end(&life);
     shard_case_init(&life, disk, 3);
     CHECK_INT(io_loop_create(life.io, &(struct io_loop_options){.ops_max = 8}, &life.loop), 0);
-    const struct folder_options options = {.path = "/data"};
-    CHECK_INT(folder_open(life.loop, &options, &life.folder, &life.error), PYR_OK);
-    CHECK_INT(folder_set_shards(&life.folder, 3, 2, &life.error), PYR_OK);
+    const struct dir_options options = {.path = "/data"};
+    CHECK_INT(dir_open(life.loop, &options, &life.dir, &life.error), PYR_OK);
+    CHECK_INT(dir_set_shards(&life.dir, 3, 2, &life.error), PYR_OK);
     CHECK_INT(io_rename(life.io, "/data/wal/1.0", "/data/wal/2.0"), 0);
     shard_case_end(&life);
 
-    enum pyr_err err = life_try(&life, disk, 0);
+    enum pyr_err err = try_open_store(&life, disk, 0);
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "the checkpoint of shard 0 names log") != NULL);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
     sim_disk_destroy(disk);
 }

@@ -21,7 +21,10 @@ enum {
 /* -- Helpers -- */
 
 /* Open the logs in @mask on a shard that scrubs continuously at @rate bytes per second. */
-static void life_begin(struct shard_life *life, struct sim_disk *disk, uint64_t rate, uint32_t mask)
+static void open_store(struct shard_fixture *life,
+                       struct sim_disk *disk,
+                       uint64_t rate,
+                       uint32_t mask)
 {
     shard_case_init(life, disk, 5);
     life->scrub_bytes_per_s = rate;
@@ -29,20 +32,20 @@ static void life_begin(struct shard_life *life, struct sim_disk *disk, uint64_t 
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
-static void fill(struct shard_life *life, size_t log, int rounds)
+static void fill(struct shard_fixture *life, size_t log, int rounds)
 {
     for (int round = 0; round < rounds; round++) {
         assert_int_equal(shard_case_append(life, log, 10), PYR_OK);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
     assert_int_equal(shard_case_settle(life), PYR_OK);
     shard_checkpoint_request(life->shard); /* The scrub reads only synced data. */
     for (int turn = 0; turn < 60; turn++) {
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
 }
 
-static struct shard_scrub_report report_of(const struct shard_life *life)
+static struct shard_scrub_report report_of(const struct shard_fixture *life)
 {
     struct shard_scrub_report report;
     shard_scrub_report(life->shard, &report);
@@ -50,25 +53,25 @@ static struct shard_scrub_report report_of(const struct shard_life *life)
 }
 
 /* Run until @count more passes have completed. */
-static void passes(struct shard_life *life, uint64_t count)
+static void run_passes(struct shard_fixture *life, uint64_t count)
 {
     uint64_t goal = report_of(life).passes + count;
     for (int turn = 0; report_of(life).passes < goal; turn++) {
         CHECK(turn < TURNS_MAX);
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
 }
 
 /* Return the path of segment @number of log @index. */
-static const char *log_path(const struct shard_life *life, size_t index, int number, char *path)
+static const char *log_path(const struct shard_fixture *life, size_t index, int number, char *path)
 {
     int64_t base = 0;
     struct segment_view view;
     for (int at = 0; at <= number; at++) {
         CHECK_INT(segment_log_view(life->logs[index]->segments, base, &view, NULL), PYR_OK);
         (void)snprintf(path, PATH_BYTES_MAX, "/data/%s/%020" PRId64 ".log", shard_case_name(index),
-                       view.shape.identity.offset_base);
-        base = view.shape.end.offset;
+                       view.info.identity.offset_base);
+        base = view.info.end.offset;
         segment_log_view_release(life->logs[index]->segments, &view);
     }
     return path;
@@ -79,15 +82,15 @@ static const char *log_path(const struct shard_life *life, size_t index, int num
 TEST(scrub, reads_everything_that_is_synced)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, UINT32_MAX);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, UINT32_MAX);
     fill(&life, 0, 40);
     fill(&life, 2, 20);
     CHECK(segment_log_segments(life.logs[0]->segments) > 3);
-    passes(&life, 1);
+    run_passes(&life, 1);
     struct shard_scrub_report before = report_of(&life);
 
-    passes(&life, 1);
+    run_passes(&life, 1);
 
     struct shard_scrub_report after = report_of(&life);
     uint64_t bytes =
@@ -109,16 +112,16 @@ TEST(scrub, finds_damage_within_one_pass)
 {
     for (int number = 0; number < 4; number += 3) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 100 << 20, 1);
+        struct shard_fixture life;
+        open_store(&life, disk, 100 << 20, 1);
         fill(&life, 0, 30);
         int segment = number == 0 ? 1 : (int)segment_log_segments(life.logs[0]->segments) - 1;
         char path[PATH_BYTES_MAX];
-        passes(&life, 1);
+        run_passes(&life, 1);
         CHECK_INT(report_of(&life).damages, 0);
 
         CHECK(sim_disk_flip(disk, log_path(&life, 0, segment, path), 300, 3));
-        passes(&life, 2); /* The first pass may already be past the damage. */
+        run_passes(&life, 2); /* The first pass may already be past the damage. */
 
         struct shard_scrub_report report = report_of(&life);
         CHECK(report.damages >= 1 && report.damages <= 2);
@@ -138,13 +141,13 @@ TEST(scrub, finds_damage_within_one_pass)
 TEST(scrub, reads_past_the_page_cache)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, 1);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, 1);
     fill(&life, 0, 30);
-    passes(&life, 1);
+    run_passes(&life, 1);
 
     sim_set_stale(life.sim, ".log");
-    passes(&life, 2);
+    run_passes(&life, 2);
 
     CHECK_INT(report_of(&life).damages, 0);
     sim_set_stale(life.sim, NULL);
@@ -156,13 +159,13 @@ TEST(scrub, reads_past_the_page_cache)
 TEST(scrub, counts_reads_that_fail)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, 1);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, 1);
     fill(&life, 0, 30);
-    passes(&life, 1);
+    run_passes(&life, 1);
 
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_READ, .name = ".log", .times = 1});
-    passes(&life, 2);
+    run_passes(&life, 2);
 
     struct shard_scrub_report report = report_of(&life);
     CHECK_INT(report.errors, 1);
@@ -178,14 +181,14 @@ TEST(scrub, counts_reads_that_fail)
 TEST(scrub, keeps_its_rate)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 64 << 10, 1);
+    struct shard_fixture life;
+    open_store(&life, disk, 64 << 10, 1);
     fill(&life, 0, 60);
     uint64_t begin_ns = io_now_mono_ns(life.io);
     uint64_t begin_bytes = report_of(&life).bytes;
 
     while (io_now_mono_ns(life.io) - begin_ns < 20 * (uint64_t)SECOND_NS) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
     uint64_t read = report_of(&life).bytes - begin_bytes;
@@ -196,11 +199,11 @@ TEST(scrub, keeps_its_rate)
 }
 
 /* A rate of 0 disables the scrub; otherwise passes start on schedule. */
-TEST(scrub, begins_when_it_is_due_and_not_before)
+TEST(scrub, starts_on_schedule)
 {
     struct sim_disk *disk = sim_disk_create();
     for (int rate = 0; rate < 2; rate++) {
-        struct shard_life life;
+        struct shard_fixture life;
         shard_case_init(&life, disk, 5);
         life.scrub_bytes_per_s = rate == 0 ? 0 : 100 << 20;
         life.scrub_interval_ns = 3600 * (uint64_t)SECOND_NS;
@@ -210,7 +213,7 @@ TEST(scrub, begins_when_it_is_due_and_not_before)
         CHECK_INT(report_of(&life).bytes, 0);
         sim_advance(life.sim, SCRUB_FIRST_NS);
         for (int turn = 0; turn < 300; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
 
         CHECK_INT(report_of(&life).passes, rate);
@@ -218,12 +221,12 @@ TEST(scrub, begins_when_it_is_due_and_not_before)
         CHECK((bytes > 0) == (rate == 1));
         sim_advance(life.sim, 3000 * (uint64_t)SECOND_NS);
         for (int turn = 0; turn < 300; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
         CHECK_INT(report_of(&life).passes, rate);
         sim_advance(life.sim, 600 * (uint64_t)SECOND_NS);
         for (int turn = 0; turn < 300; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
         CHECK_INT(report_of(&life).passes, 2 * rate);
         shard_case_end(&life);
@@ -231,25 +234,25 @@ TEST(scrub, begins_when_it_is_due_and_not_before)
     sim_disk_destroy(disk);
 }
 
-TEST(scrub, gives_way_on_a_full_disk)
+TEST(scrub, pauses_on_a_full_disk)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, 1);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, 1);
     fill(&life, 0, 30);
     struct pyr_error error = {.code = PYR_ERR_DISK_FULL, .message = "full"};
 
     shard_disk_full(life.shard, &error);
     life.shard->disk_retry_ns = UINT64_MAX;
-    shard_case_turn(&life);
+    shard_case_tick(&life);
     uint64_t bytes = report_of(&life).bytes;
     for (int turn = 0; turn < 500; turn++) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
     CHECK_INT(report_of(&life).bytes, bytes);
-    shard_disk_has_room(life.shard);
-    passes(&life, 1);
+    shard_disk_has_space(life.shard);
+    run_passes(&life, 1);
     CHECK(report_of(&life).bytes > bytes);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -258,11 +261,11 @@ TEST(scrub, gives_way_on_a_full_disk)
 /* -- Concurrent changes -- */
 
 /* Compaction, retention and appends during a pass are not reported as damage. */
-TEST(scrub, takes_no_change_for_damage)
+TEST(scrub, tolerates_concurrent_changes)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, UINT32_MAX);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, UINT32_MAX);
     for (int round = 0; round < 200; round++) {
         CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
         CHECK_INT(shard_case_append(&life, 3, 10), PYR_OK);
@@ -272,10 +275,10 @@ TEST(scrub, takes_no_change_for_damage)
         }
         sim_advance(life.sim, SECOND_NS / 20);
         for (int turn = 0; turn < 8; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
     }
-    passes(&life, 1);
+    run_passes(&life, 1);
 
     struct shard_scrub_report report = report_of(&life);
     CHECK_TEXT(report.first, "");
@@ -294,12 +297,12 @@ TEST(scrub, ends_with_the_shard)
 {
     for (int turns = 0; turns < 12; turns++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
-        life_begin(&life, disk, 1 << 20, 1);
+        struct shard_fixture life;
+        open_store(&life, disk, 1 << 20, 1);
         fill(&life, 0, 20);
-        passes(&life, 1);
+        run_passes(&life, 1);
         for (int turn = 0; turn < turns; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
 
         shard_case_end(&life);
@@ -309,23 +312,23 @@ TEST(scrub, ends_with_the_shard)
     }
 }
 
-TEST(scrub, waits_for_memory)
+TEST(scrub, retries_after_allocation_failures)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
-    life_begin(&life, disk, 100 << 20, 1);
+    struct shard_fixture life;
+    open_store(&life, disk, 100 << 20, 1);
     fill(&life, 0, 20);
-    passes(&life, 1);
+    run_passes(&life, 1);
 
     for (uint64_t nth = 1; nth < 12; nth++) {
         io_testing_fail_allocation(life.io, nth);
         for (int turn = 0; turn < 200; turn++) {
-            shard_case_turn(&life);
+            shard_case_tick(&life);
         }
     }
     io_testing_fail_allocation(life.io, 0);
 
-    passes(&life, 1);
+    run_passes(&life, 1);
     CHECK_INT(report_of(&life).damages + report_of(&life).errors, 0);
     CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
     shard_case_end(&life);

@@ -16,9 +16,9 @@
 #include "partition/shard/internal.h"
 #include "partition/shard/shard.h"
 
-static struct shard_life life_begin(struct sim_disk *disk)
+static struct shard_fixture open_store(struct sim_disk *disk)
 {
-    struct shard_life life;
+    struct shard_fixture life;
     enum pyr_err err = shard_case_begin(&life, disk, 3);
     if (err != PYR_OK) {
         (void)print_message("# %s\n", life.error.message);
@@ -27,18 +27,18 @@ static struct shard_life life_begin(struct sim_disk *disk)
     return life;
 }
 
-static void turn_many(struct shard_life *life, int count)
+static void turn_many(struct shard_fixture *life, int count)
 {
     for (int turn = 0; turn < count; turn++) {
-        shard_case_turn(life);
+        shard_case_tick(life);
     }
 }
 
 /* PAR-2, PAR-4: data that is not durable is neither committed nor visible to readers. */
-TEST(partition_append, commits_only_what_the_journal_has_durable)
+TEST(partition_append, commits_only_durable_data)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     struct partition_view view;
 
@@ -47,11 +47,11 @@ TEST(partition_append, commits_only_what_the_journal_has_durable)
     CHECK_INT(err, PYR_OK);
     CHECK_INT(log->offset_end, 5);
     CHECK_INT(log->offset_committed, 0); /* PAR-4 */
-    CHECK_INT(partition_view_take(log, 0, &(struct cache_place){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_NONE); /* PAR-2 */
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     CHECK_INT(log->offset_committed, 5);
-    CHECK_INT(partition_view_take(log, 0, &(struct cache_place){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_CACHE);
     partition_view_release(log, &view);
     shard_case_end(&life);
@@ -62,7 +62,7 @@ TEST(partition_append, commits_only_what_the_journal_has_durable)
 TEST(partition_append, commits_from_memory_under_the_policy_batch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[1];
 
     enum pyr_err err = shard_case_append(&life, 1, 2);
@@ -72,7 +72,7 @@ TEST(partition_append, commits_from_memory_under_the_policy_batch)
     CHECK_INT(log->offset_durable, 0);
     uint64_t begin_ns = io_now_mono_ns(life.io);
     while (log->offset_durable < 2) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     CHECK(io_now_mono_ns(life.io) - begin_ns < 4 * log->options.interval_ns);
     shard_case_end(&life);
@@ -80,10 +80,10 @@ TEST(partition_append, commits_from_memory_under_the_policy_batch)
 }
 
 /* Reading the counters while WAL writes are queued must not trip an assertion. */
-TEST(shard_count, counts_what_is_not_written_yet)
+TEST(shard_count, works_while_writes_are_queued)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct shard_counters counters = {.flush_bytes = 1};
 
     for (int tries = 0; tries < 100 && counters.append_bytes <= counters.flush_bytes; tries++) {
@@ -102,12 +102,12 @@ TEST(shard_count, counts_what_is_not_written_yet)
 TEST(partition_commit, never_moves_back)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     int64_t committed = 0;
 
     for (int round = 0; round < 100; round++) {
         CHECK_INT(shard_case_append(&life, 0, 1 + (size_t)round % 4), PYR_OK);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
         CHECK(life.logs[0]->offset_committed >= committed); /* PAR-3 */
         committed = life.logs[0]->offset_committed;
     }
@@ -121,7 +121,7 @@ TEST(partition_commit, never_moves_back)
 TEST(partition_flush, writes_within_the_buffer_time)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
     CHECK_INT(log->offset_written, 0);
@@ -132,7 +132,7 @@ TEST(partition_flush, writes_within_the_buffer_time)
     CHECK_INT(log->cached.bytes_unwritten, 0);
     cache_clear(&life.shard->cache, &log->cached);
     struct partition_view view;
-    CHECK_INT(partition_view_take(log, 3, &(struct cache_place){0}, &view, NULL), PYR_OK);
+    CHECK_INT(partition_view_acquire(log, 3, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
     partition_view_release(log, &view);
     CHECK(shard_case_check(&life, 0, false));
@@ -147,7 +147,7 @@ enum { BURST_BYTES = 900 << 10 };
 static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t offset_awaited)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U;
     life.cache_bytes_max = cache_bytes;
@@ -170,7 +170,7 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
             CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
             sim_advance(life.sim, FLUSH_QUIET_NS / 3);
         }
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     uint64_t waited_ns = io_now_mono_ns(life.io) - begin_ns;
     shard_case_end(&life);
@@ -180,31 +180,31 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
 
 /* A size-triggered flush is postponed only until appends pause, slow to a trickle, or fill the
  * cache. */
-TEST(partition_flush, gives_way_while_a_burst_goes_on)
+TEST(partition_flush, yields_during_a_burst)
 {
     const uint64_t burst_ns = (uint64_t)BURST_BYTES / FLUSH_BURST_BYTES_PER_US * 1000;
 
     uint64_t until_quiet_ns = burst_wait_ns(16 << 20, FLUSH_QUIET_NS, 0);
     uint64_t until_slow_ns = burst_wait_ns(16 << 20, UINT64_MAX, 0);
     uint64_t until_full_ns =
-        burst_wait_ns((uint64_t)(FLUSH_GIVES_WAY_SHARE - 1) * BURST_BYTES, UINT64_MAX, 0);
+        burst_wait_ns((uint64_t)(FLUSH_YIELD_SHARE - 1) * BURST_BYTES, UINT64_MAX, 0);
 
     CHECK(until_quiet_ns > FLUSH_QUIET_NS && until_quiet_ns < burst_ns);
     CHECK(until_slow_ns >= burst_ns && until_slow_ns < burst_ns + FLUSH_QUIET_NS);
     CHECK(until_full_ns < FLUSH_QUIET_NS);
 }
 
-TEST(partition_flush, lets_nothing_gather_while_a_log_catches_up)
+TEST(partition_flush, does_not_yield_during_catch_up)
 {
     CHECK(burst_wait_ns(16 << 20, UINT64_MAX, INT64_MAX) < FLUSH_QUIET_NS);
 }
 
 /* The kernel may report a sync's writeback error to a concurrent write, so the sync counts only
  * after that write has finished. */
-TEST(partition_flush, believes_no_sync_beside_an_append)
+TEST(partition_flush, defers_a_sync_result_during_a_write)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     struct work *sync = &life.shard->works[0];
     struct work *append = &life.shard->works[1];
@@ -228,10 +228,10 @@ TEST(partition_flush, believes_no_sync_beside_an_append)
 
 /* On a full disk, a flush is limited to FLUSH_BYTES_TARGET of whole batches, so that a little free
  * space is enough. */
-TEST(partition_flush, writes_no_more_at_once_than_it_may)
+TEST(partition_flush, limits_writes_on_a_full_disk)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life;
+    struct shard_fixture life;
     shard_case_init(&life, disk, 5);
     life.mask = 1U;
     life.cache_bytes_max = 16 << 20;
@@ -242,7 +242,7 @@ TEST(partition_flush, writes_no_more_at_once_than_it_may)
     segment_log_configure(log->segments, 16 << 20, 0, false);
     while (log->cached.bytes_unwritten < 2 * FLUSH_BYTES_TARGET) {
         CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     size_t unwritten = log->cached.bytes_unwritten;
     struct work *work = shard_work_free(life.shard);
@@ -268,19 +268,19 @@ TEST(partition_flush, writes_no_more_at_once_than_it_may)
 TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
-    struct bytes_mut room;
+    struct bytes_mut space;
     struct pyr_error error;
     life.shard->cache.bytes_max = UINT64_C(16) * 1024;
     CHECK_INT(shard_case_append(&life, 0, 20), PYR_OK);
 
-    enum pyr_err err = partition_reserve(log, UINT64_C(63) * 1024, &room, &error);
+    enum pyr_err err = partition_reserve(log, UINT64_C(63) * 1024, &space, &error);
 
     CHECK_INT(err, PYR_ERR_BUSY);
     CHECK(strstr(error.message, "write cache is full") != NULL);
     turn_many(&life, 40);
-    CHECK_INT(partition_reserve(log, UINT64_C(12) * 1024, &room, &error), PYR_OK);
+    CHECK_INT(partition_reserve(log, UINT64_C(12) * 1024, &space, &error), PYR_OK);
     partition_unreserve(log);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_end(&life);
@@ -288,14 +288,14 @@ TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 }
 
 /* SHD-1: checkpoints let a four-file WAL carry many files' worth of appends. */
-TEST(shard_checkpoint, lets_the_journal_run_round)
+TEST(shard_checkpoint, recycles_wal_files)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
 
     for (int round = 0; round < 300; round++) {
         CHECK_INT(shard_case_append(&life, (size_t)round % SHARD_CASE_LOGS, 8), PYR_OK);
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
 
     CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -313,14 +313,14 @@ TEST(shard_checkpoint, lets_the_journal_run_round)
 TEST(shard_open, after_a_clean_stop_replays_nothing)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     for (int round = 0; round < 50; round++) {
         CHECK_INT(shard_case_append(&life, 0, 3), PYR_OK);
     }
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
 
-    life = life_begin(disk);
+    life = open_store(disk);
 
     CHECK(life.report.was_clean);
     CHECK_INT(life.report.partitions, SHARD_CASE_LOGS);
@@ -335,13 +335,13 @@ TEST(shard_open, after_a_clean_stop_replays_nothing)
 TEST(shard_partition_open, raises_the_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     int32_t first = life.logs[0]->epoch;
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
 
-    life = life_begin(disk);
+    life = open_store(disk);
 
     CHECK(life.logs[0]->epoch > first);
     CHECK_INT(life.logs[0]->epoch % EPOCH_NODES, EPOCH_NODE_EMBEDDED);
@@ -352,7 +352,7 @@ TEST(shard_partition_open, raises_the_epoch)
 TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     const struct partition_options options = {.is_cached = true, .segment_bytes = 65536};
     struct partition *log = NULL;
     static const char *const bad[] = {"",       "x",     "-1",   "a-",   "a-b",
@@ -370,10 +370,10 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 }
 
 /* After a WAL write fails, appends fail and reads work. A restart recovers the log. */
-TEST(shard_health, stays_failed_after_a_failed_write_and_reads_go_on)
+TEST(shard_health, stays_failed_but_readable_after_a_write_error)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     CHECK_INT(shard_case_append(&life, 0, 4), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = ".wal", .error = EIO});
@@ -387,7 +387,7 @@ TEST(shard_health, stays_failed_after_a_failed_write_and_reads_go_on)
     CHECK(shard_case_check(&life, 0, false));
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_ERR_FAILED);
     shard_case_end(&life);
-    life = life_begin(disk);
+    life = open_store(disk);
     CHECK(life.logs[0]->offset_end >= 4);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_end(&life);
@@ -395,15 +395,17 @@ TEST(shard_health, stays_failed_after_a_failed_write_and_reads_go_on)
 }
 
 /* Shift the entry numbers of log 0 by @step, append, crash, and return the result of reopening. */
-static enum pyr_err start_after_step(int step, struct shard_life *life, struct sim_disk *disk)
+static enum pyr_err reopen_with_shifted_numbers(int step,
+                                                struct shard_fixture *life,
+                                                struct sim_disk *disk)
 {
-    *life = life_begin(disk);
+    *life = open_store(disk);
     for (int round = 0; round < 2; round++) {
         CHECK_INT(shard_case_append(life, 0, 2), PYR_OK);
         CHECK_INT(shard_case_settle(life), PYR_OK);
         life->logs[0]->entry_number += round == 0 ? (uint64_t)(int64_t)step : 0;
     }
-    shard_case_abandon(life);
+    shard_case_crash(life);
     return shard_case_begin(life, disk, 4);
 }
 
@@ -412,9 +414,9 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
 {
     for (int step = -1; step <= 1; step++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_life life;
+        struct shard_fixture life;
 
-        enum pyr_err err = start_after_step(step, &life, disk);
+        enum pyr_err err = reopen_with_shifted_numbers(step, &life, disk);
 
         CHECK_INT(err, step == 0 ? PYR_OK : PYR_ERR_CORRUPT);
         CHECK(step == 0 || strstr(life.error.message, "/00000000.wal' at position ") != NULL);
@@ -428,10 +430,10 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
 
 /* PAR-5: entries that the checkpoint covers may be missing after a crash. Here it covers up to 8,
  * and the WAL has 4, 5 and 9. */
-TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
+TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     struct partition *log = life.logs[0];
     CHECK_INT(shard_case_append(&life, 0, 2), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -439,7 +441,7 @@ TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
     shard_checkpoint_request(life.shard);
     uint64_t checkpoints = life.shard->checkpoints;
     while (life.shard->checkpoints == checkpoints) {
-        shard_case_turn(&life);
+        shard_case_tick(&life);
     }
     static const uint64_t numbers[] = {4, 5, 9};
     for (size_t index = 0; index < sizeof numbers / sizeof numbers[0]; index++) {
@@ -447,9 +449,9 @@ TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
     }
     CHECK_INT(shard_case_settle(&life), PYR_OK);
-    shard_case_abandon(&life);
+    shard_case_crash(&life);
 
-    life = life_begin(disk);
+    life = open_store(disk);
 
     CHECK_INT(life.ends[0], 5);
     CHECK(life.logs[0]->entry_number >= 9);
@@ -460,10 +462,10 @@ TEST(shard_open, takes_a_gap_that_the_checkpoint_covers)
 
 /* FLD-3: a directory with segments that neither the checkpoint nor the WAL mentions is quarantined
  * and reported. */
-TEST(strangers, that_hold_batches_go_to_quarantine)
+TEST(orphans, that_hold_batches_go_to_quarantine)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_life life = life_begin(disk);
+    struct shard_fixture life = open_store(disk);
     CHECK_INT(shard_case_append(&life, 0, 4), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
@@ -478,7 +480,7 @@ TEST(strangers, that_hold_batches_go_to_quarantine)
     io_close(sim_io(sim), file);
     sim_destroy(sim);
 
-    life = life_begin(disk);
+    life = open_store(disk);
 
     CHECK_INT(life.report.quarantined, 1);
     struct io_stat stat;

@@ -12,13 +12,13 @@
 #include "partition/state/state.h"
 #include "record/control.h"
 
-enum { BATCHES_MAX = 260, BATCH_ROOM = 192, EPOCHS_MAX = BATCHES_MAX, PRODUCERS = 40 };
+enum { BATCHES_MAX = 260, BATCH_SPACE = 192, EPOCHS_MAX = BATCHES_MAX, PRODUCERS = 40 };
 
 static const struct log_id log_id = {.value = {7, 7}};
 
 /* The model log. */
-struct paper {
-    uint8_t batches[BATCHES_MAX][BATCH_ROOM];
+struct model {
+    uint8_t batches[BATCHES_MAX][BATCH_SPACE];
     size_t bytes[BATCHES_MAX];
     int64_t ends[BATCHES_MAX];
     int count;
@@ -30,17 +30,17 @@ struct paper {
 };
 
 static struct io *io;
-static struct paper paper;
+static struct model model;
 
-static void paper_begin(void)
+static void model_begin(void)
 {
     const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
-    paper = (struct paper){.stamp_ms = 1000};
-    paper.epochs = (struct epoch_table){.rows = paper.rows, .count_max = EPOCHS_MAX};
+    model = (struct model){.stamp_ms = 1000};
+    model.epochs = (struct epoch_table){.rows = model.rows, .count_max = EPOCHS_MAX};
 }
 
-static void paper_end(void)
+static void model_end(void)
 {
     CHECK_INT(io_testing_allocations_live(io), 0);
     io_destroy(io);
@@ -49,44 +49,45 @@ static void paper_end(void)
 static struct batch_header header_at(int index)
 {
     struct batch_header header;
-    struct bytes batch = {paper.batches[index], paper.bytes[index]};
+    struct bytes batch = {model.batches[index], model.bytes[index]};
     assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
     return header;
 }
 
-static void fold_one(struct fold *fold, int index)
+static void apply_batch(struct partition_state *state, int index)
 {
     struct batch_header header = header_at(index);
-    fold_append(fold, (struct bytes){paper.batches[index], paper.bytes[index]}, &header);
+    partition_state_append(state, (struct bytes){model.batches[index], model.bytes[index]},
+                           &header);
 }
 
-/* Append the sealed @batch in @epoch, and apply it to @fold unless that is NULL. */
-static void paper_put(struct fold *fold, struct bytes_mut batch, int32_t epoch)
+/* Append the sealed @batch in @epoch, and apply it to @partition_state unless that is NULL. */
+static void model_put(struct partition_state *state, struct bytes_mut batch, int32_t epoch)
 {
-    int index = paper.count++;
+    int index = model.count++;
     assert_true(index < BATCHES_MAX);
-    batch_set_offset_and_epoch(batch, paper.epochs.offset_end, epoch);
-    paper.bytes[index] = batch.count;
+    batch_set_offset_and_epoch(batch, model.epochs.offset_end, epoch);
+    model.bytes[index] = batch.count;
     struct batch_header header = header_at(index);
-    paper.ends[index] = batch_offset_end(&header);
-    epochs_append(&paper.epochs, epoch, paper.ends[index]);
-    if (fold) {
-        fold_one(fold, index);
+    model.ends[index] = batch_offset_end(&header);
+    epochs_append(&model.epochs, epoch, model.ends[index]);
+    if (state) {
+        apply_batch(state, index);
     }
 }
 
-static struct bytes_mut next_room(void)
+static struct bytes_mut next_space(void)
 {
-    return (struct bytes_mut){paper.batches[paper.count], BATCH_ROOM};
+    return (struct bytes_mut){model.batches[model.count], BATCH_SPACE};
 }
 
 /* Append @count records with the next sequence numbers of producer @id, which may be
  * PRODUCER_NO_ID. */
-static void put_records(struct fold *fold, int64_t id, int32_t count, int32_t epoch)
+static void put_records(struct partition_state *state, int64_t id, int32_t count, int32_t epoch)
 {
     struct builder builder;
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
-    builder_init(&builder, next_room());
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    builder_init(&builder, next_space());
     for (int32_t record = 0; record < count; record++) {
         const struct record one = {.timestamp = 5, .value = bytes_of_text("v")};
         assert_int_equal(builder_add(&builder, &one, NULL), PYR_OK);
@@ -94,149 +95,149 @@ static void put_records(struct fold *fold, int64_t id, int32_t count, int32_t ep
     if (id != PRODUCER_NO_ID) {
         stamp.producer_id = id;
         stamp.producer_epoch = 1;
-        stamp.base_sequence = paper.sequences[id];
-        paper.sequences[id] += count;
+        stamp.base_sequence = model.sequences[id];
+        model.sequences[id] += count;
     }
-    paper_put(fold, builder_seal(&builder, &stamp), epoch);
+    model_put(state, builder_seal(&builder, &stamp), epoch);
 }
 
-static void put_control(struct fold *fold, const struct control *control, int32_t epoch)
+static void put_control(struct partition_state *state, const struct control *control, int32_t epoch)
 {
-    paper_put(fold, control_build(next_room(), control, 5), epoch);
+    model_put(state, control_build(next_space(), control, 5), epoch);
 }
 
-static void put_drawn(struct fold *fold, struct prng *prng, int32_t epoch)
+static void put_random(struct partition_state *state, struct prng *prng, int32_t epoch)
 {
     int64_t id = (int64_t)prng_below(prng, PRODUCERS);
     uint64_t draw = prng_below(prng, 10);
     struct control control = {.type = CONTROL_CLOCK};
     if (draw < 4) {
-        put_records(fold, id, 1 + (int32_t)prng_below(prng, 3), epoch);
+        put_records(state, id, 1 + (int32_t)prng_below(prng, 3), epoch);
     } else if (draw < 6) {
-        put_records(fold, PRODUCER_NO_ID, 2, epoch);
+        put_records(state, PRODUCER_NO_ID, 2, epoch);
     } else if (draw == 6) {
-        paper.stamp_ms += (int64_t)prng_below(prng, 5000);
-        control.as.clock_ms = paper.stamp_ms;
-        put_control(fold, &control, epoch);
+        model.stamp_ms += (int64_t)prng_below(prng, 5000);
+        control.as.clock_ms = model.stamp_ms;
+        put_control(state, &control, epoch);
     } else if (draw == 7) {
         control.type = CONTROL_TOKEN;
         control.as.token = (int64_t)prng_below(prng, 50);
-        put_control(fold, &control, epoch);
+        put_control(state, &control, epoch);
     } else if (draw == 8) {
-        control.type = CONTROL_REFUSAL;
-        control.as.refusal =
-            (struct control_refusal){id, 1, paper.sequences[id], 2, CONTROL_REASON_END};
-        paper.sequences[id] += 2;
-        put_control(fold, &control, epoch);
+        control.type = CONTROL_REJECTION;
+        control.as.rejection =
+            (struct control_rejection){id, 1, model.sequences[id], 2, CONTROL_REASON_END};
+        model.sequences[id] += 2;
+        put_control(state, &control, epoch);
     } else {
         control.type = CONTROL_GAP;
         control.as.gap = (struct control_gap){1, 2, 1025};
-        put_control(fold, &control, epoch);
+        put_control(state, &control, epoch);
     }
 }
 
-static void paper_commit(struct fold *fold, int64_t offset)
+static void model_commit(struct partition_state *state, int64_t offset)
 {
-    paper.committed = offset;
-    fold_commit(fold, offset);
+    model.committed = offset;
+    partition_state_commit(state, offset);
 }
 
 /* Truncate the log to its first @count batches. */
-static void paper_cut(struct fold *fold, int count)
+static void model_truncate(struct partition_state *state, int count)
 {
-    paper.count = count;
-    int64_t end = count > 0 ? paper.ends[count - 1] : 0;
-    epochs_truncate(&paper.epochs, end);
-    fold_truncate(fold, end);
+    model.count = count;
+    int64_t end = count > 0 ? model.ends[count - 1] : 0;
+    epochs_truncate(&model.epochs, end);
+    partition_state_truncate(state, end);
 }
 
 /* Return how many batches end at or below @offset. */
 static int batches_below(int64_t offset)
 {
     int count = 0;
-    while (count < paper.count && paper.ends[count] <= offset) {
+    while (count < model.count && model.ends[count] <= offset) {
         count++;
     }
     return count;
 }
 
 /* Build @plain by applying the first @count batches. */
-static void plain_fold(struct fold *plain, int count)
+static void replay(struct partition_state *plain, int count)
 {
-    fold_init(plain, io);
-    fold_begin(plain, 0, INT64_MAX);
+    partition_state_init(plain, io);
+    partition_state_start(plain, 0, INT64_MAX);
     for (int index = 0; index < count; index++) {
-        fold_one(plain, index);
+        apply_batch(plain, index);
     }
 }
 
-static void check_plain(const struct fold *fold, int count)
+static void check_plain(const struct partition_state *state, int count)
 {
-    struct fold plain;
-    plain_fold(&plain, count);
-    CHECK(fold->is_known);
-    CHECK(fold_equal(fold, &plain));
-    fold_forget(&plain);
+    struct partition_state plain;
+    replay(&plain, count);
+    CHECK(state->is_known);
+    CHECK(partition_state_equal(state, &plain));
+    partition_state_clear(&plain);
 }
 
 /* Check that a snapshot equals a replay of the committed batches (FOL-3), and that applying the
  * rest gives the full state. */
-static void check_snapshot(const struct fold *fold)
+static void check_snapshot(const struct partition_state *state)
 {
-    struct fold other;
+    struct partition_state other;
     size_t count = 0;
-    uint8_t *data = fold_encode(fold, &log_id, &paper.epochs, &count);
+    uint8_t *data = partition_state_encode(state, &log_id, &model.epochs, &count);
     assert_non_null(data);
-    CHECK(count <= fold_encoded_bytes_max());
-    fold_init(&other, io);
-    enum pyr_err err =
-        fold_decode(&other, (struct bytes){data, count}, &log_id, &paper.epochs, paper.committed);
+    CHECK(count <= partition_state_encoded_bytes_max());
+    partition_state_init(&other, io);
+    enum pyr_err err = partition_state_decode(&other, (struct bytes){data, count}, &log_id,
+                                              &model.epochs, model.committed);
     CHECK_INT(err, PYR_OK);
     io_free(io, data);
-    int below = batches_below(paper.committed);
-    CHECK_INT(other.conditions.offset_end, below > 0 ? paper.ends[below - 1] : 0);
+    int below = batches_below(model.committed);
+    CHECK_INT(other.conditions.offset_end, below > 0 ? model.ends[below - 1] : 0);
     check_plain(&other, below);
-    for (int index = below; index < paper.count; index++) {
-        fold_one(&other, index);
+    for (int index = below; index < model.count; index++) {
+        apply_batch(&other, index);
     }
-    check_plain(&other, paper.count);
-    fold_forget(&other);
+    check_plain(&other, model.count);
+    partition_state_clear(&other);
 }
 
-static void happen(struct fold *fold, struct prng *prng, int32_t epoch)
+static void random_step(struct partition_state *state, struct prng *prng, int32_t epoch)
 {
     uint64_t draw = prng_below(prng, 40);
-    int64_t place = prng_between(prng, batches_below(paper.committed), paper.count);
+    int64_t place = prng_between(prng, batches_below(model.committed), model.count);
     if (draw == 0) {
-        paper_cut(fold, (int)place);
+        model_truncate(state, (int)place);
     } else if (draw == 1) {
-        paper_commit(fold, place > 0 ? paper.ends[place - 1] : 0);
+        model_commit(state, place > 0 ? model.ends[place - 1] : 0);
     } else {
-        put_drawn(fold, prng, epoch);
+        put_random(state, prng, epoch);
     }
 }
 
 static void walk(uint64_t seed)
 {
     struct prng prng = prng_of(seed, 1);
-    struct fold fold;
-    paper_begin();
-    fold_init(&fold, io);
-    fold_begin(&fold, 0, 0);
-    for (int step = 0; paper.count < BATCHES_MAX - 1; step++) {
-        happen(&fold, &prng, 1025 * (1 + step / 20));
+    struct partition_state state;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    for (int step = 0; model.count < BATCHES_MAX - 1; step++) {
+        random_step(&state, &prng, 1025 * (1 + step / 20));
         if (step % 7 == 0) {
-            check_plain(&fold, paper.count);
-            check_snapshot(&fold);
+            check_plain(&state, model.count);
+            check_snapshot(&state);
         }
     }
-    check_plain(&fold, paper.count);
-    fold_forget(&fold);
-    paper_end();
+    check_plain(&state, model.count);
+    partition_state_clear(&state);
+    model_end();
 }
 
 /* FOL-1: random appends, commits and truncations. */
-TEST(fold, is_what_the_log_says)
+TEST(state, matches_a_full_replay)
 {
     for (uint64_t seed = 1; seed <= 40; seed++) {
         walk(seed);
@@ -244,151 +245,158 @@ TEST(fold, is_what_the_log_says)
 }
 
 /* Also checks that large undo arrays are freed once everything is committed. */
-TEST(fold, takes_no_row_before_the_first_producer)
+TEST(state, allocates_no_rows_without_producers)
 {
-    struct fold fold;
-    paper_begin();
-    fold_init(&fold, io);
-    fold_begin(&fold, 0, 0);
-    put_records(&fold, PRODUCER_NO_ID, 3, 1025);
-    paper_commit(&fold, 3);
+    struct partition_state state;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, PRODUCER_NO_ID, 3, 1025);
+    model_commit(&state, 3);
 
-    CHECK_INT(fold.producers.row_count, 0);
-    CHECK_INT(fold.conditions.undo_count_max, FOLD_UNDOS_FIRST);
+    CHECK_INT(state.producers.row_count, 0);
+    CHECK_INT(state.conditions.undo_count_max, STATE_UNDOS_FIRST);
     CHECK(io_testing_allocations_live(io) <= 2);
-    put_records(&fold, 1, 3, 1025);
-    CHECK_INT(fold.producers.row_count, FOLD_PRODUCERS_FIRST);
-    while (fold.conditions.undo_count_max <= FOLD_UNDOS_KEPT && paper.count < BATCHES_MAX) {
-        put_records(&fold, 1, 1, 1025);
+    put_records(&state, 1, 3, 1025);
+    CHECK_INT(state.producers.row_count, STATE_PRODUCERS_FIRST);
+    while (state.conditions.undo_count_max <= STATE_UNDOS_KEPT && model.count < BATCHES_MAX) {
+        put_records(&state, 1, 1, 1025);
     }
-    CHECK(fold.conditions.undo_count_max > FOLD_UNDOS_KEPT);
-    paper_commit(&fold, paper.epochs.offset_end);
-    CHECK_INT(fold.conditions.undo_count_max, 0);
-    check_plain(&fold, paper.count);
-    fold_forget(&fold);
-    paper_end();
+    CHECK(state.conditions.undo_count_max > STATE_UNDOS_KEPT);
+    model_commit(&state, model.epochs.offset_end);
+    CHECK_INT(state.conditions.undo_count_max, 0);
+    check_plain(&state, model.count);
+    partition_state_clear(&state);
+    model_end();
 }
 
 /* Applying a batch after a successful reservation allocates nothing. */
-TEST(fold, says_so_when_it_has_no_memory)
+TEST(state, becomes_unknown_when_out_of_memory)
 {
-    struct fold fold;
+    struct partition_state state;
     for (uint64_t nth = 1; nth <= 4; nth++) { /* Two undo arrays, the rows and the hash buckets. */
-        paper_begin();
-        fold_init(&fold, io);
-        fold_begin(&fold, 0, 0);
+        model_begin();
+        partition_state_init(&state, io);
+        partition_state_start(&state, 0, 0);
         io_testing_fail_allocation(io, nth);
-        CHECK_INT(fold_reserve(&fold, 1), PYR_ERR_NO_MEMORY);
-        CHECK_INT(fold_reserve(&fold, 1), PYR_OK);
+        CHECK_INT(partition_state_reserve(&state, 1), PYR_ERR_NO_MEMORY);
+        CHECK_INT(partition_state_reserve(&state, 1), PYR_OK);
         uint64_t allocations = io_testing_allocations(io);
-        put_records(&fold, 1, 1, 1025);
+        put_records(&state, 1, 1, 1025);
         CHECK_INT(io_testing_allocations(io), allocations);
-        check_plain(&fold, 1);
+        check_plain(&state, 1);
 
-        fold_begin(&fold, 0, 0);
+        partition_state_start(&state, 0, 0);
         io_testing_fail_allocation(io, nth);
-        fold_one(&fold, 0);
-        CHECK(!fold.is_known);
+        apply_batch(&state, 0);
+        CHECK(!state.is_known);
         io_testing_fail_allocation(io, 0);
-        fold_one(&fold, 0);
-        fold_commit(&fold, 1);
-        fold_truncate(&fold, 1);
-        CHECK(!fold.is_known);
-        fold_forget(&fold);
-        paper_end();
+        apply_batch(&state, 0);
+        partition_state_commit(&state, 1);
+        partition_state_truncate(&state, 1);
+        CHECK(!state.is_known);
+        partition_state_clear(&state);
+        model_end();
     }
 }
 
 /* A state loaded from a snapshot has no undo records below it. */
-TEST(fold, is_forgotten_when_a_cut_is_too_deep)
+TEST(state, becomes_unknown_after_a_deep_truncation)
 {
-    struct fold fold;
-    struct fold other;
-    paper_begin();
-    fold_init(&fold, io);
-    fold_init(&other, io);
-    fold_begin(&fold, 0, 0);
-    put_records(&fold, 1, 1, 1025);
-    put_records(&fold, 1, 1, 1025);
-    paper_commit(&fold, 2);
+    struct partition_state state;
+    struct partition_state other;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_init(&other, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 1, 1025);
+    put_records(&state, 1, 1, 1025);
+    model_commit(&state, 2);
     size_t count = 0;
-    uint8_t *data = fold_encode(&fold, &log_id, &paper.epochs, &count);
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
     struct bytes snapshot = {data, count};
 
     /* The snapshot's offset is committed, but this replica does not know that yet. */
-    CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_OK);
-    fold_truncate(&other, 1);
+    CHECK_INT(partition_state_decode(&other, snapshot, &log_id, &model.epochs, 0), PYR_OK);
+    partition_state_truncate(&other, 1);
     CHECK(!other.is_known);
-    fold_forget(&fold);
+    partition_state_clear(&state);
     io_free(io, data);
-    paper_end();
+    model_end();
 }
 
 /* FOL-2: the log must contain the snapshot's epoch and offset. */
-TEST(fold, takes_no_snapshot_of_another_place)
+TEST(state, rejects_a_snapshot_that_does_not_match_the_log)
 {
-    struct fold fold;
-    struct fold other;
+    struct partition_state state;
+    struct partition_state other;
     struct log_id foreign = {.value = {8}};
-    paper_begin();
-    fold_init(&fold, io);
-    fold_init(&other, io);
-    fold_begin(&fold, 0, 0);
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_init(&other, io);
+    partition_state_start(&state, 0, 0);
     for (int batch = 0; batch < 4; batch++) {
-        put_records(&fold, 1, 1, 1025);
+        put_records(&state, 1, 1, 1025);
     }
-    paper_commit(&fold, 4);
+    model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = fold_encode(&fold, &log_id, &paper.epochs, &count);
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
     struct bytes snapshot = {data, count};
-    CHECK_INT(fold_decode(&other, snapshot, &foreign, &paper.epochs, 0), PYR_ERR_FOREIGN);
+    CHECK_INT(partition_state_decode(&other, snapshot, &foreign, &model.epochs, 0),
+              PYR_ERR_FOREIGN);
     CHECK(!other.is_known);
 
-    epochs_truncate(&paper.epochs, 3); /* The log is too short. */
-    CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_ERR_OUT_OF_RANGE);
-    epochs_append(&paper.epochs, 2050, 7); /* The log has another epoch there. */
-    CHECK_INT(fold_decode(&other, snapshot, &log_id, &paper.epochs, 0), PYR_ERR_OUT_OF_RANGE);
+    epochs_truncate(&model.epochs, 3); /* The log is too short. */
+    CHECK_INT(partition_state_decode(&other, snapshot, &log_id, &model.epochs, 0),
+              PYR_ERR_OUT_OF_RANGE);
+    epochs_append(&model.epochs, 2050, 7); /* The log has another epoch there. */
+    CHECK_INT(partition_state_decode(&other, snapshot, &log_id, &model.epochs, 0),
+              PYR_ERR_OUT_OF_RANGE);
     CHECK(!other.is_known);
-    fold_forget(&fold);
+    partition_state_clear(&state);
     io_free(io, data);
-    paper_end();
+    model_end();
 }
 
-TEST(fold, takes_no_damaged_snapshot)
+TEST(state, rejects_a_damaged_snapshot)
 {
-    struct fold fold;
-    struct fold other;
-    paper_begin();
-    fold_init(&fold, io);
-    fold_init(&other, io);
-    fold_begin(&fold, 0, 0);
-    put_records(&fold, 1, 2, 1025);
-    put_records(&fold, 2, 2, 1025);
-    paper_commit(&fold, 4);
+    struct partition_state state;
+    struct partition_state other;
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_init(&other, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 1, 2, 1025);
+    put_records(&state, 2, 2, 1025);
+    model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = fold_encode(&fold, &log_id, &paper.epochs, &count);
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
     for (size_t at = 0; at < count; at++) {
         data[at] ^= 0x10;
-        CHECK(fold_decode(&other, (struct bytes){data, count}, &log_id, &paper.epochs, 0) !=
-              PYR_OK);
+        CHECK(partition_state_decode(&other, (struct bytes){data, count}, &log_id, &model.epochs,
+                                     0) != PYR_OK);
         data[at] ^= 0x10;
-        CHECK(fold_decode(&other, (struct bytes){data, at}, &log_id, &paper.epochs, 0) != PYR_OK);
+        CHECK(partition_state_decode(&other, (struct bytes){data, at}, &log_id, &model.epochs, 0) !=
+              PYR_OK);
         CHECK(!other.is_known);
     }
     for (uint64_t nth = 1; nth <= 2; nth++) {
         io_testing_fail_allocation(io, nth);
-        CHECK_INT(fold_decode(&other, (struct bytes){data, count}, &log_id, &paper.epochs, 0),
-                  PYR_ERR_NO_MEMORY);
+        CHECK_INT(
+            partition_state_decode(&other, (struct bytes){data, count}, &log_id, &model.epochs, 0),
+            PYR_ERR_NO_MEMORY);
     }
-    CHECK_INT(fold_decode(&other, (struct bytes){data, count}, &log_id, &paper.epochs, 0), PYR_OK);
-    fold_forget(&other);
-    fold_forget(&fold);
+    CHECK_INT(
+        partition_state_decode(&other, (struct bytes){data, count}, &log_id, &model.epochs, 0),
+        PYR_OK);
+    partition_state_clear(&other);
+    partition_state_clear(&state);
     io_free(io, data);
-    paper_end();
+    model_end();
 }
 
 /* The format must never change; see docs/reference/formats/snapshot.md. */
-TEST(fold, gives_the_golden_bytes)
+TEST(state, encodes_the_golden_bytes)
 {
     static const uint8_t golden[] = {
         'P', 'F', 'L', 'D', 2, 0, 0, 0,                   /* Magic, version.
@@ -410,22 +418,22 @@ TEST(fold, gives_the_golden_bytes)
         0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0,  /* at 0 to 2, */
         0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}; /* sequences 0 and 1,
                                                                                 no refusal. */
-    struct fold fold;
+    struct partition_state state;
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};
     const struct control start = {.type = CONTROL_START, .as.start = 1};
-    paper_begin();
-    fold_init(&fold, io);
-    fold_begin(&fold, 0, 0);
-    put_records(&fold, 9, 2, 1025);
-    put_control(&fold, &token, 1025);
-    put_control(&fold, &start, 1025);
-    paper_commit(&fold, 4);
+    model_begin();
+    partition_state_init(&state, io);
+    partition_state_start(&state, 0, 0);
+    put_records(&state, 9, 2, 1025);
+    put_control(&state, &token, 1025);
+    put_control(&state, &start, 1025);
+    model_commit(&state, 4);
     size_t count = 0;
-    uint8_t *data = fold_encode(&fold, &log_id, &paper.epochs, &count);
+    uint8_t *data = partition_state_encode(&state, &log_id, &model.epochs, &count);
 
     CHECK_INT(count, sizeof golden + 4);
     CHECK_BYTES(data, golden, sizeof golden);
     io_free(io, data);
-    fold_forget(&fold);
-    paper_end();
+    partition_state_clear(&state);
+    model_end();
 }

@@ -17,57 +17,60 @@
 #include "base/prng.h"
 #include "quorum/joint.h"
 
-enum { DRAW_LABELS_MAX = 10, DRAW_MASKS_MAX = 1 << DRAW_LABELS_MAX };
+enum { VOTER_LABELS_MAX = 10, VOTER_MASKS_MAX = 1 << VOTER_LABELS_MAX };
 
 /* One or two configurations, with tables that say which voter masks are quorums. */
-struct slow {
+struct reference {
     int32_t half_count;
     int32_t label_count;
     uint32_t voters[2];
     struct quorum_config configs[2];
-    bool is_write[2][DRAW_MASKS_MAX]; /* Contains W voters. */
+    bool is_write[2][VOTER_MASKS_MAX]; /* Contains W voters. */
     bool is_election[2]
                     /* Intersects every write quorum, or is a majority under unclean elections. */
-                    [DRAW_MASKS_MAX];
-    bool is_lease[2][DRAW_MASKS_MAX]; /* Intersects every election quorum. */
+                    [VOTER_MASKS_MAX];
+    bool is_lease[2][VOTER_MASKS_MAX]; /* Intersects every election quorum. */
     /* Check-quorum: both a write and a lease quorum, and a majority if unclean with W = 1. */
-    bool is_reach[2][DRAW_MASKS_MAX];
+    bool is_check_quorum[2][VOTER_MASKS_MAX];
 };
 
 /** Return the member that @label denotes. */
-struct quorum_member draw_member(char label);
+struct replica_id make_member(char label);
 
 /** Return a configuration of @voters, one label each, with @write_quorum and the smallest valid
  * read quorum. */
-struct quorum_config draw_config(const char *voters, int32_t write_quorum);
+struct quorum_config make_config(const char *voters, int32_t write_quorum);
 
 /** Return a configuration of the voters in @mask. */
-struct quorum_config draw_mask(uint32_t mask, int32_t write_quorum);
+struct quorum_config make_config_from_mask(uint32_t mask, int32_t write_quorum);
 
 /** Return quorum settings with the given N, W and R. */
-struct quorum_rules draw_rules(int32_t voter_count, int32_t write_quorum, int32_t read_quorum);
+struct quorum_rules make_rules(int32_t voter_count, int32_t write_quorum, int32_t read_quorum);
 
 /** Return a quorum set for @voters or, unless @next is NULL, for the change from @voters to
  * @next. */
-struct quorum_set draw_set(const char *voters,
-                           int32_t write_quorum,
-                           const char *next,
-                           int32_t next_write_quorum);
+struct quorum_set make_quorum_set(const char *voters,
+                                  int32_t write_quorum,
+                                  const char *next,
+                                  int32_t next_write_quorum);
 
 /** Return the voters of @config as a bitmask. */
-uint32_t draw_voters(const struct quorum_config *config);
+uint32_t voter_mask(const struct quorum_config *config);
 
-/** Generate random configurations from the first @label_count labels, and fill in @slow and
+/** Generate random configurations from the first @label_count labels, and fill in @reference and
  * @set. */
-void slow_draw(struct prng *prng, int32_t label_count, struct slow *slow, struct quorum_set *set);
+void reference_generate(struct prng *prng,
+                        int32_t label_count,
+                        struct reference *reference,
+                        struct quorum_set *set);
 
-/** Compute the tables of @slow from its configurations. */
-void slow_fill(struct slow *slow);
+/** Compute the tables of @reference from its configurations. */
+void reference_fill(struct reference *reference);
 
 /** Return the mask bit of voter @member of @set. */
-uint32_t draw_bit(const struct quorum_set *set, int32_t member);
+uint32_t voter_bit(const struct quorum_set *set, int32_t member);
 
 /** Print and return the seed for the test @name: $PYRALOG_SEED, or a fixed default. */
-uint64_t draw_seed(const char *name);
+uint64_t get_test_seed(const char *name);
 
 #endif /* QUORUM_GENERATE_H */

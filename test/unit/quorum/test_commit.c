@@ -8,7 +8,7 @@
 #include "quorum/commit.h"
 
 /* In `ends`, a digit is a voter's durable offset and `-` means unknown. */
-TEST(quorum_commit_end, is_what_the_pictures_say)
+TEST(quorum_commit_offset, matches_hand_written_cases)
 {
     static const struct {
         const char *voters, *next; /* `next` is the target of a membership change. */
@@ -49,14 +49,14 @@ TEST(quorum_commit_end, is_what_the_pictures_say)
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        struct quorum_set set = draw_set(cases[index].voters, cases[index].write, cases[index].next,
-                                         cases[index].write_next);
+        struct quorum_set set = make_quorum_set(cases[index].voters, cases[index].write,
+                                                cases[index].next, cases[index].write_next);
         int64_t ends[QUORUM_MEMBERS_MAX];
         for (int32_t member = 0; member < set.member_count; member++) {
-            char drawn = cases[index].ends[set.members[member].node.value - 1];
-            ends[member] = drawn == '-' ? QUORUM_END_UNKNOWN : drawn - '0';
+            char symbol = cases[index].ends[set.members[member].node.value - 1];
+            ends[member] = symbol == '-' ? QUORUM_END_UNKNOWN : symbol - '0';
         }
-        CHECK_INT(quorum_commit_end(&set, ends, cases[index].own_first, cases[index].commit_end),
+        CHECK_INT(quorum_commit_offset(&set, ends, cases[index].own_first, cases[index].commit_end),
                   cases[index].expected);
     }
 }
@@ -64,17 +64,17 @@ TEST(quorum_commit_end, is_what_the_pictures_say)
 enum { END_MAX = 9, CASES_PER_SET = 500 };
 
 /* Return the highest offset reached by a quorum of each configuration, by trying every offset.
- * @is_one marks the quorums. */
-static int64_t end_slow(const struct slow *slow,
-                        const int64_t *ends_by_label,
-                        bool (*is_one)[DRAW_MASKS_MAX])
+ * @is_quorum marks the quorums. */
+static int64_t reference_end(const struct reference *reference,
+                             const int64_t *ends_by_label,
+                             bool (*is_quorum)[VOTER_MASKS_MAX])
 {
     for (int64_t end = END_MAX; end >= 0; end--) {
-        uint32_t there = 0;
-        for (int32_t label = 0; label < slow->label_count; label++) {
-            there |= (uint32_t)(ends_by_label[label] >= end) << label;
+        uint32_t reached = 0;
+        for (int32_t label = 0; label < reference->label_count; label++) {
+            reached |= (uint32_t)(ends_by_label[label] >= end) << label;
         }
-        if (is_one[0][there] && (slow->half_count == 1 || is_one[1][there])) {
+        if (is_quorum[0][reached] && (reference->half_count == 1 || is_quorum[1][reached])) {
             return end;
         }
     }
@@ -84,13 +84,13 @@ static int64_t end_slow(const struct slow *slow,
 /* Compare @count random cases with the reference. */
 static void compare(struct prng *prng, int32_t label_count, uint64_t count)
 {
-    static struct slow slow;
+    static struct reference reference;
     struct quorum_set set;
     for (uint64_t round = 0; round < count; round++) {
         if (round % CASES_PER_SET == 0) {
-            slow_draw(prng, label_count, &slow, &set);
+            reference_generate(prng, label_count, &reference, &set);
         }
-        int64_t by_label[DRAW_LABELS_MAX];
+        int64_t by_label[VOTER_LABELS_MAX];
         int64_t ends[QUORUM_MEMBERS_MAX] = {0};
         for (int32_t label = 0; label < label_count; label++) {
             by_label[label] = prng_between(prng, -1, END_MAX);
@@ -101,44 +101,45 @@ static void compare(struct prng *prng, int32_t label_count, uint64_t count)
         int64_t own_first = prng_between(prng, 0, END_MAX);
         int64_t before = prng_between(prng, 0, END_MAX);
 
-        int64_t durable_end = end_slow(&slow, by_label, slow.is_write);
-        int64_t settled_end = end_slow(&slow, by_label, slow.is_lease);
-        int64_t expected = settled_end > own_first && settled_end > before ? settled_end : before;
-        CHECK_INT(quorum_durable_end(&set, ends), durable_end);
-        CHECK_INT(quorum_commit_end(&set, ends, own_first, before), expected);
+        int64_t durable_end = reference_end(&reference, by_label, reference.is_write);
+        int64_t committed_end = reference_end(&reference, by_label, reference.is_lease);
+        int64_t expected =
+            committed_end > own_first && committed_end > before ? committed_end : before;
+        CHECK_INT(quorum_durable_offset(&set, ends), durable_end);
+        CHECK_INT(quorum_commit_offset(&set, ends, own_first, before), expected);
     }
 }
 
 /* Checks QUO-7, QUO-9, QUO-10 and QUO-15. */
-TEST(quorum_commit_end, is_what_a_search_over_all_write_quorums_finds)
+TEST(quorum_commit_offset, matches_brute_force_search)
 {
-    struct prng prng = prng_of(draw_seed("quorum_commit_end"), 1);
+    struct prng prng = prng_of(get_test_seed("quorum_commit_end"), 1);
 
     compare(&prng, 5, case_scale(400000));
-    compare(&prng, DRAW_LABELS_MAX, case_scale(10000));
+    compare(&prng, VOTER_LABELS_MAX, case_scale(10000));
 }
 
 /* QUO-15: with W = 1 of 3 and unclean elections, one voter is enough to acknowledge, but a commit
  * needs two. */
-TEST(quorum_commit_end, commits_what_no_election_misses)
+TEST(quorum_commit_offset, needs_more_than_w_under_unclean_elections)
 {
-    struct quorum_config config = draw_config("ABC", 1);
+    struct quorum_config config = make_config("ABC", 1);
     config.rules.read_quorum = 1;
     config.rules.unclean_election = true;
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
     CHECK(quorum_set_may_lose(&set));
-    CHECK_INT(quorum_durable_end(&set, (int64_t[]){9, 7, 5}), 9);
-    CHECK_INT(quorum_commit_end(&set, (int64_t[]){9, 7, 5}, 0, 0), 7);
+    CHECK_INT(quorum_durable_offset(&set, (int64_t[]){9, 7, 5}), 9);
+    CHECK_INT(quorum_commit_offset(&set, (int64_t[]){9, 7, 5}, 0, 0), 7);
 }
 
-TEST(quorum_commit_end, takes_the_highest_offset_there_is)
+TEST(quorum_commit_offset, does_not_overflow_at_the_maximum_offset)
 {
-    struct quorum_config config = draw_config("ABC", 2);
+    struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
-    CHECK_INT(quorum_commit_end(&set, (int64_t[]){INT64_MAX, INT64_MAX, -1}, 0, 0), INT64_MAX);
-    CHECK_INT(quorum_durable_end(&set, (int64_t[]){-1, INT64_MAX, -1}), QUORUM_END_UNKNOWN);
+    CHECK_INT(quorum_commit_offset(&set, (int64_t[]){INT64_MAX, INT64_MAX, -1}, 0, 0), INT64_MAX);
+    CHECK_INT(quorum_durable_offset(&set, (int64_t[]){-1, INT64_MAX, -1}), QUORUM_END_UNKNOWN);
 }

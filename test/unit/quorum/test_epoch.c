@@ -11,7 +11,7 @@
 static const int32_t last_round = EPOCH_ROUNDS_MAX;
 
 /* QUO-1: two concurrent candidates never choose the same epoch. */
-TEST(epoch_next, is_above_what_was_seen_and_belongs_to_one_node)
+TEST(epoch_next, is_higher_and_unique_to_the_node)
 {
     static const int32_t nodes[] = {1, 2, 511, 1022, 1023};
     static const int32_t rounds[] = {1, 2, 3, 65536, EPOCH_ROUNDS_MAX - 1};
@@ -33,7 +33,7 @@ TEST(epoch_next, is_above_what_was_seen_and_belongs_to_one_node)
 }
 
 /* Kafka's "no epoch", -1, is treated like EPOCH_NONE. */
-TEST(epoch_next, begins_with_round_one)
+TEST(epoch_next, starts_at_round_one)
 {
     int32_t epoch = 0;
 
@@ -44,7 +44,7 @@ TEST(epoch_next, begins_with_round_one)
 }
 
 /* Epochs must not wrap around. */
-TEST(epoch_next, refuses_when_the_rounds_are_used_up)
+TEST(epoch_next, fails_when_rounds_are_exhausted)
 {
     int32_t epoch = 77;
 
@@ -55,7 +55,7 @@ TEST(epoch_next, refuses_when_the_rounds_are_used_up)
     CHECK(epoch > 0);
 }
 
-TEST(epoch_is_valid, wants_a_round_and_a_node)
+TEST(epoch_is_valid, requires_a_round_and_a_node)
 {
     static const struct {
         int32_t epoch;
@@ -81,21 +81,21 @@ TEST(epoch_is_valid, wants_a_round_and_a_node)
 }
 
 /* QUO-2: one forged or corrupt epoch must not exhaust the range for the whole cluster. */
-TEST(epoch_is_credible, refuses_a_round_far_above_the_receivers)
+TEST(epoch_is_plausible, refuses_a_round_far_above_the_receivers)
 {
     int32_t own = epoch_of(10, NODE(5));
 
-    CHECK(epoch_is_credible(epoch_of(10 + 65536, NODE(1023)), own));
-    CHECK(!epoch_is_credible(epoch_of(10 + 65537, NODE(1)), own));
-    CHECK(epoch_is_credible(epoch_of(65536, NODE(1)), EPOCH_NONE));
-    CHECK(!epoch_is_credible(epoch_of(65537, NODE(1)), EPOCH_NONE));
-    CHECK(!epoch_is_credible(INT32_MAX, own));
-    CHECK(!epoch_is_credible(-1, own));
-    CHECK(!epoch_is_credible(EPOCH_NONE, own));
+    CHECK(epoch_is_plausible(epoch_of(10 + 65536, NODE(1023)), own));
+    CHECK(!epoch_is_plausible(epoch_of(10 + 65537, NODE(1)), own));
+    CHECK(epoch_is_plausible(epoch_of(65536, NODE(1)), EPOCH_NONE));
+    CHECK(!epoch_is_plausible(epoch_of(65537, NODE(1)), EPOCH_NONE));
+    CHECK(!epoch_is_plausible(INT32_MAX, own));
+    CHECK(!epoch_is_plausible(-1, own));
+    CHECK(!epoch_is_plausible(EPOCH_NONE, own));
     /* A lower epoch is plausible. It is rejected later, with a response that tells the sender the
      * newer one. */
-    CHECK(epoch_is_credible(epoch_of(1, NODE(1)), own));
-    CHECK(epoch_is_credible(epoch_of(1, NODE(1)), epoch_of(last_round, NODE(1))));
+    CHECK(epoch_is_plausible(epoch_of(1, NODE(1)), own));
+    CHECK(epoch_is_plausible(epoch_of(1, NODE(1)), epoch_of(last_round, NODE(1))));
 }
 
 TEST(epoch_put_text, shows_round_and_node)

@@ -20,8 +20,8 @@ static const char *labels_of(const struct quorum_set *set)
 /* The leader's per-peer arrays depend on this order. */
 TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
 {
-    struct quorum_config from = draw_config("BAC", 2);
-    struct quorum_config to = draw_config("DCbA", 3);
+    struct quorum_config from = make_config("BAC", 2);
+    struct quorum_config to = make_config("DCbA", 3);
     struct quorum_set set;
 
     quorum_set_init(&set, &from, NULL);
@@ -37,27 +37,27 @@ TEST(quorum_set_init, numbers_the_old_voters_first_and_then_the_new)
 }
 
 /* QUO-8: a voter whose disk was replaced has lost its promised epoch. */
-TEST(quorum_set_find, knows_only_voters_by_node_and_storage)
+TEST(quorum_set_find, matches_voters_by_node_and_storage)
 {
-    struct quorum_config config = draw_config("ABC", 2);
+    struct quorum_config config = make_config("ABC", 2);
     config.learner_count = 1;
-    config.learners[0] = draw_member('D');
+    config.learners[0] = make_member('D');
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
-    struct quorum_member voter = draw_member('C');
-    struct quorum_member exchanged = draw_member('c');
-    struct quorum_member learner = draw_member('D');
+    struct replica_id voter = make_member('C');
+    struct replica_id replaced = make_member('c');
+    struct replica_id learner = make_member('D');
     CHECK_INT(quorum_set_find(&set, &voter), 2);
-    CHECK_INT(quorum_set_find(&set, &exchanged), QUORUM_NO_MEMBER);
+    CHECK_INT(quorum_set_find(&set, &replaced), QUORUM_NO_MEMBER);
     CHECK_INT(quorum_set_find(&set, &learner), QUORUM_NO_MEMBER);
 }
 
 /* The largest case: nine voters are replaced by nine others. */
-TEST(quorum_set_init, has_room_for_two_whole_configurations)
+TEST(quorum_set_init, holds_two_disjoint_full_configurations)
 {
-    struct quorum_config from = draw_config("ABCDEFGHI", 5);
-    struct quorum_config to = draw_config("JKLMNOPQR", 5);
+    struct quorum_config from = make_config("ABCDEFGHI", 5);
+    struct quorum_config to = make_config("JKLMNOPQR", 5);
     struct quorum_set set;
 
     quorum_set_init(&set, &from, &to);
@@ -69,8 +69,8 @@ TEST(quorum_set_init, has_room_for_two_whole_configurations)
 /* QUO-4: quorum reads need R + W > N in both configurations. */
 TEST(quorum_set_reads_allowed, only_if_both_configurations_allow_them)
 {
-    struct quorum_config good = draw_config("ABC", 2);
-    struct quorum_config lossy = draw_config("ABC", 1);
+    struct quorum_config good = make_config("ABC", 2);
+    struct quorum_config lossy = make_config("ABC", 1);
     lossy.rules.read_quorum = 1;
     lossy.rules.unclean_election = true;
     struct quorum_set set;
@@ -87,11 +87,11 @@ TEST(quorum_set_reads_allowed, only_if_both_configurations_allow_them)
 
 static void init_unchecked(void *ctx)
 {
-    struct quorum_config config = draw_config("AAB", 2);
+    struct quorum_config config = make_config("AAB", 2);
     quorum_set_init(ctx, &config, NULL);
 }
 
-TEST(quorum_set_init, ends_the_process_over_a_configuration_that_cannot_be)
+TEST(quorum_set_init, aborts_on_an_invalid_configuration)
 {
     struct quorum_set set;
 

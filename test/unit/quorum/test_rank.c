@@ -16,9 +16,9 @@ static int descending(const void *left, const void *right)
 }
 
 /* The inputs include duplicates, zeros and UINT64_MAX. */
-TEST(quorum_ranked, is_the_kth_of_the_sorted_values)
+TEST(quorum_kth_largest, is_the_kth_of_the_sorted_values)
 {
-    struct prng prng = prng_of(draw_seed("quorum_ranked"), 5);
+    struct prng prng = prng_of(get_test_seed("quorum_ranked"), 5);
     static const uint64_t some[] = {0, 0, 1, 2, 3, 5, UINT64_MAX - 1, UINT64_MAX};
 
     enum { SOME = sizeof some / sizeof some[0] };
@@ -34,7 +34,7 @@ TEST(quorum_ranked, is_the_kth_of_the_sorted_values)
         }
         qsort(sorted, (size_t)voters, sizeof sorted[0], descending);
         for (int32_t rank = 1; rank <= voters; rank++) {
-            CHECK(quorum_ranked(values, voters, rank) == sorted[rank - 1]);
+            CHECK(quorum_kth_largest(values, voters, rank) == sorted[rank - 1]);
         }
     }
 }

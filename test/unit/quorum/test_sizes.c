@@ -6,7 +6,7 @@
 #include "lib/case.h"
 #include "quorum/sizes.h"
 
-TEST(quorum_rules_check, says_what_is_wrong)
+TEST(quorum_rules_check, reports_invalid_settings)
 {
     static const struct {
         struct quorum_rules rules;
@@ -44,14 +44,14 @@ TEST(quorum_rules_check, says_what_is_wrong)
 }
 
 /* The table in docs/internals/quorum.md. */
-TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
+TEST(quorum_rules, match_the_documented_table)
 {
     static const struct {
         struct quorum_rules rules;
         int32_t election;
         int32_t prevote;
         int32_t lease;
-        int32_t reach;
+        int32_t check_quorum;
         bool may_lose;
         bool reads_allowed;
     } cases[] = {
@@ -83,19 +83,19 @@ TEST(quorum_rules, come_to_the_numbers_that_the_table_says)
         CHECK_INT(quorum_election(rules), cases[index].election);
         CHECK_INT(quorum_prevote(rules), cases[index].prevote);
         CHECK_INT(quorum_lease(rules), cases[index].lease);
-        CHECK_INT(quorum_reach(rules), cases[index].reach);
+        CHECK_INT(quorum_voters_to_keep_leading(rules), cases[index].check_quorum);
         CHECK_INT(quorum_may_lose(rules), cases[index].may_lose);
         CHECK_INT(quorum_reads_allowed(rules), cases[index].reads_allowed);
     }
 }
 
-/* Return the size of the smallest voter set that is marked in @is_one. */
-static int32_t fewest(const struct slow *slow, const bool *is_one)
+/* Return the size of the smallest voter set that is marked in @is_quorum. */
+static int32_t fewest(const struct reference *reference, const bool *is_quorum)
 {
     int32_t least = QUORUM_VOTERS_MAX + 1;
-    for (uint32_t mask = 1; mask <= slow->voters[0]; mask++) {
+    for (uint32_t mask = 1; mask <= reference->voters[0]; mask++) {
         int32_t count = __builtin_popcount(mask);
-        least = is_one[mask] && count < least ? count : least;
+        least = is_quorum[mask] && count < least ? count : least;
     }
     return least;
 }
@@ -103,35 +103,37 @@ static int32_t fewest(const struct slow *slow, const bool *is_one)
 /* Compare the sizes derived from @rules with the brute-force reference. */
 static void check_numbers(const struct quorum_rules *rules)
 {
-    static struct slow slow;
-    struct quorum_config config = draw_mask((UINT32_C(1) << rules->voter_count) - 1, 1);
+    static struct reference reference;
+    struct quorum_config config = make_config_from_mask((UINT32_C(1) << rules->voter_count) - 1, 1);
     config.rules = *rules;
-    slow = (struct slow){.half_count = 1, .label_count = rules->voter_count, .configs = {config}};
-    slow_fill(&slow);
+    reference =
+        (struct reference){.half_count = 1, .label_count = rules->voter_count, .configs = {config}};
+    reference_fill(&reference);
 
-    CHECK_INT(quorum_election(rules), fewest(&slow, slow.is_election[0]));
-    CHECK_INT(quorum_lease(rules), fewest(&slow, slow.is_lease[0]));
-    CHECK_INT(quorum_reach(rules), fewest(&slow, slow.is_reach[0]));
+    CHECK_INT(quorum_election(rules), fewest(&reference, reference.is_election[0]));
+    CHECK_INT(quorum_lease(rules), fewest(&reference, reference.is_lease[0]));
+    CHECK_INT(quorum_voters_to_keep_leading(rules),
+              fewest(&reference, reference.is_check_quorum[0]));
     CHECK(quorum_prevote(rules) >= rules->write_quorum);
     CHECK(quorum_prevote(rules) >= quorum_election(rules));
 }
 
 /* QUO-3, QUO-5: for all N, W and R, each size is the smallest that gives the required
  * intersections. */
-TEST(quorum_rules, are_the_least_numbers_that_enumeration_finds)
+TEST(quorum_rules, match_brute_force_search)
 {
     enum { MOST = QUORUM_VOTERS_MAX, CHOICES = MOST * MOST * MOST * 2 };
 
     for (int32_t choice = 0; choice < CHOICES; choice++) {
-        struct quorum_rules rules = draw_rules(choice / 2 % MOST + 1, choice / 2 / MOST % MOST + 1,
+        struct quorum_rules rules = make_rules(choice / 2 % MOST + 1, choice / 2 / MOST % MOST + 1,
                                                choice / 2 / MOST / MOST + 1);
         rules.unclean_election = choice % 2;
         int32_t voters = rules.voter_count;
-        bool is_apart = rules.write_quorum + rules.read_quorum <= voters;
-        bool is_right = rules.write_quorum <= voters && rules.read_quorum <= voters &&
-                        (!is_apart || rules.unclean_election);
-        CHECK_INT(quorum_rules_check(&rules, NULL) == PYR_OK, is_right);
-        if (is_right) {
+        bool may_be_disjoint = rules.write_quorum + rules.read_quorum <= voters;
+        bool is_valid = rules.write_quorum <= voters && rules.read_quorum <= voters &&
+                        (!may_be_disjoint || rules.unclean_election);
+        CHECK_INT(quorum_rules_check(&rules, NULL) == PYR_OK, is_valid);
+        if (is_valid) {
             check_numbers(&rules);
         }
     }
@@ -139,11 +141,11 @@ TEST(quorum_rules, are_the_least_numbers_that_enumeration_finds)
 
 static void ask_with_no_voters(void *ctx)
 {
-    struct quorum_rules rules = draw_rules(0, 0, 0);
+    struct quorum_rules rules = make_rules(0, 0, 0);
     *(int32_t *)ctx = quorum_election(&rules);
 }
 
-TEST(quorum_rules, that_were_not_checked_end_the_process)
+TEST(quorum_rules, abort_if_invalid)
 {
     int32_t election = 0;
 

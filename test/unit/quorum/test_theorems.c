@@ -27,20 +27,20 @@ static void quorums_of(const struct quorum_set *set, struct quorums *quorums)
 {
     for (uint32_t mask = 0; mask < MASKS; mask++) {
         int64_t ends[QUORUM_MEMBERS_MAX];
-        enum quorum_answer answers[QUORUM_MEMBERS_MAX];
+        enum quorum_response responses[QUORUM_MEMBERS_MAX];
         for (int32_t member = 0; member < set->member_count; member++) {
-            bool is_in = mask & draw_bit(set, member);
+            bool is_in = mask & voter_bit(set, member);
             ends[member] = is_in ? 1 : QUORUM_END_UNKNOWN;
-            answers[member] = is_in ? QUORUM_ANSWER_GRANTED : QUORUM_ANSWER_REFUSED;
+            responses[member] = is_in ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
         }
-        quorums->acknowledges[mask] = quorum_durable_end(set, ends) == 1;
-        quorums->commits[mask] = quorum_commit_end(set, ends, 0, 0) == 1;
-        quorums->elects[mask] = quorum_decide_election(set, answers) == QUORUM_DECISION_YES;
+        quorums->acknowledges[mask] = quorum_durable_offset(set, ends) == 1;
+        quorums->commits[mask] = quorum_commit_offset(set, ends, 0, 0) == 1;
+        quorums->elects[mask] = quorum_decide_election(set, responses) == QUORUM_DECISION_YES;
     }
 }
 
 /* Return whether every set in @left intersects every set in @right. */
-static bool all_meet(const bool *left, const bool *right)
+static bool all_intersect(const bool *left, const bool *right)
 {
     for (uint32_t pair = 0; pair < MASKS * MASKS; pair++) {
         uint32_t mask = pair / MASKS;
@@ -59,14 +59,14 @@ static size_t choices_fill(struct quorum_config *configs)
     for (uint32_t mask = 1; mask < MASKS; mask++) {
         for (int32_t write = 1; write <= __builtin_popcount(mask); write++) {
             CHECK(count < CHOICES_MAX);
-            configs[count++] = draw_mask(mask, write);
+            configs[count++] = make_config_from_mask(mask, write);
         }
     }
     return count;
 }
 
 /* QUO-3, for every N up to five and every W. Also checks that E - 1 votes would not suffice. */
-TEST(quorum_theorem, every_write_quorum_meets_every_election_quorum)
+TEST(quorum_theorem, write_and_election_quorums_intersect)
 {
     static struct quorum_config configs[CHOICES_MAX];
     size_t count = choices_fill(configs);
@@ -77,15 +77,15 @@ TEST(quorum_theorem, every_write_quorum_meets_every_election_quorum)
         struct quorums quorums;
         quorum_set_init(&set, &configs[index], NULL);
         quorums_of(&set, &quorums);
-        CHECK(all_meet(quorums.acknowledges, quorums.elects));
-        CHECK(all_meet(quorums.commits, quorums.elects));
+        CHECK(all_intersect(quorums.acknowledges, quorums.elects));
+        CHECK(all_intersect(quorums.commits, quorums.elects));
 
         if (set.halves[0].election == 1) {
             continue; /* W = N: E cannot be reduced. */
         }
         set.halves[0].election--; /* W + E = N. */
         quorums_of(&set, &quorums);
-        CHECK(!all_meet(quorums.commits, quorums.elects));
+        CHECK(!all_intersect(quorums.commits, quorums.elects));
     }
 }
 
@@ -103,15 +103,15 @@ TEST(quorum_theorem, fails_exactly_where_records_may_be_lost)
         struct quorums quorums;
         quorum_set_init(&set, &configs[index], NULL);
         quorums_of(&set, &quorums);
-        CHECK_INT(all_meet(quorums.acknowledges, quorums.elects),
+        CHECK_INT(all_intersect(quorums.acknowledges, quorums.elects),
                   !quorum_may_lose(&configs[index].rules));
         CHECK_INT(quorum_set_may_lose(&set), quorum_may_lose(&configs[index].rules));
-        CHECK(all_meet(quorums.commits, quorums.elects));
+        CHECK(all_intersect(quorums.commits, quorums.elects));
     }
 }
 
 /* QUO-3, QUO-7: covers all 6,400 changes between configurations of up to five nodes. */
-TEST(quorum_theorem, holds_across_every_change_of_members)
+TEST(quorum_theorem, holds_across_every_membership_change)
 {
     static struct quorum_config configs[CHOICES_MAX];
     static struct quorums alone[CHOICES_MAX];
@@ -122,7 +122,7 @@ TEST(quorum_theorem, holds_across_every_change_of_members)
         quorums_of(&set, &alone[index]);
     }
 
-    size_t apart = 0; /* Counts the changes that would be unsafe without joint consensus. */
+    size_t unsafe_count = 0; /* Counts the changes that would be unsafe without joint consensus. */
     for (size_t pair = 0; pair < count * count; pair++) {
         size_t from = pair / count;
         size_t to = pair % count;
@@ -130,13 +130,13 @@ TEST(quorum_theorem, holds_across_every_change_of_members)
         struct quorums joint;
         quorum_set_init(&set, &configs[from], &configs[to]);
         quorums_of(&set, &joint);
-        CHECK(all_meet(joint.commits, alone[from].elects));
-        CHECK(all_meet(joint.commits, joint.elects));
-        CHECK(all_meet(joint.commits, alone[to].elects));
-        CHECK(all_meet(alone[from].commits, joint.elects));
-        CHECK(all_meet(alone[to].commits, joint.elects));
-        apart += !all_meet(alone[from].commits, alone[to].elects) ||
-                 !all_meet(alone[to].commits, alone[from].elects);
+        CHECK(all_intersect(joint.commits, alone[from].elects));
+        CHECK(all_intersect(joint.commits, joint.elects));
+        CHECK(all_intersect(joint.commits, alone[to].elects));
+        CHECK(all_intersect(alone[from].commits, joint.elects));
+        CHECK(all_intersect(alone[to].commits, joint.elects));
+        unsafe_count += !all_intersect(alone[from].commits, alone[to].elects) ||
+                        !all_intersect(alone[to].commits, alone[from].elects);
     }
-    CHECK(apart > count);
+    CHECK(unsafe_count > count);
 }

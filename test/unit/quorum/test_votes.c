@@ -7,20 +7,20 @@
 #include "lib/case.h"
 #include "quorum/votes.h"
 
-enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, ANSWER_KINDS = 4 };
+enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, RESPONSE_KINDS = 4 };
 
 /* Decode a response symbol: + yes, - no, ? unreadable, . none yet. */
-static enum quorum_answer answer_of(char drawn, bool is_vote)
+static enum quorum_response response_of(char symbol, bool is_vote)
 {
-    switch (drawn) {
+    switch (symbol) {
     case '+':
-        return is_vote ? QUORUM_ANSWER_GRANTED : QUORUM_ANSWER_NEVER_HAD_IT;
+        return is_vote ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_NEVER_HAD_IT;
     case '-':
-        return is_vote ? QUORUM_ANSWER_REFUSED : QUORUM_ANSWER_MAY_HAVE_HAD;
+        return is_vote ? QUORUM_RESPONSE_REFUSED : QUORUM_RESPONSE_MAY_HAVE_HAD;
     case '?':
-        return QUORUM_ANSWER_UNREADABLE;
+        return QUORUM_RESPONSE_UNREADABLE;
     default:
-        return QUORUM_ANSWER_NONE;
+        return QUORUM_RESPONSE_NONE;
     }
 }
 
@@ -29,14 +29,14 @@ static char label_of(enum quorum_decision decision)
     return "oyns"[decision];
 }
 
-/* `answers` has one response per voter. `expected` has the results of the pre-vote, the election
+/* `responses` has one response per voter. `expected` has the results of the pre-vote, the election
  * and the absence query: y yes, n no, s stuck, o open. */
-TEST(quorum_decide, is_what_the_pictures_say)
+TEST(quorum_decide, matches_hand_written_cases)
 {
     static const struct {
         const char *voters, *next;
         int32_t write, write_next;
-        const char *answers, *expected;
+        const char *responses, *expected;
     } cases[] = {
         /* W = 2, E = 2 of 3: two responses decide either way. */
         {"ABC", NULL, 2, 0, "...", "ooo"},
@@ -76,17 +76,17 @@ TEST(quorum_decide, is_what_the_pictures_say)
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        struct quorum_set set = draw_set(cases[index].voters, cases[index].write, cases[index].next,
-                                         cases[index].write_next);
+        struct quorum_set set = make_quorum_set(cases[index].voters, cases[index].write,
+                                                cases[index].next, cases[index].write_next);
 
-        enum quorum_answer votes[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
+        enum quorum_response votes[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
-        enum quorum_answer denials[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
+        enum quorum_response denials[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
         for (int32_t member = 0; member < set.member_count; member++) {
-            char drawn = cases[index].answers[set.members[member].node.value - 1];
-            votes[member] = answer_of(drawn, true);
-            denials[member] = answer_of(drawn, false);
+            char symbol = cases[index].responses[set.members[member].node.value - 1];
+            votes[member] = response_of(symbol, true);
+            denials[member] = response_of(symbol, false);
         }
         char decided[] = {label_of(quorum_decide_prevote(&set, votes)),
                           label_of(quorum_decide_election(&set, votes)),
@@ -96,7 +96,7 @@ TEST(quorum_decide, is_what_the_pictures_say)
 }
 
 /* Bitmasks of the voters that gave each response. */
-struct answers {
+struct responses {
     uint32_t yes;
     uint32_t no;
     uint32_t unreadable;
@@ -104,13 +104,13 @@ struct answers {
 };
 
 /* Return whether @yes plus some subset of @missing is an election quorum of each configuration. */
-static bool can_be(const struct slow *slow, uint32_t yes, uint32_t missing)
+static bool can_reach_quorum(const struct reference *reference, uint32_t yes, uint32_t missing)
 {
     uint32_t more = missing;
     for (;;) {
         uint32_t granted = yes | more;
-        if (slow->is_election[0][granted] &&
-            (slow->half_count == 1 || slow->is_election[1][granted])) {
+        if (reference->is_election[0][granted] &&
+            (reference->half_count == 1 || reference->is_election[1][granted])) {
             return true;
         }
         if (more == 0) {
@@ -120,87 +120,89 @@ static bool can_be(const struct slow *slow, uint32_t yes, uint32_t missing)
     }
 }
 
-static enum quorum_decision decide_slow(const struct slow *slow,
-                                        const struct answers *answers,
-                                        bool is_prevote)
+static enum quorum_decision reference_decision(const struct reference *reference,
+                                               const struct responses *responses,
+                                               bool is_prevote)
 {
-    if (!can_be(slow, answers->yes, answers->open | answers->unreadable)) {
+    if (!can_reach_quorum(reference, responses->yes, responses->open | responses->unreadable)) {
         return QUORUM_DECISION_NO;
     }
-    if (!can_be(slow, answers->yes, answers->open)) {
+    if (!can_reach_quorum(reference, responses->yes, responses->open)) {
         return QUORUM_DECISION_STUCK;
     }
-    uint32_t answered = answers->yes | answers->no | answers->unreadable;
-    bool is_enough = can_be(slow, answers->yes, 0);
-    for (int32_t half = 0; half < slow->half_count && is_prevote; half++) {
-        is_enough =
-            is_enough && slow->is_write[half][answered] && slow->is_election[half][answered];
+    uint32_t responded = responses->yes | responses->no | responses->unreadable;
+    bool is_enough = can_reach_quorum(reference, responses->yes, 0);
+    for (int32_t half = 0; half < reference->half_count && is_prevote; half++) {
+        is_enough = is_enough && reference->is_write[half][responded] &&
+                    reference->is_election[half][responded];
     }
     return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
 }
 
-static struct answers answers_draw(struct prng *prng, int32_t label_count)
+static struct responses random_responses(struct prng *prng, int32_t label_count)
 {
-    struct answers answers = {0};
-    uint32_t *const kinds[ANSWER_KINDS] = {&answers.yes, &answers.no, &answers.unreadable,
-                                           &answers.open};
+    struct responses responses = {0};
+    uint32_t *const kinds[RESPONSE_KINDS] = {&responses.yes, &responses.no, &responses.unreadable,
+                                             &responses.open};
     for (int32_t label = 0; label < label_count; label++) {
-        *kinds[prng_below(prng, ANSWER_KINDS)] |= UINT32_C(1) << label;
+        *kinds[prng_below(prng, RESPONSE_KINDS)] |= UINT32_C(1) << label;
     }
-    return answers;
+    return responses;
 }
 
-/* Record @answers in @table through the public API. */
-static void answers_put(const struct quorum_set *set,
-                        const struct answers *answers,
-                        bool is_vote,
-                        enum quorum_answer *table)
+/* Record @responses in @table through the public API. */
+static void responses_put(const struct quorum_set *set,
+                          const struct responses *responses,
+                          bool is_vote,
+                          enum quorum_response *table)
 {
     for (int32_t member = 0; member < set->member_count; member++) {
-        uint32_t bit = draw_bit(set, member);
-        char drawn = '?';
-        if ((answers->yes | answers->no) & bit) {
-            drawn = answers->yes & bit ? '+' : '-';
+        uint32_t bit = voter_bit(set, member);
+        char symbol = '?';
+        if ((responses->yes | responses->no) & bit) {
+            symbol = responses->yes & bit ? '+' : '-';
         }
-        if (!(answers->open & bit)) {
-            CHECK(quorum_answer_put(set, table, member, answer_of(drawn, is_vote)));
+        if (!(responses->open & bit)) {
+            CHECK(quorum_record_response(set, table, member, response_of(symbol, is_vote)));
         }
     }
 }
 
 /* QUO-7, QUO-11, QUO-12: compare with all possible outstanding responses, and check that a yes or
  * no is final. */
-TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
+TEST(quorum_decide, matches_brute_force_search)
 {
-    static struct slow slow;
-    struct prng prng = prng_of(draw_seed("quorum_decide"), 2);
+    static struct reference reference;
+    struct prng prng = prng_of(get_test_seed("quorum_decide"), 2);
     struct quorum_set set;
     uint64_t count = case_scale(200000);
 
     for (uint64_t round = 0; round < count; round++) {
         if (round % CASES_PER_SET == 0) {
-            slow_draw(&prng, round % CASES_PER_WIDE_SET == 0 ? DRAW_LABELS_MAX : 5, &slow, &set);
+            reference_generate(&prng, round % CASES_PER_WIDE_SET == 0 ? VOTER_LABELS_MAX : 5,
+                               &reference, &set);
         }
-        struct answers answers = answers_draw(&prng, slow.label_count);
+        struct responses responses = random_responses(&prng, reference.label_count);
 
-        enum quorum_answer votes[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
+        enum quorum_response votes[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
-        enum quorum_answer denials[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
+        enum quorum_response denials[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
-        answers_put(&set, &answers, true, votes);
-        answers_put(&set, &answers, false, denials);
+        responses_put(&set, &responses, true, votes);
+        responses_put(&set, &responses, false, denials);
 
         enum quorum_decision election = quorum_decide_election(&set, votes);
-        CHECK_INT(quorum_decide_prevote(&set, votes), decide_slow(&slow, &answers, true));
-        CHECK_INT(election, decide_slow(&slow, &answers, false));
+        CHECK_INT(quorum_decide_prevote(&set, votes),
+                  reference_decision(&reference, &responses, true));
+        CHECK_INT(election, reference_decision(&reference, &responses, false));
         CHECK_INT(quorum_decide_absence(&set, denials), election);
 
-        struct answers more = answers_draw(&prng, slow.label_count);
-        uint32_t pending = answers.open | answers.unreadable;
-        more = (struct answers){.yes = more.yes & pending,
-                                .no = more.no & pending,
-                                .open = ~((more.yes | more.no) & pending)};
-        answers_put(&set, &more, true, votes);
+        struct responses more = random_responses(&prng, reference.label_count);
+        uint32_t pending = responses.open | responses.unreadable;
+        more = (struct responses){.yes = more.yes & pending,
+                                  .no = more.no & pending,
+                                  .open = ~((more.yes | more.no) & pending)};
+        responses_put(&set, &more, true, votes);
         if (election == QUORUM_DECISION_YES || election == QUORUM_DECISION_NO) {
             CHECK_INT(quorum_decide_election(&set, votes), election);
         }
@@ -208,17 +210,17 @@ TEST(quorum_decide, is_what_all_completions_of_the_answers_allow)
 }
 
 /* QUO-11: a grant is not a denial, and a denial is not a grant. */
-TEST(quorum_decide, takes_no_answer_to_another_question_for_a_yes)
+TEST(quorum_decide, does_not_mix_up_request_kinds)
 {
-    struct quorum_config config = draw_config("ABC", 2);
+    struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
-    enum quorum_answer votes[] = {QUORUM_ANSWER_GRANTED, QUORUM_ANSWER_GRANTED,
-                                  QUORUM_ANSWER_GRANTED};
+    enum quorum_response votes[] = {QUORUM_RESPONSE_GRANTED, QUORUM_RESPONSE_GRANTED,
+                                    QUORUM_RESPONSE_GRANTED};
 
-    enum quorum_answer denials[] = {QUORUM_ANSWER_NEVER_HAD_IT, QUORUM_ANSWER_NEVER_HAD_IT,
-                                    QUORUM_ANSWER_NEVER_HAD_IT};
+    enum quorum_response denials[] = {QUORUM_RESPONSE_NEVER_HAD_IT, QUORUM_RESPONSE_NEVER_HAD_IT,
+                                      QUORUM_RESPONSE_NEVER_HAD_IT};
 
     CHECK_INT(quorum_decide_absence(&set, votes), QUORUM_DECISION_NO);
     CHECK_INT(quorum_decide_election(&set, denials), QUORUM_DECISION_NO);
@@ -226,71 +228,72 @@ TEST(quorum_decide, takes_no_answer_to_another_question_for_a_yes)
 
 /* A duplicate counts once, "unreadable" can be superseded, and a contradiction counts as
  * negative. */
-TEST(quorum_answer_put, keeps_what_withholds_the_decision)
+TEST(quorum_record_response, keeps_the_highest_precedence)
 {
-    struct quorum_config config = draw_config("ABC", 2);
+    struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
-    enum quorum_answer answers[3] = {QUORUM_ANSWER_NONE};
+    enum quorum_response responses[3] = {QUORUM_RESPONSE_NONE};
 
-    CHECK(quorum_answer_put(&set, answers, 0, QUORUM_ANSWER_GRANTED));
-    CHECK(quorum_answer_put(&set, answers, 0, QUORUM_ANSWER_GRANTED));
-    CHECK_INT(quorum_decide_election(&set, answers), QUORUM_DECISION_OPEN);
+    CHECK(quorum_record_response(&set, responses, 0, QUORUM_RESPONSE_GRANTED));
+    CHECK(quorum_record_response(&set, responses, 0, QUORUM_RESPONSE_GRANTED));
+    CHECK_INT(quorum_decide_election(&set, responses), QUORUM_DECISION_OPEN);
 
-    CHECK(quorum_answer_put(&set, answers, 1, QUORUM_ANSWER_UNREADABLE));
-    CHECK(quorum_answer_put(&set, answers, 1, QUORUM_ANSWER_GRANTED));
-    CHECK(quorum_answer_put(&set, answers, 1, QUORUM_ANSWER_UNREADABLE));
-    CHECK_INT(answers[1], QUORUM_ANSWER_GRANTED);
+    CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_UNREADABLE));
+    CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_GRANTED));
+    CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_UNREADABLE));
+    CHECK_INT(responses[1], QUORUM_RESPONSE_GRANTED);
 
-    CHECK(!quorum_answer_put(&set, answers, 1, QUORUM_ANSWER_REFUSED));
-    CHECK(!quorum_answer_put(&set, answers, 1, QUORUM_ANSWER_GRANTED));
-    CHECK_INT(answers[1], QUORUM_ANSWER_REFUSED);
+    CHECK(!quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_REFUSED));
+    CHECK(!quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_GRANTED));
+    CHECK_INT(responses[1], QUORUM_RESPONSE_REFUSED);
 }
 
-static void put_stranger(void *ctx)
+static void put_non_member(void *ctx)
 {
     struct quorum_set *set = ctx;
 
-    enum quorum_answer answers[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
-    struct quorum_member stranger = draw_member('a');
-    (void)quorum_answer_put(set, answers, quorum_set_find(set, &stranger), QUORUM_ANSWER_GRANTED);
+    enum quorum_response responses[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
+    struct replica_id non_member = make_member('a');
+    (void)quorum_record_response(set, responses, quorum_set_find(set, &non_member),
+                                 QUORUM_RESPONSE_GRANTED);
 }
 
 /* QUO-8: only voters have an index. */
-TEST(quorum_answer_put, ends_the_process_over_a_strangers_vote)
+TEST(quorum_record_response, aborts_on_a_non_voter)
 {
-    struct quorum_config config = draw_config("ABC", 2);
+    struct quorum_config config = make_config("ABC", 2);
     struct quorum_set set;
     quorum_set_init(&set, &config, NULL);
 
-    EXPECT_ABORT(put_stranger, &set);
+    EXPECT_ABORT(put_non_member, &set);
 }
 
 /* `pyralog why` uses this to report that all voters have responded without a decision. */
-TEST(quorum_all_answered, counts_every_voter_of_both_configurations)
+TEST(quorum_all_responded, counts_every_voter_of_both_configurations)
 {
-    struct quorum_config from = draw_config("AB", 2);
-    struct quorum_config to = draw_config("BC", 2);
+    struct quorum_config from = make_config("AB", 2);
+    struct quorum_config to = make_config("BC", 2);
     struct quorum_set set;
     quorum_set_init(&set, &from, &to);
 
-    enum quorum_answer answers[] = {QUORUM_ANSWER_REFUSED, QUORUM_ANSWER_UNREADABLE,
-                                    QUORUM_ANSWER_NONE};
+    enum quorum_response responses[] = {QUORUM_RESPONSE_REFUSED, QUORUM_RESPONSE_UNREADABLE,
+                                        QUORUM_RESPONSE_NONE};
 
-    CHECK(!quorum_all_answered(&set, answers));
-    answers[2] = QUORUM_ANSWER_GRANTED;
-    CHECK(quorum_all_answered(&set, answers));
+    CHECK(!quorum_all_responded(&set, responses));
+    responses[2] = QUORUM_RESPONSE_GRANTED;
+    CHECK(quorum_all_responded(&set, responses));
 }
 
 /* A replica with a rolled-back disk must reach a peer that remembers its earlier state before it
  * votes. */
-TEST(quorum_enough_heard, wants_the_larger_quorum_and_somebody_else)
+TEST(quorum_enough_responded, needs_the_larger_of_e_and_w)
 {
     static const struct {
         const char *voters, *next;
         int32_t write, write_next;
-        const char *answers;
+        const char *responses;
         bool expected;
     } cases[] = {
         /* A needs itself and one other of three. */
@@ -310,14 +313,14 @@ TEST(quorum_enough_heard, wants_the_larger_quorum_and_somebody_else)
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        struct quorum_set set = draw_set(cases[index].voters, cases[index].write, cases[index].next,
-                                         cases[index].write_next);
+        struct quorum_set set = make_quorum_set(cases[index].voters, cases[index].write,
+                                                cases[index].next, cases[index].write_next);
 
-        enum quorum_answer answers[QUORUM_MEMBERS_MAX] = {QUORUM_ANSWER_NONE};
+        enum quorum_response responses[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
         for (int32_t member = 0; member < set.member_count; member++) {
-            answers[member] = answer_of(cases[index].answers[member], true);
+            responses[member] = response_of(cases[index].responses[member], true);
         }
-        CHECK_INT(quorum_enough_heard(&set, answers), cases[index].expected);
+        CHECK_INT(quorum_enough_responded(&set, responses), cases[index].expected);
     }
 }

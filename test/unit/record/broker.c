@@ -29,7 +29,7 @@ struct request {
 };
 
 /* A response being parsed. */
-struct answer {
+struct response {
     uint8_t *data;
     size_t count;
     size_t position;
@@ -76,27 +76,27 @@ static struct request request_new(struct broker *broker,
     return request;
 }
 
-static const uint8_t *take(struct answer *answer, size_t count)
+static const uint8_t *take(struct response *response, size_t count)
 {
-    CHECK(count <= answer->count - answer->position);
-    const uint8_t *at = answer->data + answer->position;
-    answer->position += count;
+    CHECK(count <= response->count - response->position);
+    const uint8_t *at = response->data + response->position;
+    response->position += count;
     return at;
 }
 
-static int16_t take_i16(struct answer *answer)
+static int16_t take_i16(struct response *response)
 {
-    return (int16_t)get_be16(take(answer, sizeof(int16_t)));
+    return (int16_t)get_be16(take(response, sizeof(int16_t)));
 }
 
-static int32_t take_i32(struct answer *answer)
+static int32_t take_i32(struct response *response)
 {
-    return (int32_t)get_be32(take(answer, sizeof(int32_t)));
+    return (int32_t)get_be32(take(response, sizeof(int32_t)));
 }
 
-static int64_t take_i64(struct answer *answer)
+static int64_t take_i64(struct response *response)
 {
-    return (int64_t)get_be64(take(answer, sizeof(int64_t)));
+    return (int64_t)get_be64(take(response, sizeof(int64_t)));
 }
 
 static void socket_read(int socket_fd, uint8_t *data, size_t count)
@@ -109,7 +109,7 @@ static void socket_read(int socket_fd, uint8_t *data, size_t count)
 }
 
 /* Send @request, free it, and wait for the response. */
-static struct answer exchange(struct broker *broker, struct request request)
+static struct response exchange(struct broker *broker, struct request request)
 {
     put_be32(request.data, (uint32_t)(request.used - sizeof(int32_t)));
     for (size_t done = 0; done < request.used;) {
@@ -122,23 +122,23 @@ static struct answer exchange(struct broker *broker, struct request request)
 
     uint8_t prefix[sizeof(int32_t)];
     socket_read(broker->socket, prefix, sizeof prefix);
-    struct answer answer = {.count = get_be32(prefix)};
-    answer.data = malloc(answer.count);
-    CHECK(answer.data);
-    socket_read(broker->socket, answer.data, answer.count);
-    CHECK_INT(take_i32(&answer), broker->correlation_id);
-    return answer;
+    struct response response = {.count = get_be32(prefix)};
+    response.data = malloc(response.count);
+    CHECK(response.data);
+    socket_read(broker->socket, response.data, response.count);
+    CHECK_INT(take_i32(&response), broker->correlation_id);
+    return response;
 }
 
 /* Skip the header of a response for one topic and one partition. */
-static void take_topic(struct answer *answer)
+static void take_topic(struct response *response)
 {
-    CHECK_INT(take_i32(answer), 1);
-    size_t count = (size_t)take_i16(answer);
+    CHECK_INT(take_i32(response), 1);
+    size_t count = (size_t)take_i16(response);
     CHECK_INT(count, strlen(BROKER_TOPIC));
-    CHECK_BYTES(take(answer, count), BROKER_TOPIC, count);
-    CHECK_INT(take_i32(answer), 1);
-    CHECK_INT(take_i32(answer), 0);
+    CHECK_BYTES(take(response, count), BROKER_TOPIC, count);
+    CHECK_INT(take_i32(response), 1);
+    CHECK_INT(take_i32(response), 0);
 }
 
 int64_t broker_produce(struct broker *broker, struct bytes batch)
@@ -155,11 +155,11 @@ int64_t broker_produce(struct broker *broker, struct bytes batch)
     memcpy(request.data + request.used, batch.data, batch.count);
     request.used += batch.count;
 
-    struct answer answer = exchange(broker, request);
-    take_topic(&answer);
-    CHECK_INT(take_i16(&answer), 0);
-    int64_t base_offset = take_i64(&answer);
-    free(answer.data);
+    struct response response = exchange(broker, request);
+    take_topic(&response);
+    CHECK_INT(take_i16(&response), 0);
+    int64_t base_offset = take_i64(&response);
+    free(response.data);
     return base_offset;
 }
 
@@ -184,25 +184,25 @@ struct bytes_mut broker_fetch(struct broker *broker, int64_t offset)
     put_i32(&request, 0); /* forgotten_topics_data */
     put_string(&request, "");
 
-    struct answer answer = exchange(broker, request);
-    (void)take_i32(&answer); /* throttle_time_ms */
-    CHECK_INT(take_i16(&answer), 0);
-    (void)take_i32(&answer); /* session_id */
-    take_topic(&answer);
-    CHECK_INT(take_i16(&answer), 0);
-    (void)take(&answer, 3 * sizeof(int64_t)); /* High watermark, last stable, log start. */
-    int32_t aborted = take_i32(&answer);
+    struct response response = exchange(broker, request);
+    (void)take_i32(&response); /* throttle_time_ms */
+    CHECK_INT(take_i16(&response), 0);
+    (void)take_i32(&response); /* session_id */
+    take_topic(&response);
+    CHECK_INT(take_i16(&response), 0);
+    (void)take(&response, 3 * sizeof(int64_t)); /* High watermark, last stable, log start. */
+    int32_t aborted = take_i32(&response);
     for (int32_t index = 0; index < aborted; index++) {
-        (void)take(&answer, 2 * sizeof(int64_t));
+        (void)take(&response, 2 * sizeof(int64_t));
     }
-    (void)take_i32(&answer); /* Preferred replica. */
-    int32_t count = take_i32(&answer);
+    (void)take_i32(&response); /* Preferred replica. */
+    int32_t count = take_i32(&response);
     struct bytes_mut records = {.count = count > 0 ? (size_t)count : 0};
     records.data = malloc(records.count + 1);
     CHECK(records.data);
-    memcpy(records.data, take(&answer, records.count), records.count);
-    CHECK_INT(answer.position, answer.count);
-    free(answer.data);
+    memcpy(records.data, take(&response, records.count), records.count);
+    CHECK_INT(response.position, response.count);
+    free(response.data);
     return records;
 }
 

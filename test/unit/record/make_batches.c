@@ -20,7 +20,7 @@ struct maker {
     struct prng prng;
     uint8_t noise[NOISE_BYTES];
     uint8_t memory[MEMORY_BYTES];
-    uint8_t packed[MEMORY_BYTES];
+    uint8_t compressed[MEMORY_BYTES];
     struct bytes_mut workspace;
     FILE *listing; /* FILE.txt. */
 };
@@ -81,20 +81,23 @@ static void record_draw(struct builder *builder, int64_t offset)
 }
 
 /* Seal the batch, compressing it half of the time. */
-static struct bytes_mut batch_seal_either(struct builder *builder, const struct batch_stamp *stamp)
+static struct bytes_mut seal_maybe_compressed(struct builder *builder,
+                                              const struct batch_identity *identity)
 {
-    struct bytes_mut room = {maker.packed + BATCH_HEADER_BYTES, MEMORY_BYTES - BATCH_HEADER_BYTES};
+    struct bytes_mut space = {maker.compressed + BATCH_HEADER_BYTES,
+                              MEMORY_BYTES - BATCH_HEADER_BYTES};
     size_t bytes = 0;
     if (prng_chance(&maker.prng, 1, 2)) {
-        return builder_seal(builder, stamp);
+        return builder_seal(builder, identity);
     }
-    CHECK_INT(compress_pack(builder_records(builder), maker.workspace, room, &bytes, NULL), PYR_OK);
-    struct bytes_mut batch = {maker.packed, BATCH_HEADER_BYTES + bytes};
-    builder_seal_packed(builder, stamp, BATCH_CODEC_LZ4, batch);
+    CHECK_INT(compress_encode(builder_records(builder), maker.workspace, space, &bytes, NULL),
+              PYR_OK);
+    struct bytes_mut batch = {maker.compressed, BATCH_HEADER_BYTES + bytes};
+    builder_seal_compressed(builder, identity, BATCH_CODEC_LZ4, batch);
     return batch;
 }
 
-TEST(judge, is_given_batches)
+TEST(judge, writes_random_batches)
 {
     const char *path = getenv("JUDGE_FILE");
     if (!path) {
@@ -110,7 +113,7 @@ TEST(judge, is_given_batches)
     maker.prng = prng_of(seed ? strtoull(seed, NULL, 10) : 1, 0);
     prng_fill(&maker.prng, (struct bytes_mut){maker.noise, NOISE_BYTES});
     memset(maker.noise, 'p', NOISE_BYTES / 2);
-    maker.workspace.count = compress_pack_workspace_bytes();
+    maker.workspace.count = compress_encode_workspace_bytes();
     maker.workspace.data = malloc(maker.workspace.count);
     CHECK(maker.workspace.data);
     int64_t offset = 0;
@@ -118,22 +121,22 @@ TEST(judge, is_given_batches)
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){maker.memory, MEMORY_BYTES});
         int32_t epoch = (int32_t)prng_below(&maker.prng, 1000);
-        struct batch_stamp stamp = {
+        struct batch_identity identity = {
             .producer_id = prng_between(&maker.prng, -1, 100000),
             .producer_epoch = (int16_t)prng_between(&maker.prng, 0, INT16_MAX),
             .base_sequence = (int32_t)prng_between(&maker.prng, 0, INT32_MAX),
             .is_transactional = prng_chance(&maker.prng, 1, 4),
         };
-        (void)fprintf(maker.listing,
-                      "batch %" PRId64 " epoch %" PRId32 " producer %" PRId64 " %d %" PRId32
-                      " %s\n",
-                      offset, epoch, stamp.producer_id, stamp.producer_epoch, stamp.base_sequence,
-                      stamp.is_transactional ? "transactional" : "plain");
+        (void)fprintf(
+            maker.listing,
+            "batch %" PRId64 " epoch %" PRId32 " producer %" PRId64 " %d %" PRId32 " %s\n", offset,
+            epoch, identity.producer_id, identity.producer_epoch, identity.base_sequence,
+            identity.is_transactional ? "transactional" : "plain");
         int64_t count = prng_between(&maker.prng, 1, RECORDS_MAX);
         for (int64_t nth = 0; nth < count; nth++) {
             record_draw(&builder, offset + nth);
         }
-        struct bytes_mut batch = batch_seal_either(&builder, &stamp);
+        struct bytes_mut batch = seal_maybe_compressed(&builder, &identity);
         batch_set_offset_and_epoch(batch, offset, epoch);
         CHECK_INT(fwrite(batch.data, 1, batch.count, file), batch.count);
         offset += count;

@@ -15,13 +15,13 @@
 
 enum { JAVA_BLOCK_BYTES = 32 * 1024, SLACK_BYTES = 4096 };
 
-int pack_codec(enum pack_way way)
+int pack_codec(enum pack_format format)
 {
-    static const int codecs[PACK_WAY_END] = {
+    static const int codecs[PACK_FORMAT_COUNT] = {
         BATCH_CODEC_GZIP, BATCH_CODEC_SNAPPY, BATCH_CODEC_SNAPPY, BATCH_CODEC_LZ4,
         BATCH_CODEC_LZ4,  BATCH_CODEC_LZ4,    BATCH_CODEC_ZSTD,   BATCH_CODEC_ZSTD,
     };
-    return codecs[way];
+    return codecs[format];
 }
 
 static size_t pack_gzip(struct bytes data, struct bytes_mut out)
@@ -60,14 +60,14 @@ static size_t pack_snappy_java(struct bytes data, struct bytes_mut out)
     return used;
 }
 
-static size_t pack_lz4(enum pack_way way, struct bytes data, struct bytes_mut out)
+static size_t pack_lz4(enum pack_format format, struct bytes data, struct bytes_mut out)
 {
     LZ4F_preferences_t preferences = {.autoFlush = 0};
-    if (way == PACK_WAY_LZ4_JAVA) {
+    if (format == PACK_LZ4_JAVA) {
         preferences.frameInfo.blockMode = LZ4F_blockIndependent;
         preferences.frameInfo.blockSizeID = LZ4F_max64KB;
     }
-    if (way == PACK_WAY_LZ4_CHECKED) {
+    if (format == PACK_LZ4_CHECKED) {
         preferences.frameInfo.blockSizeID = LZ4F_max4MB;
         preferences.frameInfo.blockChecksumFlag = LZ4F_blockChecksumEnabled;
         preferences.frameInfo.contentChecksumFlag = LZ4F_contentChecksumEnabled;
@@ -78,43 +78,43 @@ static size_t pack_lz4(enum pack_way way, struct bytes data, struct bytes_mut ou
     return bytes;
 }
 
-static size_t pack_zstd(enum pack_way way, struct bytes data, struct bytes_mut out)
+static size_t pack_zstd(enum pack_format format, struct bytes data, struct bytes_mut out)
 {
     ZSTD_CCtx *encoder = ZSTD_createCCtx();
     CHECK(encoder);
-    int is_bytes_told = way == PACK_WAY_ZSTD;
-    CHECK(!ZSTD_isError(ZSTD_CCtx_setParameter(encoder, ZSTD_c_contentSizeFlag, is_bytes_told)));
+    int declares_bytes = format == PACK_ZSTD;
+    CHECK(!ZSTD_isError(ZSTD_CCtx_setParameter(encoder, ZSTD_c_contentSizeFlag, declares_bytes)));
     size_t bytes = ZSTD_compress2(encoder, out.data, out.count, data.data, data.count);
     CHECK(!ZSTD_isError(bytes));
     CHECK_INT(ZSTD_freeCCtx(encoder), 0);
     return bytes;
 }
 
-struct bytes_mut pack(enum pack_way way, struct bytes data)
+struct bytes_mut pack(enum pack_format format, struct bytes data)
 {
     struct bytes_mut out = {.count = 2 * data.count + SLACK_BYTES};
     out.data = malloc(out.count);
     CHECK(out.data);
-    switch (way) {
-    case PACK_WAY_GZIP:
+    switch (format) {
+    case PACK_GZIP:
         out.count = pack_gzip(data, out);
         break;
-    case PACK_WAY_SNAPPY_RAW:
+    case PACK_SNAPPY_RAW:
         out.count = pack_snappy(data, out);
         break;
-    case PACK_WAY_SNAPPY_JAVA:
+    case PACK_SNAPPY_JAVA:
         out.count = pack_snappy_java(data, out);
         break;
-    case PACK_WAY_LZ4_JAVA:
-    case PACK_WAY_LZ4_DEFAULTS:
-    case PACK_WAY_LZ4_CHECKED:
-        out.count = pack_lz4(way, data, out);
+    case PACK_LZ4_JAVA:
+    case PACK_LZ4_DEFAULTS:
+    case PACK_LZ4_CHECKED:
+        out.count = pack_lz4(format, data, out);
         break;
-    case PACK_WAY_ZSTD:
-    case PACK_WAY_ZSTD_STREAM:
-        out.count = pack_zstd(way, data, out);
+    case PACK_ZSTD:
+    case PACK_ZSTD_STREAM:
+        out.count = pack_zstd(format, data, out);
         break;
-    case PACK_WAY_END:
+    case PACK_FORMAT_COUNT:
         break;
     }
     return out;

@@ -7,7 +7,7 @@
 #include "record/adaptive_compress.h"
 #include "record/compress.h"
 
-TEST(adaptive, leaves_small_batches_alone)
+TEST(adaptive, skips_small_batches)
 {
     struct adaptive adaptive = {.backoff = 0};
 
@@ -18,14 +18,14 @@ TEST(adaptive, leaves_small_batches_alone)
 }
 
 /* REC-7, at the exact boundary. */
-TEST(adaptive, keeps_what_saves_an_eighth)
+TEST(adaptive, keeps_batches_that_save_an_eighth)
 {
     struct adaptive adaptive = {.backoff = 0};
 
     CHECK(adaptive_should_try(&adaptive, 8000));
-    CHECK(adaptive_learn(&adaptive, 8000, 7000, 5));
+    CHECK(adaptive_record_attempt(&adaptive, 8000, 7000, 5));
     CHECK(adaptive_should_try(&adaptive, 8000));
-    CHECK(!adaptive_learn(&adaptive, 8000, 7001, 6));
+    CHECK(!adaptive_record_attempt(&adaptive, 8000, 7001, 6));
 
     CHECK_INT(adaptive.counters.kept, 1);
     CHECK_INT(adaptive.counters.tried, 2);
@@ -35,7 +35,7 @@ TEST(adaptive, keeps_what_saves_an_eighth)
 }
 
 /* REC-7: the interval between attempts doubles up to 64, and one success resets it. */
-TEST(adaptive, tries_ever_less_often_until_something_shrinks)
+TEST(adaptive, backs_off_until_a_batch_compresses)
 {
     static const int gaps[] = {1, 2, 4, 8, 16, 32, 64, 64, 64};
     struct adaptive adaptive = {.backoff = 0};
@@ -45,21 +45,21 @@ TEST(adaptive, tries_ever_less_often_until_something_shrinks)
             gap++;
         }
         CHECK_INT(gap, gaps[index]);
-        CHECK(!adaptive_learn(&adaptive, 5000, 0, 0));
+        CHECK(!adaptive_record_attempt(&adaptive, 5000, 0, 0));
     }
     while (!adaptive_should_try(&adaptive, 5000)) {
     }
 
-    CHECK(adaptive_learn(&adaptive, 5000, 100, 0));
+    CHECK(adaptive_record_attempt(&adaptive, 5000, 100, 0));
 
     CHECK(adaptive_should_try(&adaptive, 5000));
-    CHECK(!adaptive_learn(&adaptive, 5000, 0, 0));
+    CHECK(!adaptive_record_attempt(&adaptive, 5000, 0, 0));
     CHECK(!adaptive_should_try(&adaptive, 5000));
     CHECK(adaptive_should_try(&adaptive, 5000)); /* Back at 1 in 2. */
 }
 
 /* With the real compressor: random data exceeds the output limit, and text is kept. */
-TEST(adaptive, tells_noise_from_text)
+TEST(adaptive, distinguishes_random_data_from_text)
 {
     static uint8_t noise[20000];
     static uint8_t text[20000];
@@ -67,21 +67,21 @@ TEST(adaptive, tells_noise_from_text)
     struct prng prng = prng_of(4, 0);
     prng_fill(&prng, (struct bytes_mut){noise, sizeof noise});
     memset(text, 'a', sizeof text);
-    struct bytes_mut workspace = {malloc(compress_pack_workspace_bytes()),
-                                  compress_pack_workspace_bytes()};
+    struct bytes_mut workspace = {malloc(compress_encode_workspace_bytes()),
+                                  compress_encode_workspace_bytes()};
     CHECK(workspace.data);
-    struct bytes_mut room = {out, adaptive_room(sizeof noise)};
+    struct bytes_mut space = {out, adaptive_output_limit(sizeof noise)};
     struct adaptive adaptive = {.backoff = 0};
     size_t bytes = 0;
 
     CHECK(adaptive_should_try(&adaptive, sizeof noise));
-    CHECK(compress_pack((struct bytes){noise, sizeof noise}, workspace, room, &bytes, NULL) !=
+    CHECK(compress_encode((struct bytes){noise, sizeof noise}, workspace, space, &bytes, NULL) !=
           PYR_OK);
-    CHECK(!adaptive_learn(&adaptive, sizeof noise, bytes, 0));
+    CHECK(!adaptive_record_attempt(&adaptive, sizeof noise, bytes, 0));
     adaptive = (struct adaptive){.backoff = 0};
     CHECK(adaptive_should_try(&adaptive, sizeof text));
-    CHECK(compress_pack((struct bytes){text, sizeof text}, workspace, room, &bytes, NULL) ==
+    CHECK(compress_encode((struct bytes){text, sizeof text}, workspace, space, &bytes, NULL) ==
           PYR_OK);
-    CHECK(adaptive_learn(&adaptive, sizeof text, bytes, 0));
+    CHECK(adaptive_record_attempt(&adaptive, sizeof text, bytes, 0));
     free(workspace.data);
 }

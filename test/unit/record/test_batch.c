@@ -83,7 +83,7 @@ TEST(batch_header_read, decodes_each_field_of_a_known_batch)
     CHECK_INT(batch_offset_end(&header), 3);
 }
 
-TEST(batch_header_read, knows_a_control_batch)
+TEST(batch_header_read, recognizes_a_control_batch)
 {
     struct batch_header header;
 
@@ -98,7 +98,7 @@ TEST(batch_header_read, knows_a_control_batch)
 
 /* A reader at the end of a file must be able to distinguish an incomplete batch from a corrupt
  * one. */
-TEST(batch_header_read, asks_for_more_at_every_truncation)
+TEST(batch_header_read, reports_every_truncation_as_incomplete)
 {
     for (size_t count = 0; count < sizeof golden_batch1; count++) {
         /* Allocate the exact size, so that ASan detects overreads. */
@@ -173,7 +173,7 @@ TEST(batch_verify, finds_every_flipped_bit_under_the_crc)
     CHECK_INT(found, (sizeof golden_batch1 - 12) * 8);
 }
 
-TEST(batch_verify, refuses_what_contradicts_itself)
+TEST(batch_verify, rejects_inconsistent_headers)
 {
     struct batch_header good = golden_header();
     struct rule_case cases[] = {
@@ -219,7 +219,7 @@ TEST(batch_verify, refuses_what_contradicts_itself)
 /* -- batch_check_produced -- */
 
 /* A producer may not send some batches that compaction can create. */
-TEST(batch_check_produced, holds_clients_to_more)
+TEST(batch_check_produced, applies_stricter_rules_to_producers)
 {
     struct batch_header good = golden_header();
     struct rule_case cases[] = {
@@ -264,7 +264,7 @@ TEST(batch_set_offset_and_epoch, keeps_the_crc)
                 sizeof data - BATCH_MAGIC_POSITION);
 }
 
-TEST(batch_set_append_time, seals_the_batch_again)
+TEST(batch_set_append_time, recomputes_the_crc)
 {
     uint8_t data[sizeof golden_batch1];
     memcpy(data, golden_batch1, sizeof data);

@@ -25,14 +25,14 @@ static struct fixture *fixture_new(void)
     return &fixture;
 }
 
-static struct walk walk_over(struct bytes_mut batch, struct batch_header *ret_header)
+static struct record_iter iterate_batch(struct bytes_mut batch, struct batch_header *ret_header)
 {
     struct bytes data = {.data = batch.data, .count = batch.count};
     CHECK_INT(batch_header_read(data, ret_header, NULL), PYR_OK);
     CHECK_INT(batch_verify(data, ret_header, NULL), PYR_OK);
-    struct walk walk;
-    walk_init(&walk, ret_header, batch_records(data, ret_header));
-    return walk;
+    struct record_iter iter;
+    record_iter_init(&iter, ret_header, batch_records(data, ret_header));
+    return iter;
 }
 
 static void add_batch1_records(struct builder *builder)
@@ -50,7 +50,7 @@ static void add_batch1_records(struct builder *builder)
 
 static void seal_without_records(void *ctx)
 {
-    (void)builder_seal(ctx, &BATCH_STAMP_NONE);
+    (void)builder_seal(ctx, &BATCH_IDENTITY_NONE);
 }
 
 /* -- builder_add, builder_seal -- */
@@ -58,11 +58,11 @@ static void seal_without_records(void *ctx)
 TEST(builder_seal, gives_the_golden_bytes)
 {
     struct fixture *fixture = fixture_new();
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
-    stamp.epoch = 0;
+    struct batch_identity identity = BATCH_IDENTITY_NONE;
+    identity.epoch = 0;
 
     add_batch1_records(&fixture->builder);
-    struct bytes_mut batch = builder_seal(&fixture->builder, &stamp);
+    struct bytes_mut batch = builder_seal(&fixture->builder, &identity);
 
     CHECK_INT(batch.count, sizeof golden_batch1);
     CHECK_BYTES(batch.data, golden_batch1, sizeof golden_batch1);
@@ -73,32 +73,32 @@ TEST(builder_add_control, gives_the_golden_marker)
 {
     struct fixture *fixture = fixture_new();
     static const uint8_t value[] = {0, 0, 0, 0, 0, 3};
-    struct batch_stamp stamp = {.producer_id = 4242,
-                                .base_sequence = -1,
-                                .base_offset = 10,
-                                .epoch = 5,
-                                .is_transactional = true};
+    struct batch_identity identity = {.producer_id = 4242,
+                                      .base_sequence = -1,
+                                      .base_offset = 10,
+                                      .epoch = 5,
+                                      .is_transactional = true};
 
     CHECK_INT(builder_add_control(&fixture->builder, 0, (struct bytes){value, sizeof value},
                                   GOLDEN_TIMESTAMP + 10, NULL),
               PYR_OK);
-    struct bytes_mut batch = builder_seal(&fixture->builder, &stamp);
+    struct bytes_mut batch = builder_seal(&fixture->builder, &identity);
 
     CHECK_INT(batch.count, sizeof golden_abort);
     CHECK_BYTES(batch.data, golden_abort, sizeof golden_abort);
 }
 
 /* REC-5, for every buffer size. No byte past the last record may be written. */
-TEST(builder_add, refuses_what_does_not_fit_and_stays_as_it_was)
+TEST(builder_add, is_unchanged_by_a_record_that_does_not_fit)
 {
     struct record record = {.timestamp = 5,
                             .key = bytes_of_text("key"),
                             .value = bytes_of_text("value")};
-    for (size_t room = 0; room < 64; room++) {
+    for (size_t capacity = 0; capacity < 64; capacity++) {
         uint8_t memory[BATCH_HEADER_BYTES + 64 + 1];
         memset(memory, 0x5a, sizeof memory);
         struct builder builder;
-        builder_init(&builder, (struct bytes_mut){memory, BATCH_HEADER_BYTES + room});
+        builder_init(&builder, (struct bytes_mut){memory, BATCH_HEADER_BYTES + capacity});
 
         size_t count = 0;
         while (builder_add(&builder, &record, NULL) == PYR_OK) {
@@ -106,7 +106,7 @@ TEST(builder_add, refuses_what_does_not_fit_and_stays_as_it_was)
         }
 
         /* Length, attributes, two deltas, 1 + 3, 1 + 5, header count. */
-        CHECK_INT(count, room / 15);
+        CHECK_INT(count, capacity / 15);
         CHECK_INT(builder_bytes(&builder), BATCH_HEADER_BYTES + count * 15);
         CHECK_INT(builder.record_count, count);
         for (size_t index = builder_bytes(&builder); index < sizeof memory; index++) {
@@ -115,7 +115,7 @@ TEST(builder_add, refuses_what_does_not_fit_and_stays_as_it_was)
     }
 }
 
-TEST(builder_add, names_the_sizes_when_it_refuses)
+TEST(builder_add, reports_needed_and_available_bytes)
 {
     uint8_t memory[BATCH_HEADER_BYTES + 10];
     struct builder builder;
@@ -128,7 +128,7 @@ TEST(builder_add, names_the_sizes_when_it_refuses)
     CHECK_TEXT(error.message, "record of 17 bytes does not fit in the 10 bytes left in the batch");
 }
 
-TEST(builder_record_bytes_max, is_never_below_the_truth)
+TEST(builder_record_bytes_max, is_an_upper_bound)
 {
     static uint8_t value[40000];
     static const size_t counts[] = {0, 1, 63, 64, 8191, 8192, sizeof value};
@@ -155,19 +155,19 @@ TEST(builder_seal, aborts_without_records)
     EXPECT_ABORT(seal_without_records, &fixture->builder);
 }
 
-TEST(builder_seal, stamps_the_batch)
+TEST(builder_seal, writes_the_producer_fields)
 {
     struct fixture *fixture = fixture_new();
-    struct batch_stamp stamp = {.producer_id = INT64_MAX,
-                                .producer_epoch = INT16_MAX,
-                                .base_sequence = INT32_MAX,
-                                .base_offset = INT64_MAX - 2,
-                                .epoch = INT32_MAX,
-                                .is_transactional = true};
+    struct batch_identity identity = {.producer_id = INT64_MAX,
+                                      .producer_epoch = INT16_MAX,
+                                      .base_sequence = INT32_MAX,
+                                      .base_offset = INT64_MAX - 2,
+                                      .epoch = INT32_MAX,
+                                      .is_transactional = true};
     struct batch_header header;
 
     add_batch1_records(&fixture->builder);
-    (void)walk_over(builder_seal(&fixture->builder, &stamp), &header);
+    (void)iterate_batch(builder_seal(&fixture->builder, &identity), &header);
 
     CHECK_INT(header.producer_id, INT64_MAX);
     CHECK_INT(header.producer_epoch, INT16_MAX);
@@ -188,23 +188,23 @@ static struct bytes_mut compact(struct builder *builder,
     struct batch_header header;
     struct bytes_mut original = {.data = bytes_unconst(golden_batch1),
                                  .count = sizeof golden_batch1};
-    struct walk walk = walk_over(original, &header);
+    struct record_iter iter = iterate_batch(original, &header);
     builder_init_from(builder, memory, &header);
     struct record_view view;
-    while (walk_next(&walk, &view)) {
+    while (record_iter_next(&iter, &view)) {
         if (kept_bits >> view.offset_delta & 1U) {
             CHECK_INT(
                 builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp, NULL),
                 PYR_OK);
         }
     }
-    CHECK_INT(walk_end(&walk, NULL), PYR_OK);
-    return builder_seal(builder, &BATCH_STAMP_NONE);
+    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
+    return builder_seal(builder, &BATCH_IDENTITY_NONE);
 }
 
 /* The batch must keep its offset range and base timestamp, so that producer sequence numbers can
  * still be derived from it. */
-TEST(builder_add_encoded, keeps_what_compaction_must_keep)
+TEST(builder_add_encoded, preserves_offsets_and_timestamps)
 {
     for (unsigned kept_bits = 0; kept_bits < 4; kept_bits++) {
         struct fixture *fixture = fixture_new();
@@ -214,15 +214,15 @@ TEST(builder_add_encoded, keeps_what_compaction_must_keep)
                     kept_bits);
 
         struct batch_header left;
-        struct walk walk = walk_over(batch, &left);
+        struct record_iter iter = iterate_batch(batch, &left);
         CHECK_INT(left.last_offset_delta, 1);
         CHECK_INT(left.base_timestamp, GOLDEN_TIMESTAMP);
         CHECK_INT(left.record_count, __builtin_popcount(kept_bits));
         struct record_view view;
-        while (walk_next(&walk, &view)) {
+        while (record_iter_next(&iter, &view)) {
             CHECK(kept_bits >> view.offset_delta & 1U);
             CHECK_INT(view.timestamp, GOLDEN_TIMESTAMP + INT64_C(5) * view.offset_delta);
         }
-        CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+        CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
     }
 }

@@ -59,19 +59,19 @@ static struct bytes_mut text_make(size_t count, uint64_t seed, unsigned noise_sh
     return text;
 }
 
-/* Decompress into a buffer of @room bytes and, on success, compare the result with @expected. */
-static enum pyr_err unpack(enum batch_codec codec,
-                           struct bytes packed,
-                           size_t room,
-                           struct bytes expected)
+/* Decompress into a buffer of @capacity bytes and, on success, compare the result with @expected. */
+static enum pyr_err decompress(enum batch_codec codec,
+                               struct bytes compressed,
+                               size_t capacity,
+                               struct bytes expected)
 {
-    struct bytes_mut out = guarded(room);
-    struct bytes_mut workspace = guarded(compress_unpack_workspace_bytes(codec));
+    struct bytes_mut out = guarded(capacity);
+    struct bytes_mut workspace = guarded(compress_decode_workspace_bytes(codec));
     size_t bytes = 0;
     struct pyr_error error = {.message = ""};
-    enum pyr_err err = compress_unpack(codec, packed, workspace, out, &bytes, &error);
+    enum pyr_err err = compress_decode(codec, compressed, workspace, out, &bytes, &error);
     if (err == PYR_OK) {
-        CHECK(bytes <= room);
+        CHECK(bytes <= capacity);
         CHECK(bytes_equal((struct bytes){out.data, bytes}, expected));
     } else {
         CHECK_INT(bytes, 0);
@@ -84,39 +84,40 @@ static enum pyr_err unpack(enum batch_codec codec,
 
 static const size_t sizes[] = {0, 1, 100, 4096, 65535, 65536, 65537, 200000, 5000000};
 
-/* -- compress_unpack -- */
+/* -- compress_decode -- */
 
 /* Compress @text, and decompress it into buffers of the reported bound, the exact size, and one
  * byte less. */
-static void round_trip(enum pack_way way, struct bytes_mut text)
+static void round_trip(enum pack_format format, struct bytes_mut text)
 {
-    struct bytes_mut packed = pack(way, view(text));
-    enum batch_codec codec = (enum batch_codec)pack_codec(way);
-    size_t room = 0;
-    CHECK_INT(compress_unpacked_bytes_max(codec, view(packed), &room, NULL), PYR_OK);
-    CHECK(room >= text.count);
-    CHECK_INT(unpack(codec, view(packed), room, view(text)), PYR_OK);
+    struct bytes_mut compressed = pack(format, view(text));
+    enum batch_codec codec = (enum batch_codec)pack_codec(format);
+    size_t capacity = 0;
+    CHECK_INT(compress_decoded_bytes_max(codec, view(compressed), &capacity, NULL), PYR_OK);
+    CHECK(capacity >= text.count);
+    CHECK_INT(decompress(codec, view(compressed), capacity, view(text)), PYR_OK);
     if (text.count > 1) {
-        CHECK_INT(unpack(codec, view(packed), text.count, view(text)), PYR_OK);
-        CHECK_INT(unpack(codec, view(packed), text.count - 1, view(text)), PYR_ERR_TOO_LARGE);
+        CHECK_INT(decompress(codec, view(compressed), text.count, view(text)), PYR_OK);
+        CHECK_INT(decompress(codec, view(compressed), text.count - 1, view(text)),
+                  PYR_ERR_TOO_LARGE);
     }
-    free(packed.data);
+    free(compressed.data);
 }
 
-TEST(compress_unpack, reads_what_each_codecs_own_library_packed)
+TEST(compress_decode, decodes_the_output_of_each_reference_library)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
-        for (enum pack_way way = 0; way < PACK_WAY_END; way++) {
+        for (enum pack_format format = 0; format < PACK_FORMAT_COUNT; format++) {
             struct bytes_mut text = text_make(sizes[nth], nth, 2);
 
-            round_trip(way, text);
+            round_trip(format, text);
 
             free(text.data);
         }
     }
 }
 
-TEST(compress_unpack, reads_the_golden_batch)
+TEST(compress_decode, reads_the_golden_batch)
 {
     struct bytes data = {golden_batch_lz4, sizeof golden_batch_lz4};
     struct batch_header header;
@@ -125,88 +126,88 @@ TEST(compress_unpack, reads_the_golden_batch)
     uint8_t records[96];
     size_t bytes = 0;
 
-    CHECK_INT(compress_unpack(batch_codec(&header), batch_records(data, &header),
+    CHECK_INT(compress_decode(batch_codec(&header), batch_records(data, &header),
                               (struct bytes_mut){.data = NULL},
                               (struct bytes_mut){records, sizeof records}, &bytes, NULL),
               PYR_OK);
 
     CHECK_INT(bytes, 96);
-    struct walk walk;
-    walk_init(&walk, &header, (struct bytes){records, bytes});
+    struct record_iter walk;
+    record_iter_init(&walk, &header, (struct bytes){records, bytes});
     struct record_view record;
     char expected[] = "pyralog-pyralog-pyralog-0";
-    while (walk_next(&walk, &record)) {
+    while (record_iter_next(&walk, &record)) {
         CHECK(record_is_null(record.key));
         CHECK(bytes_equal(record.value, bytes_of_text(expected)));
         CHECK_INT(record.timestamp, GOLDEN_TIMESTAMP + record.offset);
         expected[sizeof expected - 2]++;
     }
-    CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&walk, NULL), PYR_OK);
     CHECK_TEXT(expected, "pyralog-pyralog-pyralog-3");
 }
 
-TEST(compress_unpack, refuses_bytes_left_over_and_bytes_missing)
+TEST(compress_decode, rejects_trailing_and_missing_bytes)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
-    for (enum pack_way way = 0; way < PACK_WAY_END; way++) {
-        struct bytes_mut packed = pack(way, view(text));
-        enum batch_codec codec = (enum batch_codec)pack_codec(way);
-        struct bytes_mut longer = guarded(packed.count + 1);
-        memcpy(longer.data, packed.data, packed.count);
-        longer.data[packed.count] = 0;
+    for (enum pack_format format = 0; format < PACK_FORMAT_COUNT; format++) {
+        struct bytes_mut compressed = pack(format, view(text));
+        enum batch_codec codec = (enum batch_codec)pack_codec(format);
+        struct bytes_mut longer = guarded(compressed.count + 1);
+        memcpy(longer.data, compressed.data, compressed.count);
+        longer.data[compressed.count] = 0;
 
-        CHECK_INT(unpack(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
+        CHECK_INT(decompress(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
         guarded_free(longer);
-        longer = guarded(2 * packed.count); /* Two valid frames. */
-        memcpy(longer.data, packed.data, packed.count);
-        memcpy(longer.data + packed.count, packed.data, packed.count);
-        CHECK_INT(unpack(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
-        for (size_t count = 0; count < packed.count; count++) {
+        longer = guarded(2 * compressed.count); /* Two valid frames. */
+        memcpy(longer.data, compressed.data, compressed.count);
+        memcpy(longer.data + compressed.count, compressed.data, compressed.count);
+        CHECK_INT(decompress(codec, view(longer), 200000, view(text)), PYR_ERR_CORRUPT);
+        for (size_t count = 0; count < compressed.count; count++) {
             /* Java's snappy format has no end mark, so truncation between blocks is detected only
              * by the batch's CRC and record count. */
-            bool is_between = way == PACK_WAY_SNAPPY_JAVA && count == 16;
+            bool is_between = format == PACK_SNAPPY_JAVA && count == 16;
             uint8_t *cut = malloc(count + 1);
             CHECK(cut);
-            memcpy(cut, packed.data, count);
-            enum pyr_err err = unpack(codec, (struct bytes){cut, count}, 200000,
-                                      is_between ? (struct bytes){.data = NULL} : view(text));
+            memcpy(cut, compressed.data, count);
+            enum pyr_err err = decompress(codec, (struct bytes){cut, count}, 200000,
+                                          is_between ? (struct bytes){.data = NULL} : view(text));
             CHECK_INT(err, is_between ? PYR_OK : PYR_ERR_CORRUPT);
             free(cut);
         }
         guarded_free(longer);
-        free(packed.data);
+        free(compressed.data);
     }
     free(text.data);
 }
 
 /* Decompress corrupt input, which may succeed or fail. */
-static void unpack_damaged(enum batch_codec codec,
-                           struct bytes packed,
-                           struct bytes_mut workspace,
-                           struct bytes_mut out)
+static void decompress_corrupt(enum batch_codec codec,
+                               struct bytes compressed,
+                               struct bytes_mut workspace,
+                               struct bytes_mut out)
 {
     size_t bytes = 0;
-    if (compress_unpack(codec, packed, workspace, out, &bytes, NULL) == PYR_OK) {
+    if (compress_decode(codec, compressed, workspace, out, &bytes, NULL) == PYR_OK) {
         CHECK(bytes <= out.count);
     }
 }
 
 /* REC-6, checked by the guard bytes and the sanitizers. */
-TEST(compress_unpack, stays_inside_whatever_bit_is_flipped)
+TEST(compress_decode, stays_in_bounds_for_every_flipped_bit)
 {
     struct bytes_mut text = text_make(700, 9, 1);
     struct bytes_mut out = guarded(1000);
-    for (enum pack_way way = 0; way < PACK_WAY_END; way++) {
-        struct bytes_mut packed = pack(way, view(text));
-        enum batch_codec codec = (enum batch_codec)pack_codec(way);
-        struct bytes_mut workspace = guarded(compress_unpack_workspace_bytes(codec));
-        for (size_t bit = 0; bit < packed.count * 8; bit++) {
-            packed.data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
-            unpack_damaged(codec, view(packed), workspace, out);
-            packed.data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+    for (enum pack_format format = 0; format < PACK_FORMAT_COUNT; format++) {
+        struct bytes_mut compressed = pack(format, view(text));
+        enum batch_codec codec = (enum batch_codec)pack_codec(format);
+        struct bytes_mut workspace = guarded(compress_decode_workspace_bytes(codec));
+        for (size_t bit = 0; bit < compressed.count * 8; bit++) {
+            compressed.data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
+            decompress_corrupt(codec, view(compressed), workspace, out);
+            compressed.data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
         }
         guarded_free(workspace);
-        free(packed.data);
+        free(compressed.data);
     }
     guarded_free(out);
     free(text.data);
@@ -214,65 +215,66 @@ TEST(compress_unpack, stays_inside_whatever_bit_is_flipped)
 
 /* 200 MB of zeros compress to very little. A declared size is rejected up front, and an undeclared
  * one at the output limit. */
-TEST(compress_unpack, refuses_bombs)
+TEST(compress_decode, refuses_bombs)
 {
-    struct bytes_mut zeros = {.data = calloc(1, 3 * (size_t)BATCH_UNPACKED_BYTES_MAX),
-                              .count = 3 * (size_t)BATCH_UNPACKED_BYTES_MAX};
+    struct bytes_mut zeros = {.data = calloc(1, 3 * (size_t)BATCH_DECOMPRESSED_BYTES_MAX),
+                              .count = 3 * (size_t)BATCH_DECOMPRESSED_BYTES_MAX};
     CHECK(zeros.data);
-    for (enum pack_way way = 0; way < PACK_WAY_END; way++) {
-        struct bytes_mut packed = pack(way, view(zeros));
-        enum batch_codec codec = (enum batch_codec)pack_codec(way);
-        size_t room = 0;
+    for (enum pack_format format = 0; format < PACK_FORMAT_COUNT; format++) {
+        struct bytes_mut compressed = pack(format, view(zeros));
+        enum batch_codec codec = (enum batch_codec)pack_codec(format);
+        size_t capacity = 0;
 
-        enum pyr_err err = compress_unpacked_bytes_max(codec, view(packed), &room, NULL);
+        enum pyr_err err = compress_decoded_bytes_max(codec, view(compressed), &capacity, NULL);
 
         bool is_declared =
-            way != PACK_WAY_ZSTD_STREAM && way != PACK_WAY_LZ4_JAVA && way != PACK_WAY_LZ4_DEFAULTS;
+            format != PACK_ZSTD_STREAM && format != PACK_LZ4_JAVA && format != PACK_LZ4_DEFAULTS;
         CHECK_INT(err, is_declared ? PYR_ERR_TOO_LARGE : PYR_OK);
-        CHECK(is_declared || room == (size_t)BATCH_UNPACKED_BYTES_MAX);
-        CHECK_INT(unpack(codec, view(packed), 1 << 20, view(zeros)), PYR_ERR_TOO_LARGE);
-        free(packed.data);
+        CHECK(is_declared || capacity == (size_t)BATCH_DECOMPRESSED_BYTES_MAX);
+        CHECK_INT(decompress(codec, view(compressed), 1 << 20, view(zeros)), PYR_ERR_TOO_LARGE);
+        free(compressed.data);
     }
     free(zeros.data);
 }
 
 /* Corrupts the content checksum (the last four bytes), and then the block checksum. */
-TEST(compress_unpack, checks_what_a_frame_says_of_its_content)
+TEST(compress_decode, verifies_lz4_checksums)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
-    struct bytes_mut packed = pack(PACK_WAY_LZ4_CHECKED, view(text));
-    CHECK_INT(unpack(BATCH_CODEC_LZ4, view(packed), 3000, view(text)), PYR_OK);
+    struct bytes_mut compressed = pack(PACK_LZ4_CHECKED, view(text));
+    CHECK_INT(decompress(BATCH_CODEC_LZ4, view(compressed), 3000, view(text)), PYR_OK);
 
-    packed.data[packed.count - 1] ^= 1;
-    CHECK_INT(unpack(BATCH_CODEC_LZ4, view(packed), 3000, view(text)), PYR_ERR_CORRUPT);
-    packed.data[packed.count - 1] ^= 1;
-    packed.data[packed.count - 9] ^= 1;
-    CHECK_INT(unpack(BATCH_CODEC_LZ4, view(packed), 3000, view(text)), PYR_ERR_CORRUPT);
+    compressed.data[compressed.count - 1] ^= 1;
+    CHECK_INT(decompress(BATCH_CODEC_LZ4, view(compressed), 3000, view(text)), PYR_ERR_CORRUPT);
+    compressed.data[compressed.count - 1] ^= 1;
+    compressed.data[compressed.count - 9] ^= 1;
+    CHECK_INT(decompress(BATCH_CODEC_LZ4, view(compressed), 3000, view(text)), PYR_ERR_CORRUPT);
 
-    free(packed.data);
+    free(compressed.data);
     free(text.data);
 }
 
 /* A wrong declared size is reported as corruption, unless it exceeds the buffer. */
-TEST(compress_unpack, refuses_a_frame_that_declares_another_count)
+TEST(compress_decode, rejects_a_wrong_declared_length)
 {
     struct bytes_mut text = text_make(3000, 5, 2);
-    struct bytes_mut packed = pack(PACK_WAY_LZ4_CHECKED, view(text));
+    struct bytes_mut compressed = pack(PACK_LZ4_CHECKED, view(text));
     static const uint64_t declared[] = {0, 1, 2999, 3001, 100000, UINT64_MAX};
     for (size_t index = 0; index < sizeof declared / sizeof declared[0]; index++) {
-        put_le64(packed.data + 6, declared[index]);
-        packed.data[14] = (uint8_t)(checksum_xxh32((struct bytes){packed.data + 4, 10}) >> 8);
+        put_le64(compressed.data + 6, declared[index]);
+        compressed.data[14] =
+            (uint8_t)(checksum_xxh32((struct bytes){compressed.data + 4, 10}) >> 8);
 
-        enum pyr_err err = unpack(BATCH_CODEC_LZ4, view(packed), 200000, view(text));
+        enum pyr_err err = decompress(BATCH_CODEC_LZ4, view(compressed), 200000, view(text));
 
         CHECK_INT(err, declared[index] > 200000 ? PYR_ERR_TOO_LARGE : PYR_ERR_CORRUPT);
     }
-    free(packed.data);
+    free(compressed.data);
     free(text.data);
 }
 
 /* The header checksum is valid in each case. */
-TEST(compress_unpack, refuses_frames_of_unknown_kinds)
+TEST(compress_decode, rejects_unsupported_frame_flags)
 {
     static const struct {
         uint8_t flags;
@@ -284,48 +286,48 @@ TEST(compress_unpack, refuses_frames_of_unknown_kinds)
         {0x20, 0x40, PYR_ERR_CORRUPT}, {0xa0, 0x40, PYR_ERR_CORRUPT}, {0x40, 0x70, PYR_OK},
     };
     struct bytes_mut text = text_make(3000, 5, 2);
-    struct bytes_mut packed = pack(PACK_WAY_LZ4_JAVA, view(text));
+    struct bytes_mut compressed = pack(PACK_LZ4_JAVA, view(text));
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
-        packed.data[4] = cases[index].flags;
-        packed.data[5] = cases[index].descriptor;
-        packed.data[6] = (uint8_t)(checksum_xxh32((struct bytes){packed.data + 4, 2}) >> 8);
+        compressed.data[4] = cases[index].flags;
+        compressed.data[5] = cases[index].descriptor;
+        compressed.data[6] = (uint8_t)(checksum_xxh32((struct bytes){compressed.data + 4, 2}) >> 8);
 
-        CHECK_INT(unpack(BATCH_CODEC_LZ4, view(packed), 5000000, view(text)),
+        CHECK_INT(decompress(BATCH_CODEC_LZ4, view(compressed), 5000000, view(text)),
                   cases[index].expected);
     }
-    free(packed.data);
+    free(compressed.data);
     free(text.data);
 }
 
-TEST(compress_unpack, refuses_codecs_that_do_not_exist)
+TEST(compress_decode, refuses_codecs_that_do_not_exist)
 {
     for (int codec = 5; codec <= 7; codec++) {
         CHECK(!compress_is_built_in((enum batch_codec)codec));
-        CHECK_INT(unpack((enum batch_codec)codec, bytes_of_text("x"), 10, bytes_of_text("x")),
+        CHECK_INT(decompress((enum batch_codec)codec, bytes_of_text("x"), 10, bytes_of_text("x")),
                   PYR_ERR_UNSUPPORTED);
     }
     CHECK(compress_is_built_in(BATCH_CODEC_LZ4));
 }
 
-/* -- compress_pack -- */
+/* -- compress_encode -- */
 
 /* Both liblz4 and our decoder must accept the frames. They must use independent 64 KiB blocks (FLG
  * bit 5), which Kafka's Java client requires. */
-TEST(compress_pack, makes_frames_that_others_read)
+TEST(compress_encode, produces_frames_that_liblz4_decodes)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
         for (unsigned noise_share = 0; noise_share <= 8; noise_share += 4) {
             struct bytes_mut text = text_make(sizes[nth], nth, noise_share);
-            struct bytes_mut workspace = guarded(compress_pack_workspace_bytes());
-            struct bytes_mut out = guarded(compress_packed_bytes_max(text.count));
+            struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
+            struct bytes_mut out = guarded(compress_encoded_bytes_max(text.count));
             size_t bytes = 0;
 
-            CHECK_INT(compress_pack(view(text), workspace, out, &bytes, NULL), PYR_OK);
+            CHECK_INT(compress_encode(view(text), workspace, out, &bytes, NULL), PYR_OK);
 
             CHECK_INT(out.data[4], 0x68);
             CHECK_INT(out.data[5], 0x40);
-            CHECK_INT(unpack(BATCH_CODEC_LZ4, (struct bytes){out.data, bytes}, text.count + 1,
-                             view(text)),
+            CHECK_INT(decompress(BATCH_CODEC_LZ4, (struct bytes){out.data, bytes}, text.count + 1,
+                                 view(text)),
                       PYR_OK);
             struct bytes_mut back = guarded(text.count);
             LZ4F_dctx *decoder = NULL;
@@ -346,26 +348,26 @@ TEST(compress_pack, makes_frames_that_others_read)
 
 /* Compress into buffers of increasing size. There must be no overrun, and the same output once it
  * fits. */
-static void pack_into_every_room(unsigned noise_share)
+static void compress_with_every_capacity(unsigned noise_share)
 {
     struct bytes_mut text = text_make(70000, 3, noise_share);
-    struct bytes_mut workspace = guarded(compress_pack_workspace_bytes());
-    struct bytes_mut whole = guarded(compress_packed_bytes_max(text.count));
+    struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
+    struct bytes_mut whole = guarded(compress_encoded_bytes_max(text.count));
     size_t needed = 0;
-    CHECK_INT(compress_pack(view(text), workspace, whole, &needed, NULL), PYR_OK);
-    for (size_t room = 0; room <= needed + 100;
-         room += room < 100 || room > needed - 200 ? 1 : 97) {
-        struct bytes_mut out = guarded(room);
+    CHECK_INT(compress_encode(view(text), workspace, whole, &needed, NULL), PYR_OK);
+    for (size_t capacity = 0; capacity <= needed + 100;
+         capacity += capacity < 100 || capacity > needed - 200 ? 1 : 97) {
+        struct bytes_mut out = guarded(capacity);
         size_t bytes = 0;
 
-        enum pyr_err err = compress_pack(view(text), workspace, out, &bytes, NULL);
+        enum pyr_err err = compress_encode(view(text), workspace, out, &bytes, NULL);
 
         if (err == PYR_OK) {
-            CHECK(bytes <= room);
+            CHECK(bytes <= capacity);
             CHECK(bytes_equal((struct bytes){out.data, bytes}, (struct bytes){whole.data, needed}));
         } else {
             CHECK_INT(err, PYR_ERR_TOO_LARGE);
-            CHECK(room < needed + MARGIN_BYTES);
+            CHECK(capacity < needed + MARGIN_BYTES);
         }
         guarded_free(out);
     }
@@ -375,8 +377,8 @@ static void pack_into_every_room(unsigned noise_share)
 }
 
 /* Adaptive compression relies on this to stop early. Random data takes the stored-block path. */
-TEST(compress_pack, stops_at_the_room_given)
+TEST(compress_encode, stops_at_the_output_capacity)
 {
-    pack_into_every_room(4);
-    pack_into_every_room(8);
+    compress_with_every_capacity(4);
+    compress_with_every_capacity(8);
 }

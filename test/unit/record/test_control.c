@@ -15,9 +15,9 @@ static struct bytes_mut build(uint8_t *memory,
                               int64_t offset,
                               int32_t epoch)
 {
-    struct bytes_mut room = {memory, CONTROL_BATCH_BYTES_MAX};
+    struct bytes_mut space = {memory, CONTROL_BATCH_BYTES_MAX};
     memset(memory, 0xa5, CONTROL_BATCH_BYTES_MAX);
-    struct bytes_mut batch = control_build(room, control, GOLDEN_TIMESTAMP);
+    struct bytes_mut batch = control_build(space, control, GOLDEN_TIMESTAMP);
     batch_set_offset_and_epoch(batch, offset, epoch);
     return batch;
 }
@@ -35,8 +35,8 @@ TEST(control_build, gives_the_golden_bytes)
 {
     const struct control clock = {.type = CONTROL_CLOCK, .as.clock_ms = GOLDEN_TIMESTAMP};
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};
-    const struct control refusal = {.type = CONTROL_REFUSAL,
-                                    .as.refusal = {7, 2, 41, 3, CONTROL_REASON_END}};
+    const struct control rejection = {.type = CONTROL_REJECTION,
+                                      .as.rejection = {7, 2, 41, 3, CONTROL_REASON_END}};
     const struct control gap = {.type = CONTROL_GAP, .as.gap = {4711, 4721, 1025}};
     const struct control start = {.type = CONTROL_START, .as.start = 4711};
 
@@ -47,7 +47,7 @@ TEST(control_build, gives_the_golden_bytes)
         struct bytes golden;
     } rows[] = {{&clock, 10, 1025, GOLDEN(golden_clock)},
                 {&token, 11, 1025, GOLDEN(golden_token)},
-                {&refusal, 12, 1025, GOLDEN(golden_refusal)},
+                {&rejection, 12, 1025, GOLDEN(golden_rejection)},
                 {&gap, 4721, 2050, GOLDEN(golden_gap)},
                 {&start, 13, 1025, GOLDEN(golden_start)}};
 
@@ -62,7 +62,7 @@ TEST(control_build, gives_the_golden_bytes)
 }
 
 /* REC-9, for each type. */
-TEST(control_read, gives_what_was_built)
+TEST(control_read, decodes_the_golden_batches)
 {
     struct control control = {.type = CONTROL_GAP};
     CHECK(parse(GOLDEN(golden_clock), &control));
@@ -73,13 +73,13 @@ TEST(control_read, gives_what_was_built)
     CHECK_INT(control.type, CONTROL_TOKEN);
     CHECK_INT(control.as.token, 42);
 
-    CHECK(parse(GOLDEN(golden_refusal), &control));
-    CHECK_INT(control.type, CONTROL_REFUSAL);
-    CHECK_INT(control.as.refusal.producer_id, 7);
-    CHECK_INT(control.as.refusal.producer_epoch, 2);
-    CHECK_INT(control.as.refusal.sequence_first, 41);
-    CHECK_INT(control.as.refusal.sequence_count, 3);
-    CHECK_INT(control.as.refusal.reason, CONTROL_REASON_END);
+    CHECK(parse(GOLDEN(golden_rejection), &control));
+    CHECK_INT(control.type, CONTROL_REJECTION);
+    CHECK_INT(control.as.rejection.producer_id, 7);
+    CHECK_INT(control.as.rejection.producer_epoch, 2);
+    CHECK_INT(control.as.rejection.sequence_first, 41);
+    CHECK_INT(control.as.rejection.sequence_count, 3);
+    CHECK_INT(control.as.rejection.reason, CONTROL_REASON_END);
 
     CHECK(parse(GOLDEN(golden_gap), &control));
     CHECK_INT(control.type, CONTROL_GAP);
@@ -89,7 +89,7 @@ TEST(control_read, gives_what_was_built)
 }
 
 /* Kafka's transaction markers, data batches, and unknown versions or lengths are all ignored. */
-TEST(control_read, passes_over_what_is_not_ours)
+TEST(control_read, ignores_unknown_batches)
 {
     struct control control = {.type = CONTROL_GAP};
     CHECK(!parse(GOLDEN(golden_abort), &control));
@@ -118,21 +118,21 @@ TEST(control_read, passes_over_what_is_not_ours)
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         assert_int_equal(builder_add_control(&builder, rows[row].type, rows[row].value, 1, NULL),
                          PYR_OK);
-        const struct batch_stamp stamp = BATCH_STAMP_NONE;
-        struct bytes_mut batch = builder_seal(&builder, &stamp);
+        const struct batch_identity identity = BATCH_IDENTITY_NONE;
+        struct bytes_mut batch = builder_seal(&builder, &identity);
         CHECK(!parse((struct bytes){batch.data, batch.count}, &control));
     }
     CHECK_INT(control.type, CONTROL_GAP); /* Untouched. */
 }
 
 /* These batches have valid checksums but impossible values. */
-TEST(control_read, refuses_what_cannot_be)
+TEST(control_read, rejects_invalid_values)
 {
     static const struct control rows[] = {
-        {.type = CONTROL_REFUSAL, .as.refusal = {-1, 2, 41, 3, CONTROL_REASON_END}},
-        {.type = CONTROL_REFUSAL, .as.refusal = {7, -1, 41, 3, CONTROL_REASON_END}},
-        {.type = CONTROL_REFUSAL, .as.refusal = {7, 2, -1, 3, CONTROL_REASON_END}},
-        {.type = CONTROL_REFUSAL, .as.refusal = {7, 2, 41, 3, (enum control_reason)3}},
+        {.type = CONTROL_REJECTION, .as.rejection = {-1, 2, 41, 3, CONTROL_REASON_END}},
+        {.type = CONTROL_REJECTION, .as.rejection = {7, -1, 41, 3, CONTROL_REASON_END}},
+        {.type = CONTROL_REJECTION, .as.rejection = {7, 2, -1, 3, CONTROL_REASON_END}},
+        {.type = CONTROL_REJECTION, .as.rejection = {7, 2, 41, 3, (enum control_reason)3}},
         {.type = CONTROL_GAP, .as.gap = {-5, 4, 1}},
         {.type = CONTROL_GAP, .as.gap = {5, 6, -1}},
     };

@@ -16,13 +16,13 @@ enum { ROUNDS = 3000, RECORDS_MAX = 40, HEADERS_MAX = 3, MEMORY_BYTES = 1 << 18 
 
 /* -- Helpers -- */
 
-static struct walk walk_over(struct bytes data, struct batch_header *ret_header)
+static struct record_iter iterate_batch(struct bytes data, struct batch_header *ret_header)
 {
     CHECK_INT(batch_header_read(data, ret_header, NULL), PYR_OK);
     CHECK_INT(batch_verify(data, ret_header, NULL), PYR_OK);
-    struct walk walk;
-    walk_init(&walk, ret_header, batch_records(data, ret_header));
-    return walk;
+    struct record_iter iter;
+    record_iter_init(&iter, ret_header, batch_records(data, ret_header));
+    return iter;
 }
 
 static void check_field(struct bytes actual, struct bytes expected)
@@ -54,14 +54,15 @@ static int64_t random_timestamp(struct prng *prng)
 
 /* -- Golden batches -- */
 
-TEST(walk, reads_the_golden_records)
+TEST(iter, reads_the_golden_records)
 {
     struct batch_header header;
-    struct walk walk = walk_over((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
+    struct record_iter iter =
+        iterate_batch((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
     struct record_view view;
     struct record_header field;
 
-    CHECK(walk_next(&walk, &view));
+    CHECK(record_iter_next(&iter, &view));
     CHECK_INT(view.offset, 0);
     CHECK_INT(view.timestamp, GOLDEN_TIMESTAMP);
     check_field(view.key, bytes_of_text("k1"));
@@ -71,31 +72,31 @@ TEST(walk, reads_the_golden_records)
     check_field(field.value, bytes_of_text("1"));
     CHECK(!record_header_find(&view, bytes_of_text("H"), &field));
 
-    CHECK(walk_next(&walk, &view));
+    CHECK(record_iter_next(&iter, &view));
     CHECK_INT(view.offset, 1);
     CHECK_INT(view.timestamp, GOLDEN_TIMESTAMP + 5);
     CHECK(record_is_null(view.key));
     check_field(view.value, bytes_of_text("world!"));
     CHECK_INT(view.header_count, 0);
 
-    CHECK(!walk_next(&walk, &view));
-    CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+    CHECK(!record_iter_next(&iter, &view));
+    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
 }
 
-TEST(walk, tells_the_append_time_if_the_batch_has_one)
+TEST(iter, uses_log_append_time_if_set)
 {
     uint8_t data[sizeof golden_batch1];
     memcpy(data, golden_batch1, sizeof data);
     batch_set_append_time((struct bytes_mut){data, sizeof data}, 77);
     struct batch_header header;
-    struct walk walk = walk_over((struct bytes){data, sizeof data}, &header);
+    struct record_iter iter = iterate_batch((struct bytes){data, sizeof data}, &header);
     struct record_view view;
 
-    while (walk_next(&walk, &view)) {
+    while (record_iter_next(&iter, &view)) {
         CHECK_INT(view.timestamp, 77);
     }
 
-    CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
 }
 
 /* -- Round trips -- */
@@ -152,7 +153,7 @@ static void check_record(const struct record_view *view, const struct record *re
 }
 
 /* REC-5, including null and empty fields and negative timestamp deltas. */
-TEST(walk, gives_back_what_the_builder_was_given)
+TEST(iter, returns_the_records_added_to_the_builder)
 {
     static struct oracle oracle;
     static uint8_t memory[MEMORY_BYTES];
@@ -162,18 +163,18 @@ TEST(walk, gives_back_what_the_builder_was_given)
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
         oracle_draw(&oracle, &prng, &builder);
-        struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+        struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         batch_set_offset_and_epoch(batch, 1000 * round, 3);
 
         struct batch_header header;
-        struct walk walk = walk_over((struct bytes){batch.data, batch.count}, &header);
+        struct record_iter iter = iterate_batch((struct bytes){batch.data, batch.count}, &header);
         struct record_view view = {.offset = -1};
         size_t seen = 0;
-        for (; walk_next(&walk, &view); seen++) {
+        for (; record_iter_next(&iter, &view); seen++) {
             CHECK_INT(view.offset, 1000 * round + (int64_t)seen);
             check_record(&view, &oracle.records[seen]);
         }
-        CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+        CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
         CHECK_INT(seen, oracle.count);
         CHECK_INT(header.max_timestamp, oracle.max_timestamp);
     }
@@ -183,10 +184,10 @@ TEST(walk, gives_back_what_the_builder_was_given)
 
 /* REC-3, REC-4: without a checksum to catch it, a flipped bit must still not cause an out-of-bounds
  * view or an endless loop. */
-TEST(walk, stays_inside_whatever_bit_is_flipped)
+TEST(iter, stays_in_bounds_for_every_flipped_bit)
 {
     struct batch_header header;
-    (void)walk_over((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
+    (void)iterate_batch((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
     size_t records_bytes = sizeof golden_batch1 - BATCH_HEADER_BYTES;
     size_t refused = 0;
     for (size_t bit = 0; bit < records_bytes * 8; bit++) {
@@ -194,46 +195,46 @@ TEST(walk, stays_inside_whatever_bit_is_flipped)
         CHECK(data);
         memcpy(data, golden_batch1 + BATCH_HEADER_BYTES, records_bytes);
         data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
-        struct walk walk;
-        walk_init(&walk, &header, (struct bytes){data, records_bytes});
+        struct record_iter iter;
+        record_iter_init(&iter, &header, (struct bytes){data, records_bytes});
         struct record_view view;
         size_t steps = 0;
-        while (walk_next(&walk, &view)) {
+        while (record_iter_next(&iter, &view)) {
             CHECK(view.encoded.data >= data);
             CHECK(view.encoded.data + view.encoded.count <= data + records_bytes);
             CHECK(view.value.count <= records_bytes);
             steps++;
         }
         CHECK(steps <= 2);
-        refused += walk_end(&walk, NULL) == PYR_ERR_CORRUPT;
+        refused += record_iter_end(&iter, NULL) == PYR_ERR_CORRUPT;
         free(data);
     }
     /* Flips in lengths and counts are rejected; flips in payloads and deltas may not be. */
     CHECK(refused > records_bytes * 2);
 }
 
-TEST(walk, refuses_every_truncation)
+TEST(iter, refuses_every_truncation)
 {
     struct batch_header header;
-    (void)walk_over((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
+    (void)iterate_batch((struct bytes){golden_batch1, sizeof golden_batch1}, &header);
     for (size_t count = 1; count < sizeof golden_batch1 - BATCH_HEADER_BYTES; count++) {
         uint8_t *data = malloc(count);
         CHECK(data);
         memcpy(data, golden_batch1 + BATCH_HEADER_BYTES, count);
-        struct walk walk;
-        walk_init(&walk, &header, (struct bytes){data, count});
+        struct record_iter iter;
+        record_iter_init(&iter, &header, (struct bytes){data, count});
         struct record_view view;
-        while (walk_next(&walk, &view)) {
+        while (record_iter_next(&iter, &view)) {
         }
 
-        CHECK_INT(walk_end(&walk, NULL), PYR_ERR_CORRUPT);
-        CHECK(!walk_next(&walk, &view));
+        CHECK_INT(record_iter_end(&iter, NULL), PYR_ERR_CORRUPT);
+        CHECK(!record_iter_next(&iter, &view));
         free(data);
     }
 }
 
 /* Each case has at most one defect. The header declares one record and a last offset delta of 5. */
-TEST(walk, refuses_records_that_lie)
+TEST(iter, rejects_malformed_records)
 {
     static const struct {
         const char *name;
@@ -272,13 +273,13 @@ TEST(walk, refuses_records_that_lie)
         uint8_t *data = malloc(cases[index].count);
         CHECK(data);
         memcpy(data, cases[index].bytes, cases[index].count);
-        struct walk walk;
-        walk_init(&walk, &header, (struct bytes){data, cases[index].count});
+        struct record_iter iter;
+        record_iter_init(&iter, &header, (struct bytes){data, cases[index].count});
         struct record_view view;
-        while (walk_next(&walk, &view)) {
+        while (record_iter_next(&iter, &view)) {
         }
 
-        enum pyr_err err = walk_end(&walk, NULL);
+        enum pyr_err err = record_iter_end(&iter, NULL);
 
         if (err != cases[index].expected) {
             print_message("case '%s'\n", cases[index].name);
@@ -288,19 +289,19 @@ TEST(walk, refuses_records_that_lie)
     }
 }
 
-TEST(walk, names_the_place_of_the_first_mistake)
+TEST(iter, reports_the_position_of_the_first_error)
 {
     struct batch_header header = {.base_offset = 40, .record_count = 2, .last_offset_delta = 1};
     static const uint8_t data[] = {0x0c, 0, 0, 0, 1, 1, 0, 0x0c, 0, 0, 0, 1, 1, 0};
-    struct walk walk;
-    walk_init(&walk, &header, (struct bytes){data, sizeof data});
+    struct record_iter iter;
+    record_iter_init(&iter, &header, (struct bytes){data, sizeof data});
     struct record_view view;
     struct pyr_error error;
 
-    CHECK(walk_next(&walk, &view));
-    CHECK(!walk_next(&walk, &view));
+    CHECK(record_iter_next(&iter, &view));
+    CHECK(!record_iter_next(&iter, &view));
 
-    CHECK_INT(walk_end(&walk, &error), PYR_ERR_CORRUPT);
+    CHECK_INT(record_iter_end(&iter, &error), PYR_ERR_CORRUPT);
     CHECK_TEXT(error.message, "record 1 of the batch at offset 40, at byte 7: record offset does "
                               "not increase, or exceeds the batch's last offset");
 }
@@ -342,11 +343,11 @@ TEST(record_ttl_ms, reads_decimal_milliseconds)
         }
         struct record record = {.headers = headers, .header_count = 3};
         CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
-        struct bytes_mut batch = builder_seal(&builder, &BATCH_STAMP_NONE);
+        struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         struct batch_header header;
-        struct walk walk = walk_over((struct bytes){batch.data, batch.count}, &header);
+        struct record_iter iter = iterate_batch((struct bytes){batch.data, batch.count}, &header);
         struct record_view view;
-        CHECK(walk_next(&walk, &view));
+        CHECK(record_iter_next(&iter, &view));
         int64_t ttl_ms = -1;
 
         bool has_ttl = record_ttl_ms(&view, &ttl_ms);

@@ -6,7 +6,7 @@
 #include "record/partitioner.h"
 
 /* REC-8. The vectors are from Kafka's UtilsTest.testMurmur2. */
-TEST(partitioner_murmur2, gives_kafkas_known_answers)
+TEST(partitioner_murmur2, matches_kafka_test_vectors)
 {
     static const struct {
         const char *key;

@@ -58,7 +58,7 @@ static void check_field(struct bytes actual, struct bytes expected)
 
 /* -- Produced by librdkafka, decoded by us -- */
 
-static rd_kafka_headers_t *theirs_headers(const struct sample *sample)
+static rd_kafka_headers_t *rdkafka_headers(const struct sample *sample)
 {
     rd_kafka_headers_t *headers = rd_kafka_headers_new(2);
     for (size_t nth = 0; nth < sample->record.header_count; nth++) {
@@ -71,7 +71,7 @@ static rd_kafka_headers_t *theirs_headers(const struct sample *sample)
     return headers;
 }
 
-static void theirs_produce(const struct broker *broker, const char *codec)
+static void rdkafka_produce(const struct broker *broker, const char *codec)
 {
     rd_kafka_t *producer = broker_client(broker, RD_KAFKA_PRODUCER, "compression.codec", codec);
     for (int64_t number = 0; number < RECORD_COUNT; number++) {
@@ -87,7 +87,7 @@ static void theirs_produce(const struct broker *broker, const char *codec)
             {.vtype = RD_KAFKA_VTYPE_VALUE,
              .u.mem = {bytes_unconst(record->value.data), record->value.count}},
             {.vtype = RD_KAFKA_VTYPE_TIMESTAMP, .u.i64 = record->timestamp},
-            {.vtype = RD_KAFKA_VTYPE_HEADERS, .u.headers = theirs_headers(&sample)},
+            {.vtype = RD_KAFKA_VTYPE_HEADERS, .u.headers = rdkafka_headers(&sample)},
         };
         CHECK(!rd_kafka_produceva(producer, parts, sizeof parts / sizeof parts[0]));
     }
@@ -98,10 +98,10 @@ static void theirs_produce(const struct broker *broker, const char *codec)
 /* Compare one librdkafka batch with the samples starting at @number, and return the next number.
  * librdkafka leaves a batch uncompressed if it does not shrink, so the batches that use @codec are
  * counted. */
-static int64_t theirs_walk(struct bytes data,
-                           enum batch_codec codec,
-                           int64_t number,
-                           int *packed_count)
+static int64_t check_rdkafka_batch(struct bytes data,
+                                   enum batch_codec codec,
+                                   int64_t number,
+                                   int *compressed_count)
 {
     struct batch_header header;
     CHECK_INT(batch_header_read(data, &header, NULL), PYR_OK);
@@ -109,26 +109,26 @@ static int64_t theirs_walk(struct bytes data,
     CHECK_INT(batch_check_produced(&header, NULL), PYR_OK);
     CHECK(batch_codec(&header) == codec || batch_codec(&header) == BATCH_CODEC_NONE);
     CHECK_INT(header.base_offset, number);
-    *packed_count += batch_codec(&header) == codec;
+    *compressed_count += batch_codec(&header) == codec;
     codec = batch_codec(&header);
 
     struct bytes records = batch_records(data, &header);
-    struct bytes_mut unpacked = {.data = NULL};
-    struct bytes_mut workspace = {.count = compress_unpack_workspace_bytes(codec)};
+    struct bytes_mut decompressed = {.data = NULL};
+    struct bytes_mut workspace = {.count = compress_decode_workspace_bytes(codec)};
     workspace.data = malloc(workspace.count + 1);
     CHECK(workspace.data);
     if (codec != BATCH_CODEC_NONE) {
-        CHECK_INT(compress_unpacked_bytes_max(codec, records, &unpacked.count, NULL), PYR_OK);
-        unpacked.data = malloc(unpacked.count);
-        CHECK(unpacked.data);
+        CHECK_INT(compress_decoded_bytes_max(codec, records, &decompressed.count, NULL), PYR_OK);
+        decompressed.data = malloc(decompressed.count);
+        CHECK(decompressed.data);
         size_t bytes = 0;
-        CHECK_INT(compress_unpack(codec, records, workspace, unpacked, &bytes, NULL), PYR_OK);
-        records = (struct bytes){unpacked.data, bytes};
+        CHECK_INT(compress_decode(codec, records, workspace, decompressed, &bytes, NULL), PYR_OK);
+        records = (struct bytes){decompressed.data, bytes};
     }
-    struct walk walk;
-    walk_init(&walk, &header, records);
+    struct record_iter iter;
+    record_iter_init(&iter, &header, records);
     struct record_view view;
-    while (walk_next(&walk, &view)) {
+    while (record_iter_next(&iter, &view)) {
         struct sample sample;
         sample_make(&sample, number);
         CHECK_INT(view.offset, number);
@@ -144,18 +144,18 @@ static int64_t theirs_walk(struct bytes data,
         }
         number++;
     }
-    CHECK_INT(walk_end(&walk, NULL), PYR_OK);
+    CHECK_INT(record_iter_end(&iter, NULL), PYR_OK);
     free(workspace.data);
-    free(unpacked.data);
+    free(decompressed.data);
     return number;
 }
 
-static void theirs_check(const char *name, enum batch_codec codec)
+static void check_decodes_rdkafka(const char *name, enum batch_codec codec)
 {
     struct broker broker = broker_start();
-    theirs_produce(&broker, name);
+    rdkafka_produce(&broker, name);
     int64_t number = 0;
-    int packed_count = 0;
+    int compressed_count = 0;
     while (number < RECORD_COUNT) {
         struct bytes_mut records = broker_fetch(&broker, number);
         CHECK(records.count > 0);
@@ -163,46 +163,46 @@ static void theirs_check(const char *name, enum batch_codec codec)
             struct bytes rest = {records.data + position, records.count - position};
             struct batch_header header;
             CHECK_INT(batch_header_read(rest, &header, NULL), PYR_OK);
-            number = theirs_walk(rest, codec, number, &packed_count);
+            number = check_rdkafka_batch(rest, codec, number, &compressed_count);
             position += header.bytes;
         }
         free(records.data);
     }
     CHECK_INT(number, RECORD_COUNT);
-    CHECK(packed_count > 0);
+    CHECK(compressed_count > 0);
     broker_stop(&broker);
 }
 
-TEST(theirs, is_read_when_plain)
+TEST(rdkafka_batch, is_read_when_plain)
 {
-    theirs_check("none", BATCH_CODEC_NONE);
+    check_decodes_rdkafka("none", BATCH_CODEC_NONE);
 }
 
-TEST(theirs, is_read_when_lz4)
+TEST(rdkafka_batch, is_read_when_lz4)
 {
-    theirs_check("lz4", BATCH_CODEC_LZ4);
+    check_decodes_rdkafka("lz4", BATCH_CODEC_LZ4);
 }
 
-TEST(theirs, is_read_when_gzip)
+TEST(rdkafka_batch, is_read_when_gzip)
 {
-    theirs_check("gzip", BATCH_CODEC_GZIP);
+    check_decodes_rdkafka("gzip", BATCH_CODEC_GZIP);
 }
 
 /* librdkafka has its own snappy encoder, which writes raw blocks. */
-TEST(theirs, is_read_when_snappy)
+TEST(rdkafka_batch, is_read_when_snappy)
 {
-    theirs_check("snappy", BATCH_CODEC_SNAPPY);
+    check_decodes_rdkafka("snappy", BATCH_CODEC_SNAPPY);
 }
 
-TEST(theirs, is_read_when_zstd)
+TEST(rdkafka_batch, is_read_when_zstd)
 {
-    theirs_check("zstd", BATCH_CODEC_ZSTD);
+    check_decodes_rdkafka("zstd", BATCH_CODEC_ZSTD);
 }
 
 /* -- Produced by us, consumed by librdkafka -- */
 
 /* Consume @count samples with librdkafka, with CRC checks enabled. */
-static void ours_consume(const struct broker *broker, int64_t count)
+static void rdkafka_consume(const struct broker *broker, int64_t count)
 {
     rd_kafka_t *consumer = broker_client(broker, RD_KAFKA_CONSUMER, "check.crcs", "true");
     rd_kafka_topic_partition_list_t *list = rd_kafka_topic_partition_list_new(1);
@@ -237,7 +237,8 @@ static void ours_consume(const struct broker *broker, int64_t count)
 }
 
 /* Produce batches of @batch_count samples, sealed by @seal, and consume them with librdkafka. */
-static void ours_check(int64_t batch_count, struct bytes_mut (*seal)(struct builder *builder))
+static void check_rdkafka_consumes(int64_t batch_count,
+                                   struct bytes_mut (*seal)(struct builder *builder))
 {
     struct broker broker = broker_start();
     struct bytes_mut memory = {.data = malloc(1 << 20), .count = 1 << 20};
@@ -258,64 +259,65 @@ static void ours_check(int64_t batch_count, struct bytes_mut (*seal)(struct buil
             free(sealed.data);
         }
     }
-    ours_consume(&broker, number);
+    rdkafka_consume(&broker, number);
     free(memory.data);
     broker_stop(&broker);
 }
 
 static struct bytes_mut seal_plain(struct builder *builder)
 {
-    return builder_seal(builder, &BATCH_STAMP_NONE);
+    return builder_seal(builder, &BATCH_IDENTITY_NONE);
 }
 
 static struct bytes_mut seal_lz4(struct builder *builder)
 {
     struct bytes records = builder_records(builder);
-    struct bytes_mut out = {.count = BATCH_HEADER_BYTES + compress_packed_bytes_max(records.count)};
+    struct bytes_mut out = {.count =
+                                BATCH_HEADER_BYTES + compress_encoded_bytes_max(records.count)};
     out.data = malloc(out.count);
-    struct bytes_mut workspace = {malloc(compress_pack_workspace_bytes()),
-                                  compress_pack_workspace_bytes()};
+    struct bytes_mut workspace = {malloc(compress_encode_workspace_bytes()),
+                                  compress_encode_workspace_bytes()};
     CHECK(out.data);
     CHECK(workspace.data);
     size_t bytes = 0;
-    CHECK_INT(compress_pack(
+    CHECK_INT(compress_encode(
                   records, workspace,
                   (struct bytes_mut){out.data + BATCH_HEADER_BYTES, out.count - BATCH_HEADER_BYTES},
                   &bytes, NULL),
               PYR_OK);
     out.count = BATCH_HEADER_BYTES + bytes;
-    builder_seal_packed(builder, &BATCH_STAMP_NONE, BATCH_CODEC_LZ4, out);
+    builder_seal_compressed(builder, &BATCH_IDENTITY_NONE, BATCH_CODEC_LZ4, out);
     free(workspace.data);
     return out;
 }
 
-TEST(ours, is_consumed_when_plain)
+TEST(our_batch, is_consumed_when_plain)
 {
-    ours_check(100, seal_plain);
+    check_rdkafka_consumes(100, seal_plain);
 }
 
 /* More than 64 KiB in one batch. */
-TEST(ours, is_consumed_when_plain_and_large)
+TEST(our_batch, is_consumed_when_plain_and_large)
 {
-    ours_check(2000, seal_plain);
+    check_rdkafka_consumes(2000, seal_plain);
 }
 
 /* One block. */
-TEST(ours, is_consumed_when_lz4)
+TEST(our_batch, is_consumed_when_lz4)
 {
-    ours_check(100, seal_lz4);
+    check_rdkafka_consumes(100, seal_lz4);
 }
 
 /* Several blocks, which would expose the use of linked blocks. */
-TEST(ours, is_consumed_when_lz4_and_large)
+TEST(our_batch, is_consumed_when_lz4_and_large)
 {
-    ours_check(2000, seal_lz4);
+    check_rdkafka_consumes(2000, seal_lz4);
 }
 
 /* -- Partitioner -- */
 
 /* REC-8: random keys, against librdkafka's murmur2. */
-TEST(partitioner, agrees_with_theirs)
+TEST(partitioner, agrees_with_librdkafka)
 {
     struct prng prng = prng_of(3, 0);
     for (int round = 0; round < 20000; round++) {

@@ -23,23 +23,23 @@
 #include "base/prng.h"
 #include "replication/quorum_read.h"
 
-#define PAPER_TIMEOUT_NS UINT64_C(1000000)
+#define MODEL_TIMEOUT_NS UINT64_C(1000000)
 
 enum {
-    PAPER_NODES_MAX = 5,
-    PAPER_OFFSETS_MAX = 512,
-    PAPER_MESSAGES_MAX = 512,
-    PAPER_OPS_MAX = 512,
-    PAPER_BATCH_MAX = 4,
-    PAPER_EPOCHS_MAX = 128,
-    PAPER_TOLD_MAX = 64,
-    PAPER_READS_MAX = 8,
-    PAPER_CONFIGS_MAX = 256,
-    PAPER_CONFIG_VALUE = 1000000, /* Records with this value or higher are configurations. */
+    MODEL_NODES_MAX = 5,
+    MODEL_OFFSETS_MAX = 512,
+    MODEL_MESSAGES_MAX = 512,
+    MODEL_OPS_MAX = 512,
+    MODEL_BATCH_MAX = 4,
+    MODEL_EPOCHS_MAX = 128,
+    MODEL_QUEUED_MAX = 64,
+    MODEL_READS_MAX = 8,
+    MODEL_CONFIGS_MAX = 256,
+    MODEL_CONFIG_VALUE = 1000000, /* Records with this value or higher are configurations. */
 };
 
 /* The probability of each event, per thousand steps. The remaining steps deliver messages. */
-struct paper_weights {
+struct model_weights {
     uint32_t time;
     uint32_t propose;
     uint32_t flush;
@@ -47,20 +47,20 @@ struct paper_weights {
     uint32_t lose;
     uint32_t repeat;
     uint32_t crash;
-    uint32_t crash_promise; /* Crash a node that has just promised an epoch. */
+    uint32_t crash_after_promise; /* Crash a node that has just promised an epoch. */
     uint32_t crash_leader;
-    uint32_t cut; /* Break a link in one direction. */
+    uint32_t break_link; /* Break a link in one direction. */
     uint32_t heal;
-    uint32_t hand_over;
+    uint32_t transfer;
     uint32_t read;
     uint32_t change;
 };
 
 /* Statistics of a run. */
-struct paper_counts {
+struct model_counts {
     uint64_t steps;
     uint64_t commits; /* Distinct committed records. */
-    uint64_t openings;
+    uint64_t elections;
     uint64_t truncations;
     uint64_t crashes;
     uint64_t rivals;   /* Elections won while another node still considered itself leader. */
@@ -72,33 +72,33 @@ struct paper_counts {
     uint64_t stops;
 };
 
-struct paper_record {
+struct model_record {
     int32_t epoch;
     uint32_t value;
 };
 
-struct paper_log {
-    struct paper_record records[PAPER_OFFSETS_MAX];
+struct model_log {
+    struct model_record records[MODEL_OFFSETS_MAX];
     int64_t offset_end;
-    int32_t promise;
+    int32_t promised_epoch;
 };
 
-enum paper_op_kind { PAPER_OP_PROMISE, PAPER_OP_TRUNCATE, PAPER_OP_APPEND };
+enum model_op_kind { MODEL_OP_PROMISE, MODEL_OP_TRUNCATE, MODEL_OP_APPEND };
 
 /* One WAL entry. */
-struct paper_op {
-    enum paper_op_kind kind;
+struct model_op {
+    enum model_op_kind kind;
     int64_t offset;
-    struct paper_record record;
+    struct model_record record;
 };
 
-struct paper_node {
-    struct replica replica;
-    struct epoch_row rows[PAPER_OFFSETS_MAX];
-    struct replica_progress progress[PAPER_NODES_MAX];
-    struct paper_log log;
-    struct paper_log image;
-    struct paper_op ops[PAPER_OPS_MAX];
+struct model_node {
+    struct consensus consensus;
+    struct epoch_row rows[MODEL_OFFSETS_MAX];
+    struct consensus_progress progress[MODEL_NODES_MAX];
+    struct model_log log;
+    struct model_log image;
+    struct model_op ops[MODEL_OPS_MAX];
     uint32_t op_count;
     int32_t config_index; /* The configuration that the core is using. */
     int64_t config_end;   /* Its end offset in the log. */
@@ -107,77 +107,77 @@ struct paper_node {
 };
 
 /* A copy of a node's consensus state that always takes the general path; see model_twin.c. */
-struct paper_twin {
-    struct replica replica;
-    struct epoch_row rows[PAPER_OFFSETS_MAX];
-    struct replica_progress progress[PAPER_NODES_MAX];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
+struct model_twin {
+    struct consensus consensus;
+    struct epoch_row rows[MODEL_OFFSETS_MAX];
+    struct consensus_progress progress[MODEL_NODES_MAX];
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
 };
 
-enum paper_kind { PAPER_MESSAGE, PAPER_LIVE, PAPER_CONFIRM };
+enum model_kind { MODEL_MESSAGE, MODEL_HEARTBEAT, MODEL_CONFIRM };
 
-struct paper_message {
-    enum paper_kind kind;
+struct model_message {
+    enum model_kind kind;
     uint64_t number; /* Increases in send order. */
     int32_t from;
     int32_t to;
-    struct replica_envelope envelope;
-    struct replica_message message;
-    struct paper_record records[PAPER_BATCH_MAX];
+    struct consensus_envelope envelope;
+    struct consensus_message message;
+    struct model_record records[MODEL_BATCH_MAX];
     int32_t epoch;
     int64_t committed;
     uint64_t sent_ns;
 };
 
 /* A configuration that was appended. A joint one has the target `next`. */
-struct paper_config {
+struct model_config {
     struct quorum_config config;
     struct quorum_config next;
     bool is_joint;
 };
 
 /* A read in progress. */
-struct paper_read {
+struct model_read {
     int32_t number; /* The node that serves it. */
     bool is_barrier;
     uint64_t since_ns;
     struct quorum_read quorum;
-    int64_t floor; /* The highest offset committed anywhere when it began. */
+    int64_t committed_at_start; /* The highest offset committed anywhere when it began. */
 };
 
 /* An event queued as a consequence of a step's effects. */
-struct paper_told {
+struct model_queued_event {
     int32_t number;
     int32_t peer; /* SENT: the destination node. */
-    struct replica_event event;
+    struct consensus_event event;
 };
 
-struct paper {
+struct model {
     uint64_t seed;
     struct prng prng;
-    struct paper_config configs[PAPER_CONFIGS_MAX]; /* The first is the initial configuration. */
+    struct model_config configs[MODEL_CONFIGS_MAX]; /* The first is the initial configuration. */
     uint32_t config_count;
-    struct paper_weights weights;
-    struct paper_counts counts;
+    struct model_weights weights;
+    struct model_counts counts;
     int32_t node_count;
-    struct paper_node nodes[PAPER_NODES_MAX];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct paper_twin twin;
-    bool cuts[PAPER_NODES_MAX][PAPER_NODES_MAX];
-    struct paper_message messages[PAPER_MESSAGES_MAX];
+    struct model_node nodes[MODEL_NODES_MAX];
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
+    struct model_twin twin;
+    bool is_link_broken[MODEL_NODES_MAX][MODEL_NODES_MAX];
+    struct model_message messages[MODEL_MESSAGES_MAX];
     uint32_t message_count;
     uint64_t message_last;
-    struct paper_read reads[PAPER_READS_MAX];
+    struct model_read reads[MODEL_READS_MAX];
     uint32_t read_count;
     uint64_t read_last;
-    struct paper_told told[PAPER_TOLD_MAX];
-    uint32_t told_count;
+    struct model_queued_event queued[MODEL_QUEUED_MAX];
+    uint32_t queued_count;
     uint64_t now_ns;
     uint32_t value_last;
-    struct paper_record committed[PAPER_OFFSETS_MAX];
-    bool is_committed[PAPER_OFFSETS_MAX];
+    struct model_record committed[MODEL_OFFSETS_MAX];
+    bool is_committed[MODEL_OFFSETS_MAX];
     int64_t committed_end;
-    int32_t epochs_opened[PAPER_EPOCHS_MAX];
+    int32_t epochs_opened[MODEL_EPOCHS_MAX];
     uint32_t epoch_count;
     bool is_settling;
     bool is_scripted;      /* Avoid random choices, so that scripted scenarios are predictable. */
@@ -185,126 +185,124 @@ struct paper {
 };
 
 /** Set up a cluster of empty, running nodes: the voters of @rules. */
-void paper_begin(struct paper *paper, uint64_t seed, const struct quorum_rules *rules);
+void model_init(struct model *model, uint64_t seed, const struct quorum_rules *rules);
 
-/** Set up a cluster like paper_begin, with @learner_count learners after the voters. */
-void paper_begin_with(struct paper *paper,
-                      uint64_t seed,
-                      const struct quorum_rules *rules,
-                      int32_t learner_count);
+/** Set up a cluster like model_init, with @learner_count learners after the voters. */
+void model_init_with_learners(struct model *model,
+                              uint64_t seed,
+                              const struct quorum_rules *rules,
+                              int32_t learner_count);
 
 /** Add @count nodes that are in no configuration yet. */
-void paper_spare(struct paper *paper, int32_t count);
+void model_add_spare_nodes(struct model *model, int32_t count);
 
 /* -- Events -- */
 
 /** Deliver @event to node @number, followed by all events that result from it. @message supplies
  * the batches of an APPEND, and may be NULL. */
-void paper_tell(struct paper *paper,
-                int32_t number,
-                struct replica_event event,
-                const struct paper_message *message);
+void model_dispatch(struct model *model,
+                    int32_t number,
+                    struct consensus_event event,
+                    const struct model_message *message);
 
 /** Restart node @number from its disk image. */
-void paper_start(struct paper *paper, int32_t number);
+void model_start(struct model *model, int32_t number);
 
 /** Crash node @number after the first @op_count queued WAL entries have reached its disk. */
-void paper_crash(struct paper *paper, int32_t number, uint32_t op_count);
+void model_crash(struct model *model, int32_t number, uint32_t op_count);
 
 /** Make the first @op_count queued WAL entries of node @number durable, and notify its core. */
-void paper_flush(struct paper *paper, int32_t number, uint32_t op_count);
+void model_flush(struct model *model, int32_t number, uint32_t op_count);
 
 /** Deliver message @index. With @is_kept it stays in the pool, to be delivered again. */
-void paper_deliver(struct paper *paper, uint64_t index, bool is_kept);
+void model_deliver(struct model *model, uint64_t index, bool is_kept);
 
 /** Send a heartbeat from the leader @number to all other nodes. */
-void paper_beat(struct paper *paper, int32_t number);
+void model_heartbeat(struct model *model, int32_t number);
 
 /** Start a membership change to @next on node @number. Returns false if it cannot start one. */
-bool paper_change(struct paper *paper, int32_t number, const struct quorum_config *next);
+bool model_change(struct model *model, int32_t number, const struct quorum_config *next);
 
 /** Start a barrier read or a quorum read on the running node @number. */
-void paper_read_begin(struct paper *paper, int32_t number, bool is_barrier);
+void model_read_begin(struct model *model, int32_t number, bool is_barrier);
 
 /** Propose a record to node @number. Returns false if it is rejected. */
-bool paper_propose(struct paper *paper, int32_t number);
+bool model_propose(struct model *model, int32_t number);
 
 /* -- Shared between the model's source files -- */
 
 /** Return the identity of node @number. */
-struct quorum_member paper_member(int32_t number);
+struct replica_id model_member(int32_t number);
 
 /** Copy the state of @node to @twin and process @event there. Call this before @node processes
  * it. */
-void paper_twin_step(struct paper_twin *twin,
-                     const struct paper_node *node,
-                     const struct replica_event *event);
+void model_twin_step(struct model_twin *twin,
+                     const struct model_node *node,
+                     const struct consensus_event *event);
 
 /** Return whether @node and @twin have the same state and effects after the event. */
-bool paper_twin_is_alike(struct paper_twin *twin, const struct paper_node *node);
+bool model_twin_matches(struct model_twin *twin, const struct model_node *node);
 
 /** Append @record to the log of node @number. */
-void paper_append(struct paper *paper, int32_t number, struct paper_record record);
+void model_append(struct model *model, int32_t number, struct model_record record);
 
 /** Return the index of the newest configuration in @records below @end, and set *@ret_end to its
  * end offset. */
-int32_t paper_config_newest(const struct paper_record *records, int64_t end, int64_t *ret_end);
+int32_t model_config_newest(const struct model_record *records, int64_t end, int64_t *ret_end);
 
 /** Return whether the newest configuration of node @number has changed, and if so fill in the
  * CONFIG event. */
-bool paper_config_event(struct paper *paper, int32_t number, struct replica_event *ret_event);
+bool model_config_event(struct model *model, int32_t number, struct consensus_event *ret_event);
 
 /** Append the final configuration on node @number. Returns false if the model is out of space. */
-bool paper_change_end(struct paper *paper, int32_t number);
+bool model_change_end(struct model *model, int32_t number);
 
 /** Return the newest configuration that was committed anywhere. */
-const struct paper_config *paper_config_committed(const struct paper *paper);
+const struct model_config *model_config_committed(const struct model *model);
 
 /** Return whether node @number is a voter or learner in @config. */
-bool paper_is_peer(const struct quorum_config *config, int32_t number);
+bool model_is_peer(const struct quorum_config *config, int32_t number);
 
 /** Generate a configuration with the current voters of node @number and random learners. */
-void paper_config_draw_learners(struct paper *paper,
-                                int32_t number,
-                                struct quorum_config *ret_config);
+void model_random_learners(struct model *model, int32_t number, struct quorum_config *ret_config);
 
 /** Generate a random configuration of the existing nodes. */
-void paper_config_draw(struct paper *paper, struct quorum_config *ret_config);
+void model_random_config(struct model *model, struct quorum_config *ret_config);
 
 /** Add a message to the pool, and return it for the caller to fill in. */
-struct paper_message *paper_post(struct paper *paper,
-                                 enum paper_kind kind,
+struct model_message *model_post(struct model *model,
+                                 enum model_kind kind,
                                  int32_t from,
                                  int32_t to);
 
 /** Pass @message, a GET_LOG_END response, to the reads in progress. */
-void paper_reads_answer(struct paper *paper, const struct paper_message *message);
+void model_reads_response(struct model *model, const struct model_message *message);
 
 /** Discard the reads of node @number. */
-void paper_reads_drop(struct paper *paper, int32_t number);
+void model_reads_drop(struct model *model, int32_t number);
 
 /** Check and remove the finished reads. Returns a violation, or NULL. */
-const char *paper_reads_check(struct paper *paper);
+const char *model_reads_check(struct model *model);
 
 /** Check that every lease holder has all committed records. Returns a violation, or NULL. */
-const char *paper_leases_check(const struct paper *paper);
+const char *model_leases_check(const struct model *model);
 
 /* -- Random walks: model_walk.c -- */
 
 /** Return true with a probability of @weight per thousand. */
-bool paper_chance(struct paper *paper, uint32_t weight);
+bool model_chance(struct model *model, uint32_t weight);
 
 /** Return event weights without faults. */
-struct paper_weights paper_calm(void);
+struct model_weights model_fault_free_weights(void);
 
 /** Return random event weights for @seed, with a random subset of the faults enabled. */
-struct paper_weights paper_drawn(uint64_t seed);
+struct model_weights model_random_weights(uint64_t seed);
 
 /** Run one random step. */
-void paper_step(struct paper *paper);
+void model_step(struct model *model);
 
 /** Stop all faults, and run until one more record has committed and all members have caught up.
  * Returns false if that takes more than @steps. */
-bool paper_settle(struct paper *paper, uint64_t steps);
+bool model_settle(struct model *model, uint64_t steps);
 
 #endif /* REPLICATION_MODEL_H */

@@ -2,162 +2,160 @@
 /*
  * Membership changes in the model cluster.
  *
- * A record with the value PAPER_CONFIG_VALUE + i stands for the i-th configuration ever appended.
+ * A record with the value MODEL_CONFIG_VALUE + i stands for the i-th configuration ever appended.
  * Each node uses the newest one in its log.
  */
 #include <string.h>
 
 #include "model.h"
 
-struct quorum_member paper_member(int32_t number)
+struct replica_id model_member(int32_t number)
 {
-    return (struct quorum_member){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
+    return (struct replica_id){.node = {number + 1}, .storage = {{(uint8_t)(number + 1)}}};
 }
 
-int32_t paper_config_newest(const struct paper_record *records, int64_t end, int64_t *ret_end)
+int32_t model_config_newest(const struct model_record *records, int64_t end, int64_t *ret_end)
 {
     for (int64_t offset = end - 1; offset >= 0; offset--) {
-        if (records[offset].value >= PAPER_CONFIG_VALUE) {
+        if (records[offset].value >= MODEL_CONFIG_VALUE) {
             *ret_end = offset + 1;
-            return (int32_t)(records[offset].value - PAPER_CONFIG_VALUE);
+            return (int32_t)(records[offset].value - MODEL_CONFIG_VALUE);
         }
     }
     *ret_end = 0;
     return 0;
 }
 
-bool paper_config_event(struct paper *paper, int32_t number, struct replica_event *ret_event)
+bool model_config_event(struct model *model, int32_t number, struct consensus_event *ret_event)
 {
-    struct paper_node *node = &paper->nodes[number];
+    struct model_node *node = &model->nodes[number];
     int64_t end = 0;
-    int32_t index = paper_config_newest(node->log.records, node->log.offset_end, &end);
+    int32_t index = model_config_newest(node->log.records, node->log.offset_end, &end);
     if (index == node->config_index && end == node->config_end) {
         return false;
     }
     node->config_index = index;
     node->config_end = end;
-    const struct paper_config *config = &paper->configs[index];
-    *ret_event = (struct replica_event){.kind = REPLICA_EVENT_CONFIG,
-                                        .now_ns = paper->now_ns,
-                                        .offset_end = end,
-                                        .config = &config->config,
-                                        .config_next = config->is_joint ? &config->next : NULL};
+    const struct model_config *config = &model->configs[index];
+    *ret_event = (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
+                                          .now_ns = model->now_ns,
+                                          .offset_end = end,
+                                          .config = &config->config,
+                                          .config_next = config->is_joint ? &config->next : NULL};
     return true;
 }
 
 /* Register a new configuration and build its record. Returns false if the model is out of space. */
-static bool config_add(struct paper *paper,
+static bool config_add(struct model *model,
                        int32_t number,
-                       const struct paper_config *config,
-                       struct paper_record *ret_record)
+                       const struct model_config *config,
+                       struct model_record *ret_record)
 {
-    const struct paper_node *node = &paper->nodes[number];
-    if (paper->config_count == PAPER_CONFIGS_MAX || node->log.offset_end == PAPER_OFFSETS_MAX) {
+    const struct model_node *node = &model->nodes[number];
+    if (model->config_count == MODEL_CONFIGS_MAX || node->log.offset_end == MODEL_OFFSETS_MAX) {
         return false;
     }
-    paper->configs[paper->config_count] = *config;
-    *ret_record =
-        (struct paper_record){node->replica.promise, PAPER_CONFIG_VALUE + paper->config_count};
-    paper->config_count++;
+    model->configs[model->config_count] = *config;
+    *ret_record = (struct model_record){node->consensus.promised_epoch,
+                                        MODEL_CONFIG_VALUE + model->config_count};
+    model->config_count++;
     return true;
 }
 
-bool paper_change(struct paper *paper, int32_t number, const struct quorum_config *next)
+bool model_change(struct model *model, int32_t number, const struct quorum_config *next)
 {
-    struct paper_node *node = &paper->nodes[number];
-    bool has_room =
-        paper->config_count < PAPER_CONFIGS_MAX / 2 && node->log.offset_end < PAPER_OFFSETS_MAX / 2;
-    if (!node->is_up || !has_room || !replica_may_change(&node->replica)) {
+    struct model_node *node = &model->nodes[number];
+    bool has_space =
+        model->config_count < MODEL_CONFIGS_MAX / 2 && node->log.offset_end < MODEL_OFFSETS_MAX / 2;
+    if (!node->is_up || !has_space || !consensus_can_reconfigure(&node->consensus)) {
         return false;
     }
-    const struct quorum_config *now = &paper->configs[node->config_index].config;
+    const struct quorum_config *now = &model->configs[node->config_index].config;
     bool is_joint = now->rules.voter_count != next->rules.voter_count ||
                     now->rules.write_quorum != next->rules.write_quorum ||
                     memcmp(now->voters, next->voters, sizeof now->voters) != 0;
-    struct paper_config change = {.config = is_joint ? *now : *next,
+    struct model_config change = {.config = is_joint ? *now : *next,
                                   .next = *next,
                                   .is_joint = is_joint};
-    struct paper_record record;
-    if (!config_add(paper, number, &change, &record)) {
+    struct model_record record;
+    if (!config_add(model, number, &change, &record)) {
         return false;
     }
-    paper->counts.changes += is_joint;
-    paper_append(paper, number, record);
-    paper_tell(
-        paper, number,
-        (struct replica_event){.kind = REPLICA_EVENT_APPENDED, .offset_end = node->log.offset_end},
-        NULL);
+    model->counts.changes += is_joint;
+    model_append(model, number, record);
+    model_dispatch(model, number,
+                   (struct consensus_event){.kind = CONSENSUS_EVENT_APPENDED,
+                                            .offset_end = node->log.offset_end},
+                   NULL);
     return true;
 }
 
-bool paper_change_end(struct paper *paper, int32_t number)
+bool model_change_end(struct model *model, int32_t number)
 {
-    const struct paper_config *joint = &paper->configs[paper->nodes[number].config_index];
-    struct paper_record record;
+    const struct model_config *joint = &model->configs[model->nodes[number].config_index];
+    struct model_record record;
     bool is_possible =
-        config_add(paper, number, &(struct paper_config){.config = joint->next}, &record);
+        config_add(model, number, &(struct model_config){.config = joint->next}, &record);
     if (is_possible) {
-        paper->counts.changes_ended++;
-        paper_append(paper, number, record);
+        model->counts.changes_ended++;
+        model_append(model, number, record);
     }
     return is_possible;
 }
 
-const struct paper_config *paper_config_committed(const struct paper *paper)
+const struct model_config *model_config_committed(const struct model *model)
 {
     int64_t end = 0;
-    return &paper->configs[paper_config_newest(paper->committed, paper->committed_end, &end)];
+    return &model->configs[model_config_newest(model->committed, model->committed_end, &end)];
 }
 
-bool paper_is_peer(const struct quorum_config *config, int32_t number)
+bool model_is_peer(const struct quorum_config *config, int32_t number)
 {
-    struct quorum_member member = paper_member(number);
+    struct replica_id member = model_member(number);
     bool is_peer = false;
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
-        is_peer = is_peer || quorum_member_equal(&config->voters[index], &member);
+        is_peer = is_peer || replica_id_equal(&config->voters[index], &member);
     }
     for (int32_t index = 0; index < config->learner_count; index++) {
-        is_peer = is_peer || quorum_member_equal(&config->learners[index], &member);
+        is_peer = is_peer || replica_id_equal(&config->learners[index], &member);
     }
     return is_peer;
 }
 
-void paper_config_draw(struct paper *paper, struct quorum_config *ret_config)
+void model_random_config(struct model *model, struct quorum_config *ret_config)
 {
     struct quorum_config config = {0};
-    int32_t first = (int32_t)prng_below(&paper->prng, (uint64_t)paper->node_count);
-    int32_t wanted = 1 + (int32_t)prng_below(&paper->prng, (uint64_t)paper->node_count);
-    for (int32_t index = 0; index < paper->node_count; index++) {
-        struct quorum_member member = paper_member((first + index) % paper->node_count);
-        if (config.rules.voter_count < wanted && prng_below(&paper->prng, 4) > 0) {
+    int32_t first = (int32_t)prng_below(&model->prng, (uint64_t)model->node_count);
+    int32_t wanted = 1 + (int32_t)prng_below(&model->prng, (uint64_t)model->node_count);
+    for (int32_t index = 0; index < model->node_count; index++) {
+        struct replica_id member = model_member((first + index) % model->node_count);
+        if (config.rules.voter_count < wanted && prng_below(&model->prng, 4) > 0) {
             config.voters[config.rules.voter_count++] = member;
-        } else if (prng_below(&paper->prng, 4) == 0) {
+        } else if (prng_below(&model->prng, 4) == 0) {
             config.learners[config.learner_count++] = member;
         }
     }
     if (config.rules.voter_count == 0) {
-        config.voters[config.rules.voter_count++] = paper_member(first);
+        config.voters[config.rules.voter_count++] = model_member(first);
         config.learner_count = 0;
     }
     int32_t n = config.rules.voter_count;
-    config.rules.write_quorum = 1 + (int32_t)prng_below(&paper->prng, (uint64_t)n);
+    config.rules.write_quorum = 1 + (int32_t)prng_below(&model->prng, (uint64_t)n);
     config.rules.read_quorum = n - config.rules.write_quorum + 1;
     *ret_config = config;
 }
 
-void paper_config_draw_learners(struct paper *paper,
-                                int32_t number,
-                                struct quorum_config *ret_config)
+void model_random_learners(struct model *model, int32_t number, struct quorum_config *ret_config)
 {
-    struct quorum_config config = paper->configs[paper->nodes[number].config_index].config;
+    struct quorum_config config = model->configs[model->nodes[number].config_index].config;
     struct quorum_config drawn;
-    paper_config_draw(paper, &drawn);
+    model_random_config(model, &drawn);
     memset(config.learners, 0, sizeof config.learners);
     config.learner_count = 0;
     for (int32_t index = 0; index < drawn.learner_count; index++) {
         bool votes = false;
         for (int32_t voter = 0; voter < config.rules.voter_count; voter++) {
-            votes = votes || quorum_member_equal(&config.voters[voter], &drawn.learners[index]);
+            votes = votes || replica_id_equal(&config.voters[voter], &drawn.learners[index]);
         }
         if (!votes) {
             config.learners[config.learner_count++] = drawn.learners[index];

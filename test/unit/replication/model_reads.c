@@ -4,95 +4,96 @@
  */
 #include "model.h"
 
-void paper_read_begin(struct paper *paper, int32_t number, bool is_barrier)
+void model_read_begin(struct model *model, int32_t number, bool is_barrier)
 {
-    struct paper_node *node = &paper->nodes[number];
-    bool is_possible = is_barrier ? node->replica.role == REPLICA_LEADER
-                                  : quorum_set_reads_allowed(&node->replica.set);
-    if (!is_possible || paper->read_count == PAPER_READS_MAX) {
+    struct model_node *node = &model->nodes[number];
+    bool is_possible = is_barrier ? node->consensus.role == CONSENSUS_LEADER
+                                  : quorum_set_reads_allowed(&node->consensus.set);
+    if (!is_possible || model->read_count == MODEL_READS_MAX) {
         return;
     }
-    struct paper_read *read = &paper->reads[paper->read_count++];
-    *read = (struct paper_read){.number = number,
+    struct model_read *read = &model->reads[model->read_count++];
+    *read = (struct model_read){.number = number,
                                 .is_barrier = is_barrier,
-                                .since_ns = paper->now_ns,
-                                .floor = paper->committed_end};
+                                .since_ns = model->now_ns,
+                                .committed_at_start = model->committed_end};
     if (is_barrier) {
         return;
     }
-    reads_begin(&read->quorum, &node->replica, ++paper->read_last);
-    for (int32_t member = 0; member < node->replica.set.member_count; member++) {
-        if (reads_asks(&read->quorum, &node->replica, member)) {
-            paper_post(paper, PAPER_MESSAGE, number, member)->message =
-                reads_question(&read->quorum, &node->replica);
+    quorum_read_start(&read->quorum, &node->consensus, ++model->read_last);
+    for (int32_t member = 0; member < node->consensus.set.member_count; member++) {
+        if (quorum_read_needs_response(&read->quorum, &node->consensus, member)) {
+            model_post(model, MODEL_MESSAGE, number, member)->message =
+                quorum_read_request(&read->quorum, &node->consensus);
         }
     }
 }
 
-void paper_reads_answer(struct paper *paper, const struct paper_message *message)
+void model_reads_response(struct model *model, const struct model_message *message)
 {
-    for (uint32_t index = 0; index < paper->read_count; index++) {
-        struct paper_read *read = &paper->reads[index];
+    for (uint32_t index = 0; index < model->read_count; index++) {
+        struct model_read *read = &model->reads[index];
         if (read->number == message->to && !read->is_barrier) {
-            reads_answer(&read->quorum, &paper->nodes[message->to].replica, &message->envelope.from,
-                         &message->message);
+            quorum_read_on_response(&read->quorum, &model->nodes[message->to].consensus,
+                                    &message->envelope.from, &message->message);
         }
     }
 }
 
-static enum reads_state state_of(const struct paper *paper, const struct paper_read *read)
+static enum quorum_read_state state_of(const struct model *model, const struct model_read *read)
 {
-    const struct paper_node *node = &paper->nodes[read->number];
+    const struct model_node *node = &model->nodes[read->number];
     if (!read->is_barrier) {
-        return reads_state(&read->quorum, &node->replica);
+        return quorum_read_state(&read->quorum, &node->consensus);
     }
-    if (node->replica.role != REPLICA_LEADER) {
-        return READS_AGAIN;
+    if (node->consensus.role != CONSENSUS_LEADER) {
+        return QUORUM_READ_AGAIN;
     }
-    return replica_barrier_holds(&node->replica, read->since_ns) ? READS_DONE : READS_WAITING;
+    return consensus_read_barrier_passed(&node->consensus, read->since_ns) ? QUORUM_READ_DONE
+                                                                           : QUORUM_READ_WAITING;
 }
 
-void paper_reads_drop(struct paper *paper, int32_t number)
+void model_reads_drop(struct model *model, int32_t number)
 {
     uint32_t kept = 0;
-    for (uint32_t index = 0; index < paper->read_count; index++) {
-        if (paper->reads[index].number != number) {
-            paper->reads[kept++] = paper->reads[index];
+    for (uint32_t index = 0; index < model->read_count; index++) {
+        if (model->reads[index].number != number) {
+            model->reads[kept++] = model->reads[index];
         }
     }
-    paper->read_count = kept;
+    model->read_count = kept;
 }
 
-const char *paper_reads_check(struct paper *paper)
+const char *model_reads_check(struct model *model)
 {
     const char *violation = NULL;
     uint32_t kept = 0;
-    for (uint32_t index = 0; index < paper->read_count; index++) {
-        struct paper_read read = paper->reads[index];
-        enum reads_state state = state_of(paper, &read);
-        bool is_behind = paper->nodes[read.number].replica.committed < read.floor;
-        if (state == READS_DONE) {
-            paper->counts.reads++;
-            paper->counts.barriers += read.is_barrier;
+    for (uint32_t index = 0; index < model->read_count; index++) {
+        struct model_read read = model->reads[index];
+        enum quorum_read_state state = state_of(model, &read);
+        bool is_behind = model->nodes[read.number].consensus.committed < read.committed_at_start;
+        if (state == QUORUM_READ_DONE) {
+            model->counts.reads++;
+            model->counts.barriers += read.is_barrier;
         }
-        if (state == READS_DONE && is_behind) { /* QRD-2, RPL-8 */
+        if (state == QUORUM_READ_DONE && is_behind) { /* QRD-2, RPL-8 */
             violation = read.is_barrier ? "a barrier read missed committed records"
                                         : "a quorum read missed committed records";
         }
-        if (state == READS_ASKING || state == READS_WAITING) {
-            paper->reads[kept++] = read;
+        if (state == QUORUM_READ_ASKING || state == QUORUM_READ_WAITING) {
+            model->reads[kept++] = read;
         }
     }
-    paper->read_count = kept;
+    model->read_count = kept;
     return violation;
 }
 
-const char *paper_leases_check(const struct paper *paper)
+const char *model_leases_check(const struct model *model)
 {
-    for (int32_t number = 0; number < paper->node_count; number++) {
-        const struct paper_node *node = &paper->nodes[number];
-        if (node->is_up && replica_lease_holds(&node->replica, paper->now_ns) &&
-            node->replica.committed < paper->committed_end) {
+    for (int32_t number = 0; number < model->node_count; number++) {
+        const struct model_node *node = &model->nodes[number];
+        if (node->is_up && consensus_has_lease(&node->consensus, model->now_ns) &&
+            node->consensus.committed < model->committed_end) {
             return "a lease read missed committed records";
         }
     }

@@ -6,142 +6,145 @@
 
 #include "model.h"
 
-static void time_pass(struct paper *paper)
+static void advance_time(struct model *model)
 {
-    paper->now_ns += 1 + prng_below(&paper->prng, PAPER_TIMEOUT_NS / 20);
-    for (int32_t number = 0; number < paper->node_count; number++) {
-        struct paper_node *node = &paper->nodes[number];
-        if (node->is_up && replica_deadline_ns(&node->replica) <= paper->now_ns) {
-            bool hangs = node->op_count > 0 && prng_below(&paper->prng, 8) == 0;
-            paper_tell(paper, number,
-                       (struct replica_event){.kind = REPLICA_EVENT_TIME,
-                                              .waiting_ns = hangs ? 2 * PAPER_TIMEOUT_NS : 0},
-                       NULL);
+    model->now_ns += 1 + prng_below(&model->prng, MODEL_TIMEOUT_NS / 20);
+    for (int32_t number = 0; number < model->node_count; number++) {
+        struct model_node *node = &model->nodes[number];
+        if (node->is_up && consensus_deadline_ns(&node->consensus) <= model->now_ns) {
+            bool hangs = node->op_count > 0 && prng_below(&model->prng, 8) == 0;
+            model_dispatch(
+                model, number,
+                (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                         .flush_age_ns = hangs ? 2 * MODEL_TIMEOUT_NS : 0},
+                NULL);
         }
-        if (node->is_up && node->replica.role == REPLICA_LEADER &&
-            prng_below(&paper->prng, 4) == 0) {
-            paper_beat(paper, number);
+        if (node->is_up && node->consensus.role == CONSENSUS_LEADER &&
+            prng_below(&model->prng, 4) == 0) {
+            model_heartbeat(model, number);
         }
-        paper->counts.leases += node->is_up && replica_lease_holds(&node->replica, paper->now_ns);
+        model->counts.leases += node->is_up && consensus_has_lease(&node->consensus, model->now_ns);
     }
 }
 
-static void flush(struct paper *paper, int32_t number)
+static void flush(struct model *model, int32_t number)
 {
-    const struct paper_node *node = &paper->nodes[number];
+    const struct model_node *node = &model->nodes[number];
     if (node->op_count > 0) {
-        paper_flush(paper, number, 1 + (uint32_t)prng_below(&paper->prng, node->op_count));
+        model_flush(model, number, 1 + (uint32_t)prng_below(&model->prng, node->op_count));
     }
 }
 
-static void trouble(struct paper *paper, int32_t number)
+static void inject_faults(struct model *model, int32_t number)
 {
-    struct paper_node *node = &paper->nodes[number];
-    int32_t other = (int32_t)prng_below(&paper->prng, (uint64_t)paper->node_count);
-    bool is_leader = node->replica.role == REPLICA_LEADER;
-    uint32_t crash_weight = is_leader ? paper->weights.crash_leader : paper->weights.crash;
-    if (node->is_up && paper_chance(paper, crash_weight)) {
-        paper_crash(paper, number, (uint32_t)prng_below(&paper->prng, node->op_count + 1));
+    struct model_node *node = &model->nodes[number];
+    int32_t other = (int32_t)prng_below(&model->prng, (uint64_t)model->node_count);
+    bool is_leader = node->consensus.role == CONSENSUS_LEADER;
+    uint32_t crash_weight = is_leader ? model->weights.crash_leader : model->weights.crash;
+    if (node->is_up && model_chance(model, crash_weight)) {
+        model_crash(model, number, (uint32_t)prng_below(&model->prng, node->op_count + 1));
     }
-    if (paper_chance(paper, paper->weights.cut) && other != number) {
-        paper->cuts[number][other] = true;
+    if (model_chance(model, model->weights.break_link) && other != number) {
+        model->is_link_broken[number][other] = true;
     }
-    if (paper_chance(paper, paper->weights.heal)) {
-        memset(paper->cuts, 0, sizeof paper->cuts);
+    if (model_chance(model, model->weights.heal)) {
+        memset(model->is_link_broken, 0, sizeof model->is_link_broken);
     }
-    if (paper_chance(paper, paper->weights.hand_over) && node->is_up && other != number) {
-        paper_tell(paper, number,
-                   (struct replica_event){.kind = REPLICA_EVENT_HAND_OVER, .member = other}, NULL);
+    if (model_chance(model, model->weights.transfer) && node->is_up && other != number) {
+        model_dispatch(
+            model, number,
+            (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = other},
+            NULL);
     }
 }
 
-void paper_step(struct paper *paper)
+void model_step(struct model *model)
 {
-    paper->counts.steps++;
-    int32_t number = (int32_t)prng_below(&paper->prng, (uint64_t)paper->node_count);
-    trouble(paper, number);
-    if (!paper->nodes[number].is_up) {
-        if (paper_chance(paper, paper->weights.restart)) {
-            paper_start(paper, number);
+    model->counts.steps++;
+    int32_t number = (int32_t)prng_below(&model->prng, (uint64_t)model->node_count);
+    inject_faults(model, number);
+    if (!model->nodes[number].is_up) {
+        if (model_chance(model, model->weights.restart)) {
+            model_start(model, number);
         }
         return;
     }
-    if (paper_chance(paper, paper->weights.read)) {
-        paper_read_begin(paper, number, prng_below(&paper->prng, 2) == 0);
+    if (model_chance(model, model->weights.read)) {
+        model_read_begin(model, number, prng_below(&model->prng, 2) == 0);
     }
-    if (paper_chance(paper, paper->weights.change)) {
+    if (model_chance(model, model->weights.change)) {
         struct quorum_config next;
-        if (prng_below(&paper->prng, 4) == 0) {
-            paper_config_draw_learners(paper, number, &next);
+        if (prng_below(&model->prng, 4) == 0) {
+            model_random_learners(model, number, &next);
         } else {
-            paper_config_draw(paper, &next);
+            model_random_config(model, &next);
         }
-        (void)paper_change(paper, number, &next);
+        (void)model_change(model, number, &next);
     }
-    if (paper_chance(paper, paper->weights.time)) {
-        time_pass(paper);
-    } else if (paper_chance(paper, paper->weights.propose)) {
-        (void)paper_propose(paper, number);
-    } else if (paper_chance(paper, paper->weights.flush)) {
-        flush(paper, number);
-    } else if (paper->message_count > 0) {
-        uint64_t index = prng_below(&paper->prng, paper->message_count);
-        if (paper_chance(paper, paper->weights.lose)) {
-            paper->messages[index] = paper->messages[--paper->message_count];
+    if (model_chance(model, model->weights.time)) {
+        advance_time(model);
+    } else if (model_chance(model, model->weights.propose)) {
+        (void)model_propose(model, number);
+    } else if (model_chance(model, model->weights.flush)) {
+        flush(model, number);
+    } else if (model->message_count > 0) {
+        uint64_t index = prng_below(&model->prng, model->message_count);
+        if (model_chance(model, model->weights.lose)) {
+            model->messages[index] = model->messages[--model->message_count];
         } else {
-            paper_deliver(paper, index, paper_chance(paper, paper->weights.repeat));
+            model_deliver(model, index, model_chance(model, model->weights.repeat));
         }
     }
 }
 
-struct paper_weights paper_calm(void)
+struct model_weights model_fault_free_weights(void)
 {
     return (
-        struct paper_weights){.time = 60, .propose = 20, .flush = 250, .restart = 50, .read = 10};
+        struct model_weights){.time = 60, .propose = 20, .flush = 250, .restart = 50, .read = 10};
 }
 
-struct paper_weights paper_drawn(uint64_t seed)
+struct model_weights model_random_weights(uint64_t seed)
 {
     struct prng prng = prng_of(seed, 2);
-    struct paper_weights weights = paper_calm();
+    struct model_weights weights = model_fault_free_weights();
     weights.time = 20 + (uint32_t)prng_below(&prng, 100);
     weights.flush = 10 + (uint32_t)prng_below(&prng, 300);
     weights.read = (uint32_t)prng_below(&prng, 40);
     weights.restart = 5 + (uint32_t)prng_below(&prng, 200);
-    uint32_t *troubles[] = {&weights.lose,          &weights.repeat,       &weights.crash,
-                            &weights.crash_promise, &weights.crash_leader, &weights.cut,
-                            &weights.heal,          &weights.hand_over};
+    uint32_t *faults[] = {
+        &weights.lose,         &weights.repeat,     &weights.crash, &weights.crash_after_promise,
+        &weights.crash_leader, &weights.break_link, &weights.heal,  &weights.transfer};
     static const uint32_t most[] = {200, 200, 4, 400, 10, 8, 8, 4};
     for (size_t kind = 0; kind < sizeof most / sizeof most[0]; kind++) {
-        *troubles[kind] = (uint32_t)prng_below(&prng, 2 * most[kind] + 1);
-        *troubles[kind] = *troubles[kind] > most[kind] ? 0 : *troubles[kind];
+        *faults[kind] = (uint32_t)prng_below(&prng, 2 * most[kind] + 1);
+        *faults[kind] = *faults[kind] > most[kind] ? 0 : *faults[kind];
     }
     weights.heal += 1;
     return weights;
 }
 
-static bool is_settled(const struct paper *paper, uint64_t commits)
+static bool is_settled(const struct model *model, uint64_t commits)
 {
-    const struct paper_config *config = paper_config_committed(paper);
-    bool is_level = paper->counts.commits > commits && !config->is_joint;
-    for (int32_t number = 0; number < paper->node_count; number++) {
-        const struct paper_node *node = &paper->nodes[number];
-        bool is_told = node->is_up && node->replica.committed == paper->committed_end;
-        is_level = is_level && (is_told || !paper_is_peer(&config->config, number));
+    const struct model_config *config = model_config_committed(model);
+    bool is_converged = model->counts.commits > commits && !config->is_joint;
+    for (int32_t number = 0; number < model->node_count; number++) {
+        const struct model_node *node = &model->nodes[number];
+        bool is_caught_up = node->is_up && node->consensus.committed == model->committed_end;
+        is_converged = is_converged && (is_caught_up || !model_is_peer(&config->config, number));
     }
-    return is_level;
+    return is_converged;
 }
 
-bool paper_settle(struct paper *paper, uint64_t steps)
+bool model_settle(struct model *model, uint64_t steps)
 {
-    paper->weights = paper_calm();
-    paper->is_settling = true;
-    memset(paper->cuts, 0, sizeof paper->cuts);
-    paper->message_count = 0;
-    uint64_t commits = paper->counts.commits;
+    model->weights = model_fault_free_weights();
+    model->is_settling = true;
+    memset(model->is_link_broken, 0, sizeof model->is_link_broken);
+    model->message_count = 0;
+    uint64_t commits = model->counts.commits;
     for (uint64_t step = 0; step < steps; step++) {
-        paper_step(paper);
-        if (is_settled(paper, commits)) {
+        model_step(model);
+        if (is_settled(model, commits)) {
             return true;
         }
     }

@@ -18,9 +18,9 @@ enum {
 };
 
 struct scripted {
-    struct paper paper;
-    char cells[PAPER_NODES_MAX][CELL_BYTES]; /* Each node's last printed state. */
-    struct paper_message late[LATE_MAX];
+    struct model model;
+    char cells[MODEL_NODES_MAX][CELL_BYTES]; /* Each node's last printed state. */
+    struct model_message late[LATE_MAX];
     uint32_t late_count;
     char trace[TRACE_BYTES];
     size_t trace_bytes;
@@ -59,10 +59,10 @@ static size_t put_epoch(char *text, size_t bytes, int32_t epoch)
 /* Symbols for the epoch-start batch and then for each record. */
 static const char labels[] = "oabcdefghijklmn";
 
-static char label_of(const struct scripted *scripted, const struct paper_record *record)
+static char label_of(const struct scripted *scripted, const struct model_record *record)
 {
-    if (record->value >= PAPER_CONFIG_VALUE) {
-        return scripted->paper.configs[record->value - PAPER_CONFIG_VALUE].is_joint ? '&' : '=';
+    if (record->value >= MODEL_CONFIG_VALUE) {
+        return scripted->model.configs[record->value - MODEL_CONFIG_VALUE].is_joint ? '&' : '=';
     }
     CHECK(record->value < sizeof labels - 1);
     return labels[record->value];
@@ -71,7 +71,7 @@ static char label_of(const struct scripted *scripted, const struct paper_record 
 static size_t put_log(const struct scripted *scripted,
                       char *text,
                       size_t bytes,
-                      const struct paper_log *log,
+                      const struct model_log *log,
                       int64_t committed,
                       int64_t durable)
 {
@@ -82,7 +82,7 @@ static size_t put_log(const struct scripted *scripted,
             break;
         }
         bytes = offset == durable ? put_char(text, bytes, '/') : bytes;
-        const struct paper_record *record = &log->records[offset];
+        const struct model_record *record = &log->records[offset];
         bytes = record->epoch == epoch ? bytes : put_epoch(text, bytes, record->epoch);
         epoch = record->epoch;
         bytes = put_char(text, bytes, label_of(scripted, record));
@@ -90,59 +90,59 @@ static size_t put_log(const struct scripted *scripted,
     return bytes;
 }
 
-static void look(const struct scripted *scripted, int32_t number, char *text)
+static void format_state(const struct scripted *scripted, int32_t number, char *text)
 {
-    const struct paper_node *node = &scripted->paper.nodes[number];
-    const struct replica *replica = &node->replica;
+    const struct model_node *node = &scripted->model.nodes[number];
+    const struct consensus *consensus = &node->consensus;
     if (!node->is_up) {
         (void)memcpy(text, "down:", sizeof "down:");
         (void)put_log(scripted, text, strlen(text), &node->image, -1, -1);
         return;
     }
-    static const char roles[] = {[REPLICA_FOLLOWER] = 'F',
-                                 [REPLICA_CANDIDATE] = 'C',
-                                 [REPLICA_LEADER] = 'L',
-                                 [REPLICA_STOPPED] = 'S'};
-    bool is_prevote = replica->role == REPLICA_CANDIDATE && replica->is_prevote;
-    size_t bytes = put_char(text, 0, roles[replica->role]);
+    static const char roles[] = {[CONSENSUS_FOLLOWER] = 'F',
+                                 [CONSENSUS_CANDIDATE] = 'C',
+                                 [CONSENSUS_LEADER] = 'L',
+                                 [CONSENSUS_STOPPED] = 'S'};
+    bool is_prevote = consensus->role == CONSENSUS_CANDIDATE && consensus->is_prevote;
+    size_t bytes = put_char(text, 0, roles[consensus->role]);
     if (is_prevote) {
         text[0] = 'P';
     }
-    if (replica->is_removed) {
+    if (consensus->is_removed) {
         text[0] = 'R';
     }
-    if (replica_lease_holds(replica, scripted->paper.now_ns)) {
+    if (consensus_has_lease(consensus, scripted->model.now_ns)) {
         bytes = put_char(text, bytes, '+');
     }
-    bytes = put_epoch(text, bytes, replica->promise);
-    if (replica->promise_durable < replica->promise) {
+    bytes = put_epoch(text, bytes, consensus->promised_epoch);
+    if (consensus->promised_epoch_durable < consensus->promised_epoch) {
         bytes = put_char(text, bytes, '?');
     }
     bytes = put_char(text, bytes, ':');
-    (void)put_log(scripted, text, bytes, &node->log, replica->committed, replica->durable);
+    (void)put_log(scripted, text, bytes, &node->log, consensus->committed, consensus->durable);
 }
 
 /* -- Messages -- */
 
 /* Return the index of the oldest message from @from to @to, or the message count if there is
  * none. */
-static uint32_t oldest(const struct paper *paper, int32_t from, int32_t to)
+static uint32_t oldest(const struct model *model, int32_t from, int32_t to)
 {
-    uint32_t found = paper->message_count;
-    for (uint32_t index = 0; index < paper->message_count; index++) {
-        const struct paper_message *message = &paper->messages[index];
+    uint32_t found = model->message_count;
+    for (uint32_t index = 0; index < model->message_count; index++) {
+        const struct model_message *message = &model->messages[index];
         bool is_theirs = message->from == from && message->to == to;
         bool is_older =
-            found == paper->message_count || message->number < paper->messages[found].number;
+            found == model->message_count || message->number < model->messages[found].number;
         found = is_theirs && is_older ? index : found;
     }
     return found;
 }
 
-static uint32_t oldest_there(const struct paper *paper, const struct scripted_step *step)
+static uint32_t require_oldest(const struct model *model, const struct scripted_step *step)
 {
-    uint32_t index = oldest(paper, step->from, step->to);
-    if (index == paper->message_count) {
+    uint32_t index = oldest(model, step->from, step->to);
+    if (index == model->message_count) {
         fail_msg("there is no message from %c to %c", 'A' + step->from, 'A' + step->to);
     }
     return index;
@@ -150,45 +150,45 @@ static uint32_t oldest_there(const struct paper *paper, const struct scripted_st
 
 static void do_one(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_deliver(&scripted->paper, oldest_there(&scripted->paper, step), false);
+    model_deliver(&scripted->model, require_oldest(&scripted->model, step), false);
 }
 
 static void do_silent(struct scripted *scripted, const struct scripted_step *step)
 {
-    CHECK_INT(oldest(&scripted->paper, step->from, step->to), scripted->paper.message_count);
+    CHECK_INT(oldest(&scripted->model, step->from, step->to), scripted->model.message_count);
 }
 
 static void do_repeat(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_deliver(&scripted->paper, oldest_there(&scripted->paper, step), true);
+    model_deliver(&scripted->model, require_oldest(&scripted->model, step), true);
 }
 
 static void do_all(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
-    uint32_t index = oldest_there(paper, step);
-    while (index < paper->message_count) {
-        paper_deliver(paper, index, false);
-        index = oldest(paper, step->from, step->to);
+    struct model *model = &scripted->model;
+    uint32_t index = require_oldest(model, step);
+    while (index < model->message_count) {
+        model_deliver(model, index, false);
+        index = oldest(model, step->from, step->to);
     }
 }
 
 static void do_alien(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
-    uint32_t index = oldest_there(paper, step);
-    paper->messages[index].envelope.from.storage = (struct storage_id){{99}};
-    paper_deliver(paper, index, false);
+    struct model *model = &scripted->model;
+    uint32_t index = require_oldest(model, step);
+    model->messages[index].envelope.from.storage = (struct storage_id){{99}};
+    model_deliver(model, index, false);
 }
 
 static void do_drop(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
+    struct model *model = &scripted->model;
     uint32_t index = 0;
-    while (index < paper->message_count) {
-        const struct paper_message *message = &paper->messages[index];
+    while (index < model->message_count) {
+        const struct model_message *message = &model->messages[index];
         if (message->from == step->from && (step->to < 0 || message->to == step->to)) {
-            paper->messages[index] = paper->messages[--paper->message_count];
+            model->messages[index] = model->messages[--model->message_count];
         } else {
             index++;
         }
@@ -197,25 +197,25 @@ static void do_drop(struct scripted *scripted, const struct scripted_step *step)
 
 static void do_delay(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
-    uint32_t index = oldest_there(paper, step);
+    struct model *model = &scripted->model;
+    uint32_t index = require_oldest(model, step);
     CHECK(scripted->late_count < LATE_MAX);
-    scripted->late[scripted->late_count++] = paper->messages[index];
-    paper->messages[index] = paper->messages[--paper->message_count];
+    scripted->late[scripted->late_count++] = model->messages[index];
+    model->messages[index] = model->messages[--model->message_count];
 }
 
 static void do_late(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
+    struct model *model = &scripted->model;
     for (uint32_t index = 0; index < scripted->late_count; index++) {
-        struct paper_message *message = &scripted->late[index];
+        struct model_message *message = &scripted->late[index];
         if (message->from != step->from || message->to != step->to) {
             continue;
         }
-        CHECK(paper->message_count < PAPER_MESSAGES_MAX);
-        paper->messages[paper->message_count++] = *message;
+        CHECK(model->message_count < MODEL_MESSAGES_MAX);
+        model->messages[model->message_count++] = *message;
         *message = scripted->late[--scripted->late_count];
-        paper_deliver(paper, paper->message_count - 1, false);
+        model_deliver(model, model->message_count - 1, false);
         return;
     }
     fail_msg("there is no delayed message from %c to %c", 'A' + step->from, 'A' + step->to);
@@ -223,29 +223,29 @@ static void do_late(struct scripted *scripted, const struct scripted_step *step)
 
 /* Flush node @from and deliver one of its messages to each of @nodes. Returns false if there was
  * nothing to do. */
-static bool talk_one(struct paper *paper, int32_t from, uint32_t nodes)
+static bool talk_one(struct model *model, int32_t from, uint32_t nodes)
 {
-    struct paper_node *node = &paper->nodes[from];
+    struct model_node *node = &model->nodes[from];
     bool has_done = node->is_up && node->op_count > 0;
     if (has_done) {
-        paper_flush(paper, from, node->op_count);
+        model_flush(model, from, node->op_count);
     }
-    for (int32_t to = 0; to < paper->node_count; to++) {
-        uint32_t index = oldest(paper, from, to);
-        if ((nodes & (1U << to)) != 0 && index < paper->message_count) {
-            paper_deliver(paper, index, false);
+    for (int32_t to = 0; to < model->node_count; to++) {
+        uint32_t index = oldest(model, from, to);
+        if ((nodes & (1U << to)) != 0 && index < model->message_count) {
+            model_deliver(model, index, false);
             has_done = true;
         }
     }
     return has_done;
 }
 
-static bool talk_round(struct paper *paper, uint32_t nodes)
+static bool talk_round(struct model *model, uint32_t nodes)
 {
     bool has_done = false;
-    for (int32_t from = 0; from < paper->node_count; from++) {
+    for (int32_t from = 0; from < model->node_count; from++) {
         bool is_named = (nodes & (1U << from)) != 0;
-        has_done = (is_named && talk_one(paper, from, nodes)) || has_done;
+        has_done = (is_named && talk_one(model, from, nodes)) || has_done;
     }
     return has_done;
 }
@@ -254,7 +254,7 @@ static void do_talk(struct scripted *scripted, const struct scripted_step *step)
 {
     uint32_t nodes = step->nodes != 0 ? step->nodes : UINT32_MAX;
     int rounds = 0;
-    while (talk_round(&scripted->paper, nodes)) {
+    while (talk_round(&scripted->model, nodes)) {
         CHECK(++rounds < ROUNDS_MAX);
     }
 }
@@ -263,116 +263,118 @@ static void do_talk(struct scripted *scripted, const struct scripted_step *step)
 
 static void do_append(struct scripted *scripted, const struct scripted_step *step)
 {
-    CHECK(paper_propose(&scripted->paper, step->from));
-    CHECK_INT(step->label, 'a' + (int32_t)scripted->paper.value_last - 1);
+    CHECK(model_propose(&scripted->model, step->from));
+    CHECK_INT(step->label, 'a' + (int32_t)scripted->model.value_last - 1);
 }
 
 static void do_refuse(struct scripted *scripted, const struct scripted_step *step)
 {
-    CHECK(!paper_propose(&scripted->paper, step->from));
+    CHECK(!model_propose(&scripted->model, step->from));
 }
 
 static void do_flush(struct scripted *scripted, const struct scripted_step *step)
 {
-    uint32_t count = scripted->paper.nodes[step->from].op_count;
+    uint32_t count = scripted->model.nodes[step->from].op_count;
     CHECK(count > 0);
     bool is_all = step->number == 0 || step->number > count;
-    paper_flush(&scripted->paper, step->from, is_all ? count : (uint32_t)step->number);
+    model_flush(&scripted->model, step->from, is_all ? count : (uint32_t)step->number);
 }
 
 static void do_crash(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_crash(&scripted->paper, step->from, 0);
+    model_crash(&scripted->model, step->from, 0);
 }
 
 static void do_start(struct scripted *scripted, const struct scripted_step *step)
 {
-    CHECK(!scripted->paper.nodes[step->from].is_up);
-    paper_start(&scripted->paper, step->from);
+    CHECK(!scripted->model.nodes[step->from].is_up);
+    model_start(&scripted->model, step->from);
 }
 
 static void do_look(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_tell(&scripted->paper, step->from,
-               (struct replica_event){.kind = REPLICA_EVENT_TIME,
-                                      .waiting_ns = step->number * (PAPER_TIMEOUT_NS / 10)},
-               NULL);
+    model_dispatch(&scripted->model, step->from,
+                   (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                            .flush_age_ns = step->number * (MODEL_TIMEOUT_NS / 10)},
+                   NULL);
 }
 
 static void do_stand(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
-    uint64_t deadline_ns = replica_deadline_ns(&paper->nodes[step->from].replica);
+    struct model *model = &scripted->model;
+    uint64_t deadline_ns = consensus_deadline_ns(&model->nodes[step->from].consensus);
     CHECK(deadline_ns < UINT64_MAX);
-    paper->now_ns = deadline_ns > paper->now_ns ? deadline_ns : paper->now_ns;
+    model->now_ns = deadline_ns > model->now_ns ? deadline_ns : model->now_ns;
     do_look(scripted, step);
 }
 
 static void do_wait(struct scripted *scripted, const struct scripted_step *step)
 {
-    scripted->paper.now_ns += step->number * (PAPER_TIMEOUT_NS / 10);
+    scripted->model.now_ns += step->number * (MODEL_TIMEOUT_NS / 10);
 }
 
-static void do_beat(struct scripted *scripted, const struct scripted_step *step)
+static void do_heartbeat(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_beat(&scripted->paper, step->from);
+    model_heartbeat(&scripted->model, step->from);
 }
 
 static void do_hand(struct scripted *scripted, const struct scripted_step *step)
 {
-    paper_tell(&scripted->paper, step->from,
-               (struct replica_event){.kind = REPLICA_EVENT_HAND_OVER, .member = step->to}, NULL);
+    model_dispatch(
+        &scripted->model, step->from,
+        (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = step->to},
+        NULL);
 }
 
 static void do_members(struct scripted *scripted, const struct scripted_step *step)
 {
-    struct paper *paper = &scripted->paper;
+    struct model *model = &scripted->model;
     struct quorum_config config = {0};
     int32_t leader = QUORUM_NO_MEMBER;
-    for (int32_t number = 0; number < paper->node_count; number++) {
-        const struct paper_node *node = &paper->nodes[number];
-        leader = node->is_up && node->replica.role == REPLICA_LEADER ? number : leader;
+    for (int32_t number = 0; number < model->node_count; number++) {
+        const struct model_node *node = &model->nodes[number];
+        leader = node->is_up && node->consensus.role == CONSENSUS_LEADER ? number : leader;
         if ((step->nodes & (1U << number)) != 0) {
-            config.voters[config.rules.voter_count++] = paper_member(number);
+            config.voters[config.rules.voter_count++] = model_member(number);
         }
     }
     config.rules.write_quorum = config.rules.voter_count / 2 + 1;
     config.rules.read_quorum = config.rules.voter_count - config.rules.write_quorum + 1;
     CHECK(leader != QUORUM_NO_MEMBER);
-    CHECK(paper_change(paper, leader, &config));
+    CHECK(model_change(model, leader, &config));
 }
 
 static void do_cut(struct scripted *scripted, const struct scripted_step *step)
 {
-    scripted->paper.cuts[step->from][step->to] = true;
-    scripted->paper.cuts[step->to][step->from] = true;
+    scripted->model.is_link_broken[step->from][step->to] = true;
+    scripted->model.is_link_broken[step->to][step->from] = true;
 }
 
 static void do_heal(struct scripted *scripted, const struct scripted_step *step)
 {
     (void)step;
-    memset(scripted->paper.cuts, 0, sizeof scripted->paper.cuts);
+    memset(scripted->model.is_link_broken, 0, sizeof scripted->model.is_link_broken);
 }
 
 /* Tick node @number if its deadline has passed, and send heartbeats if it is leader. */
 static void run_one(struct scripted *scripted, int32_t number)
 {
-    const struct paper *paper = &scripted->paper;
-    const struct paper_node *node = &paper->nodes[number];
+    const struct model *model = &scripted->model;
+    const struct model_node *node = &model->nodes[number];
     struct scripted_step one = {.from = number};
-    if (node->is_up && replica_deadline_ns(&node->replica) <= paper->now_ns) {
+    if (node->is_up && consensus_deadline_ns(&node->consensus) <= model->now_ns) {
         do_look(scripted, &one);
     }
-    if (node->is_up && node->replica.role == REPLICA_LEADER) {
-        do_beat(scripted, &one);
+    if (node->is_up && node->consensus.role == CONSENSUS_LEADER) {
+        do_heartbeat(scripted, &one);
     }
 }
 
 static void do_run(struct scripted *scripted, const struct scripted_step *step)
 {
     for (uint64_t tick = 0; tick < 10 * step->number; tick++) {
-        scripted->paper.now_ns += PAPER_TIMEOUT_NS / 10;
-        for (int32_t number = 0; number < scripted->paper.node_count; number++) {
+        scripted->model.now_ns += MODEL_TIMEOUT_NS / 10;
+        for (int32_t number = 0; number < scripted->model.node_count; number++) {
             run_one(scripted, number);
         }
         do_talk(scripted, &(struct scripted_step){0});
@@ -387,20 +389,20 @@ static const struct scripted_verb {
     const char *name;
     scripted_do run;
 } verbs[] = {
-    {"repeat", do_repeat},   {"delay", do_delay},   {"late", do_late},     {"drop", do_drop},
-    {"alien", do_alien},     {"talk", do_talk},     {"append", do_append}, {"refuse", do_refuse},
-    {"flush", do_flush},     {"crash", do_crash},   {"start", do_start},   {"stand", do_stand},
-    {"wait", do_wait},       {"look", do_look},     {"beat", do_beat},     {"hand", do_hand},
-    {"members", do_members}, {"silent", do_silent}, {"cut", do_cut},       {"heal", do_heal},
+    {"repeat", do_repeat},   {"delay", do_delay},   {"late", do_late},      {"drop", do_drop},
+    {"alien", do_alien},     {"talk", do_talk},     {"append", do_append},  {"refuse", do_refuse},
+    {"flush", do_flush},     {"crash", do_crash},   {"start", do_start},    {"stand", do_stand},
+    {"wait", do_wait},       {"look", do_look},     {"beat", do_heartbeat}, {"hand", do_hand},
+    {"members", do_members}, {"silent", do_silent}, {"cut", do_cut},        {"heal", do_heal},
     {"run", do_run},
 };
 
 /* Parse the nodes, the number and the record label of a step. */
-static struct scripted_step step_read(const char *text)
+static struct scripted_step parse_step(const char *text)
 {
     struct scripted_step step = {.from = -1, .to = -1};
     for (; *text != '\0'; text++) {
-        if (*text >= 'A' && *text < 'A' + PAPER_NODES_MAX) {
+        if (*text >= 'A' && *text < 'A' + MODEL_NODES_MAX) {
             int32_t number = *text - 'A';
             step.to = step.from >= 0 && step.to < 0 ? number : step.to;
             step.from = step.from < 0 ? number : step.from;
@@ -414,10 +416,10 @@ static struct scripted_step step_read(const char *text)
     return step;
 }
 
-static void step_do(struct scripted *scripted, const char *text)
+static void run_step(struct scripted *scripted, const char *text)
 {
     size_t length = strcspn(text, " "); /* Length of the verb. */
-    struct scripted_step step = step_read(text + (text[0] < 'a' ? 0 : length));
+    struct scripted_step step = parse_step(text + (text[0] < 'a' ? 0 : length));
     if (text[0] < 'a') {
         (strchr(text, '>')[1] == '>' ? do_all : do_one)(scripted, &step);
         return;
@@ -443,19 +445,19 @@ static size_t column_of(const char *head, int32_t number)
 
 static void trace_put(struct scripted *scripted, const char *text, size_t width)
 {
-    size_t room = sizeof scripted->trace - scripted->trace_bytes;
-    int count = snprintf(scripted->trace + scripted->trace_bytes, room, "%-*s", (int)width, text);
-    CHECK(count >= 0 && (size_t)count < room);
+    size_t space = sizeof scripted->trace - scripted->trace_bytes;
+    int count = snprintf(scripted->trace + scripted->trace_bytes, space, "%-*s", (int)width, text);
+    CHECK(count >= 0 && (size_t)count < space);
     scripted->trace_bytes += (size_t)count;
 }
 
 /* Append the changed states to the trace, aligned with the columns of @head. */
 static void cells_put(struct scripted *scripted, const char *head)
 {
-    int32_t count = scripted->paper.node_count;
+    int32_t count = scripted->model.node_count;
     for (int32_t number = 0; number < count; number++) {
         char cell[CELL_BYTES] = "";
-        look(scripted, number, cell);
+        format_state(scripted, number, cell);
         bool is_new = strcmp(cell, scripted->cells[number]) != 0;
         const char *begin = strchr(head, 'A' + number);
         const char *end = strchr(head, 'A' + number + 1);
@@ -476,19 +478,19 @@ static void play_line(struct scripted *scripted, const char *head, const char *l
     memcpy(step, line, bytes);
     step[bytes] = '\0';
     trace_put(scripted, step, width);
-    for (char *one = step; *one != '\0' && !scripted->paper.violation;) {
+    for (char *one = step; *one != '\0' && !scripted->model.violation;) {
         one += strspn(one, ", ");
         size_t count = strcspn(one, ",");
         bool is_last = one[count] == '\0';
         one[count] = '\0';
         if (count > 0) {
-            step_do(scripted, one);
+            run_step(scripted, one);
         }
         one += is_last ? count : count + 1;
     }
     cells_put(scripted, head);
-    if (scripted->paper.violation) {
-        trace_put(scripted, scripted->paper.violation, 0);
+    if (scripted->model.violation) {
+        trace_put(scripted, scripted->model.violation, 0);
         trace_put(scripted, "\n", 0);
     }
 }
@@ -508,13 +510,13 @@ void scripted_play_with(int32_t voter_count,
     struct quorum_rules rules = {.voter_count = voter_count,
                                  .write_quorum = write_quorum,
                                  .read_quorum = voter_count - write_quorum + 1};
-    paper_begin_with(&scripted.paper, 1, &rules, learner_count);
-    scripted.paper.is_scripted = true;
-    while (strcspn(table, "\n") > column_of(table, scripted.paper.node_count)) {
-        paper_spare(&scripted.paper, 1);
+    model_init_with_learners(&scripted.model, 1, &rules, learner_count);
+    scripted.model.is_scripted = true;
+    while (strcspn(table, "\n") > column_of(table, scripted.model.node_count)) {
+        model_add_spare_nodes(&scripted.model, 1);
     }
-    for (int32_t number = 0; number < scripted.paper.node_count; number++) {
-        look(&scripted, number, scripted.cells[number]);
+    for (int32_t number = 0; number < scripted.model.node_count; number++) {
+        format_state(&scripted, number, scripted.cells[number]);
     }
     char head[LINE_BYTES];
     size_t head_bytes = strcspn(table, "\n");
@@ -525,7 +527,7 @@ void scripted_play_with(int32_t voter_count,
     trace_put(&scripted, "\n", 0);
     for (const char *line = table + head_bytes + 1; *line != '\0'; line = strchr(line, '\n') + 1) {
         play_line(&scripted, head, line);
-        if (scripted.paper.violation) {
+        if (scripted.model.violation) {
             break;
         }
     }

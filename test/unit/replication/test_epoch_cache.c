@@ -12,13 +12,13 @@
 enum { LOG_OFFSETS_MAX = 64, LOGS = 6, ROUNDS = 20000 };
 
 /* An epoch table and its reference array. */
-struct drawn {
+struct test_log {
     int32_t epochs[LOG_OFFSETS_MAX];
     struct epoch_row rows[LOG_OFFSETS_MAX];
     struct epoch_table table;
 };
 
-static void drawn_append(struct drawn *log, int32_t epoch, int64_t count)
+static void test_log_append(struct test_log *log, int32_t epoch, int64_t count)
 {
     int64_t begin = log->table.offset_end;
     int64_t end = begin + count < LOG_OFFSETS_MAX ? begin + count : LOG_OFFSETS_MAX;
@@ -31,10 +31,10 @@ static void drawn_append(struct drawn *log, int32_t epoch, int64_t count)
 }
 
 /* Fill @logs with the logs of six successive leaders. */
-static void draw(struct prng *prng, struct drawn logs[LOGS])
+static void generate_logs(struct prng *prng, struct test_log logs[LOGS])
 {
     for (int index = 0; index < LOGS; index++) {
-        struct drawn *log = &logs[index];
+        struct test_log *log = &logs[index];
         memset(log, 0, sizeof *log);
         if (index > 0) {
             *log = logs[prng_below(prng, (uint64_t)index)];
@@ -45,12 +45,12 @@ static void draw(struct prng *prng, struct drawn logs[LOGS])
                         (int64_t)prng_below(prng, (uint64_t)log->table.offset_end + 1));
         int32_t epoch = 10 * (index + 1);
         for (uint64_t batch = prng_below(prng, 4); batch > 0; batch--) {
-            drawn_append(log, epoch, 1 + (int64_t)prng_below(prng, 5));
+            test_log_append(log, epoch, 1 + (int64_t)prng_below(prng, 5));
         }
     }
 }
 
-static int64_t alike(const struct drawn *one, const struct drawn *other)
+static int64_t common_prefix(const struct test_log *one, const struct test_log *other)
 {
     int64_t offset = 0;
     while (offset < one->table.offset_end && offset < other->table.offset_end &&
@@ -60,12 +60,12 @@ static int64_t alike(const struct drawn *one, const struct drawn *other)
     return offset;
 }
 
-static bool holds(const struct epoch_table *table, int64_t offset_end, int32_t epoch)
+static bool has_position(const struct epoch_table *table, int64_t offset_end, int32_t epoch)
 {
     return offset_end <= table->offset_end && epochs_before(table, offset_end) == epoch;
 }
 
-static void check_offsets(const struct drawn *log)
+static void check_offsets(const struct test_log *log)
 {
     CHECK_INT(epochs_before(&log->table, 0), EPOCH_NONE);
     CHECK_INT(epochs_before(&log->table, log->table.offset_end + 1), EPOCH_NONE);
@@ -74,17 +74,17 @@ static void check_offsets(const struct drawn *log)
     }
 }
 
-TEST(epochs, know_the_epoch_of_every_offset)
+TEST(epochs, find_the_epoch_of_every_offset)
 {
     struct prng prng = prng_of(1, 1);
-    struct drawn logs[LOGS];
+    struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
-        draw(&prng, logs);
+        generate_logs(&prng, logs);
         check_offsets(&logs[prng_below(&prng, LOGS)]);
     }
 }
 
-static void check_end_of(const struct drawn *log, int32_t epoch)
+static void check_end_of(const struct test_log *log, int32_t epoch)
 {
     int64_t end = log->table.offset_end;
     while (end > 0 && log->epochs[end - 1] > epoch) {
@@ -95,12 +95,12 @@ static void check_end_of(const struct drawn *log, int32_t epoch)
     CHECK_INT(found.epoch, end > 0 ? log->epochs[end - 1] : EPOCH_NONE);
 }
 
-TEST(epochs, say_where_an_epoch_ends)
+TEST(epochs, find_the_end_of_an_epoch)
 {
     struct prng prng = prng_of(2, 1);
-    struct drawn logs[LOGS];
+    struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
-        draw(&prng, logs);
+        generate_logs(&prng, logs);
         for (int32_t epoch = 5; epoch <= 10 * LOGS + 5; epoch += 5) {
             check_end_of(&logs[LOGS - 1], epoch);
         }
@@ -108,26 +108,26 @@ TEST(epochs, say_where_an_epoch_ends)
 }
 
 /* Simulates the probes between a leader and a follower until an append would succeed. */
-TEST(epochs, lead_to_the_fork_in_few_steps)
+TEST(epochs, find_the_divergence_in_few_probes)
 {
     struct prng prng = prng_of(3, 1);
-    struct drawn logs[LOGS];
+    struct test_log logs[LOGS];
     uint64_t steps_sum = 0;
     for (int round = 0; round < ROUNDS; round++) {
-        draw(&prng, logs);
-        const struct drawn *leader = &logs[prng_below(&prng, LOGS)];
-        const struct drawn *follower = &logs[prng_below(&prng, LOGS)];
+        generate_logs(&prng, logs);
+        const struct test_log *leader = &logs[prng_below(&prng, LOGS)];
+        const struct test_log *follower = &logs[prng_below(&prng, LOGS)];
         int64_t tried = leader->table.offset_end;
         uint32_t steps = 0;
-        while (!holds(&follower->table, tried, epochs_before(&leader->table, tried))) {
+        while (!has_position(&follower->table, tried, epochs_before(&leader->table, tried))) {
             int32_t asked = epochs_before(&leader->table, tried);
             struct quorum_position theirs = epochs_end_of(&follower->table, asked);
-            int64_t next = epochs_fork(&leader->table, theirs, tried);
+            int64_t next = epochs_next_probe_offset(&leader->table, theirs, tried);
             CHECK(next < tried);
             tried = next;
             steps++;
         }
-        CHECK_INT(tried, alike(leader, follower));
+        CHECK_INT(tried, common_prefix(leader, follower));
         CHECK(steps <= leader->table.count);
         steps_sum += steps;
     }
@@ -137,12 +137,12 @@ TEST(epochs, lead_to_the_fork_in_few_steps)
 TEST(epochs, keep_the_epoch_before_the_log_start)
 {
     struct prng prng = prng_of(4, 1);
-    struct drawn logs[LOGS];
+    struct test_log logs[LOGS];
     for (int round = 0; round < ROUNDS / 10; round++) {
-        draw(&prng, logs);
-        struct drawn *log = &logs[LOGS - 1];
+        generate_logs(&prng, logs);
+        struct test_log *log = &logs[LOGS - 1];
         int64_t start = (int64_t)prng_below(&prng, (uint64_t)log->table.offset_end + 1);
-        epochs_forget(&log->table, start);
+        epochs_drop_before(&log->table, start);
         for (int64_t end = start > 0 ? start : 1; end <= log->table.offset_end; end++) {
             CHECK_INT(epochs_before(&log->table, end), log->epochs[end - 1]);
         }
@@ -150,14 +150,14 @@ TEST(epochs, keep_the_epoch_before_the_log_start)
     }
 }
 
-TEST(epochs, step_back_at_a_nonsense_answer)
+TEST(epochs, step_back_on_an_invalid_response)
 {
     struct epoch_row rows[4];
     struct epoch_table table = {.rows = rows, .count_max = 4};
     epochs_append(&table, 7, 10);
     epochs_append(&table, 9, 20);
-    CHECK_INT(epochs_fork(&table, (struct quorum_position){9, 25}, 20), 10);
-    CHECK_INT(epochs_fork(&table, (struct quorum_position){7, 15}, 10), 0);
+    CHECK_INT(epochs_next_probe_offset(&table, (struct quorum_position){9, 25}, 20), 10);
+    CHECK_INT(epochs_next_probe_offset(&table, (struct quorum_position){7, 15}, 10), 0);
 }
 
 static void append_below(void *ctx)
@@ -165,7 +165,7 @@ static void append_below(void *ctx)
     epochs_append(ctx, 8, 30);
 }
 
-TEST(epochs, never_fall)
+TEST(epochs, abort_if_decreasing)
 {
     struct epoch_row rows[4];
     struct epoch_table table = {.rows = rows, .count_max = 4};

@@ -8,15 +8,15 @@
 
 #define TIMEOUT_NS UINT64_C(1000)
 
-enum { OWN_END = 10, COMMITTED = 5, FLOOR = 4711 };
+enum { OWN_END = 10, COMMITTED = 5, LOG_START = 4711 };
 
 /* Replica B of A, B, C. Its log has 10 records of epoch 1.1, of which 5 are committed. */
 struct lagging {
     struct quorum_config config;
     struct epoch_row rows[8];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct replica_progress progress[3];
-    struct replica replica;
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
+    struct consensus_progress progress[3];
+    struct consensus consensus;
 };
 
 static int32_t epoch_at(int32_t round)
@@ -24,57 +24,58 @@ static int32_t epoch_at(int32_t round)
     return epoch_of(round, (struct node_id){1});
 }
 
-static void lagging_begin(struct lagging *lagging)
+static void lagging_init(struct lagging *lagging)
 {
     memset(lagging, 0, sizeof *lagging);
     lagging->config.rules =
         (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
     for (int32_t index = 0; index < 3; index++) {
         lagging->config.voters[index] =
-            (struct quorum_member){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
+            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
     }
-    struct replica_start start = {.self.from = lagging->config.voters[1],
-                                  .promise = epoch_at(1),
-                                  .epochs = {.rows = lagging->rows, .count_max = 8},
-                                  .committed = COMMITTED,
-                                  .config = &lagging->config,
-                                  .timeout_ns = TIMEOUT_NS,
-                                  .seed = 1,
-                                  .now_ns = TIMEOUT_NS,
-                                  .effects = lagging->effects,
-                                  .progress = lagging->progress,
-                                  .progress_max = 3};
+    struct consensus_start start = {.self.from = lagging->config.voters[1],
+                                    .promised_epoch = epoch_at(1),
+                                    .epochs = {.rows = lagging->rows, .count_max = 8},
+                                    .committed = COMMITTED,
+                                    .config = &lagging->config,
+                                    .timeout_ns = TIMEOUT_NS,
+                                    .seed = 1,
+                                    .now_ns = TIMEOUT_NS,
+                                    .effects = lagging->effects,
+                                    .progress = lagging->progress,
+                                    .progress_max = 3};
     epochs_append(&start.epochs, epoch_at(1), OWN_END);
-    replica_init(&lagging->replica, &start);
+    consensus_init(&lagging->consensus, &start);
 }
 
 /* Deliver an INSTALL_SNAPSHOT from A, the leader of epoch 3.1, for a log that starts at @end after
  * a batch of epoch 2.1. */
-static void tell_head(struct lagging *lagging, int64_t end)
+static void deliver_snapshot(struct lagging *lagging, int64_t end)
 {
-    struct replica_envelope envelope = {.from = lagging->config.voters[0]};
-    struct replica_message message = {.kind = REPLICA_HEAD,
-                                      .epoch = epoch_at(3),
-                                      .as.head = {.place = {epoch_at(2), end}, .committed = 9000}};
-    replica_step(&lagging->replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                                            .now_ns = 2 * TIMEOUT_NS,
-                                                            .from = &envelope,
-                                                            .message = &message});
+    struct consensus_envelope envelope = {.from = lagging->config.voters[0]};
+    struct consensus_message message = {
+        .kind = CONSENSUS_INSTALL_SNAPSHOT,
+        .epoch = epoch_at(3),
+        .as.install_snapshot = {.position = {epoch_at(2), end}, .committed = 9000}};
+    consensus_step(&lagging->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                                                  .now_ns = 2 * TIMEOUT_NS,
+                                                                  .from = &envelope,
+                                                                  .message = &message});
 }
 
-static void tell_durable(struct lagging *lagging, int64_t end)
+static void report_durable(struct lagging *lagging, int64_t end)
 {
-    replica_step(&lagging->replica, &(struct replica_event){.kind = REPLICA_EVENT_DURABLE,
-                                                            .now_ns = 3 * TIMEOUT_NS,
-                                                            .offset_end = end,
-                                                            .epoch = epoch_at(3)});
+    consensus_step(&lagging->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
+                                                                  .now_ns = 3 * TIMEOUT_NS,
+                                                                  .offset_end = end,
+                                                                  .epoch = epoch_at(3)});
 }
 
 /* Return the last step's first effect of @kind, or NULL. */
 static const struct replica_effect *effect_of(const struct lagging *lagging,
-                                              enum replica_effect_kind kind)
+                                              enum consensus_effect_kind kind)
 {
-    for (uint32_t index = 0; index < lagging->replica.effect_count; index++) {
+    for (uint32_t index = 0; index < lagging->consensus.effect_count; index++) {
         if (lagging->effects[index].kind == kind) {
             return &lagging->effects[index];
         }
@@ -83,45 +84,45 @@ static const struct replica_effect *effect_of(const struct lagging *lagging,
 }
 
 /* RPL-10, RPL-2: the log is reset once, and the reset is acknowledged only when it is durable. */
-TEST(head, is_begun_at_and_acknowledged_when_durable)
+TEST(install_snapshot, resets_the_log_and_acknowledges_when_durable)
 {
     static struct lagging lagging;
-    lagging_begin(&lagging);
+    lagging_init(&lagging);
 
-    tell_head(&lagging, FLOOR);
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_RESTART) != NULL);
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_SEND) == NULL);
-    struct quorum_position position = epochs_position(&lagging.replica.epochs);
-    CHECK_INT(position.end, FLOOR);
+    deliver_snapshot(&lagging, LOG_START);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) != NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == NULL);
+    struct quorum_position position = epochs_position(&lagging.consensus.epochs);
+    CHECK_INT(position.end, LOG_START);
     CHECK_INT(position.epoch, epoch_at(2));
-    CHECK_INT(lagging.replica.committed, FLOOR);
+    CHECK_INT(lagging.consensus.committed, LOG_START);
 
-    tell_durable(&lagging, 0); /* Only the promised epoch is durable. */
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_SEND) == NULL);
-    tell_durable(&lagging, FLOOR);
-    const struct replica_effect *answer = effect_of(&lagging, REPLICA_EFFECT_SEND);
-    if (!answer) {
+    report_durable(&lagging, 0); /* Only the promised epoch is durable. */
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_SEND) == NULL);
+    report_durable(&lagging, LOG_START);
+    const struct replica_effect *response = effect_of(&lagging, CONSENSUS_EFFECT_SEND);
+    if (!response) {
         fail_msg("the follower did not acknowledge the reset");
         return;
     }
-    CHECK_INT(answer->message.as.answer.outcome, REPLICA_OUTCOME_ALIKE);
-    CHECK_INT(answer->message.as.answer.place, FLOOR);
-    CHECK_INT(answer->message.as.answer.durable, FLOOR);
+    CHECK_INT(response->message.as.response.outcome, CONSENSUS_OUTCOME_MATCHED);
+    CHECK_INT(response->message.as.response.position, LOG_START);
+    CHECK_INT(response->message.as.response.durable, LOG_START);
 
-    tell_head(&lagging, FLOOR); /* A late duplicate. */
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_RESTART) == NULL);
-    CHECK_INT(epochs_position(&lagging.replica.epochs).end, FLOOR);
+    deliver_snapshot(&lagging, LOG_START); /* A late duplicate. */
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == NULL);
+    CHECK_INT(epochs_position(&lagging.consensus.epochs).end, LOG_START);
 }
 
 /* RPL-4: a conflict with committed data stops the replica. */
-TEST(head, never_empties_what_is_committed_otherwise)
+TEST(install_snapshot, never_discards_conflicting_committed_data)
 {
     static struct lagging lagging;
-    lagging_begin(&lagging);
+    lagging_init(&lagging);
 
-    tell_head(&lagging, COMMITTED);
+    deliver_snapshot(&lagging, COMMITTED);
 
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_STOP) != NULL);
-    CHECK(effect_of(&lagging, REPLICA_EFFECT_RESTART) == NULL);
-    CHECK_INT(lagging.replica.role, REPLICA_STOPPED);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_STOP) != NULL);
+    CHECK(effect_of(&lagging, CONSENSUS_EFFECT_RESET_LOG) == NULL);
+    CHECK_INT(lagging.consensus.role, CONSENSUS_STOPPED);
 }

@@ -15,16 +15,16 @@ enum { NODES = 12, LOG_END = 100, DRAWS = 2000, VOTERS_MOST = 5 };
 /* The leader, on node 1. */
 struct fixture {
     struct epoch_row rows[2];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct replica_progress progress[REPLICA_PEERS_MAX];
-    struct replica replica;
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
+    struct consensus_progress progress[CONSENSUS_PEERS_MAX];
+    struct consensus consensus;
 };
 
 static struct fixture fixture;
 
-static struct quorum_member member_of(int32_t node)
+static struct replica_id member_of(int32_t node)
 {
-    return (struct quorum_member){.node = {node}, .storage = {{(uint8_t)node}}};
+    return (struct replica_id){.node = {node}, .storage = {{(uint8_t)node}}};
 }
 
 /* Return a configuration with the given voters and learners, where A is node 1. */
@@ -42,45 +42,45 @@ static struct quorum_config config_of(const char *voters, const char *learners)
     return config;
 }
 
-static void begin(const struct quorum_config *config, const struct quorum_config *next)
+static void init_leader(const struct quorum_config *config, const struct quorum_config *next)
 {
     memset(&fixture, 0, sizeof fixture);
-    struct replica_start start = {.self.from = member_of(1),
-                                  .promise = epoch_of(1, (struct node_id){1}),
-                                  .epochs = {.rows = fixture.rows, .count_max = 2},
-                                  .config = config,
-                                  .config_next = next,
-                                  .timeout_ns = TIMEOUT_NS,
-                                  .seed = 1,
-                                  .now_ns = TIMEOUT_NS,
-                                  .effects = fixture.effects,
-                                  .progress = fixture.progress,
-                                  .progress_max = REPLICA_PEERS_MAX};
-    epochs_append(&start.epochs, start.promise, LOG_END);
-    replica_init(&fixture.replica, &start);
-    fixture.replica.role = REPLICA_LEADER;
-    fixture.replica.opening = LOG_END - 1;
-    fixture.replica.leading_ns = TIMEOUT_NS;
+    struct consensus_start start = {.self.from = member_of(1),
+                                    .promised_epoch = epoch_of(1, (struct node_id){1}),
+                                    .epochs = {.rows = fixture.rows, .count_max = 2},
+                                    .config = config,
+                                    .config_next = next,
+                                    .timeout_ns = TIMEOUT_NS,
+                                    .seed = 1,
+                                    .now_ns = TIMEOUT_NS,
+                                    .effects = fixture.effects,
+                                    .progress = fixture.progress,
+                                    .progress_max = CONSENSUS_PEERS_MAX};
+    epochs_append(&start.epochs, start.promised_epoch, LOG_END);
+    consensus_init(&fixture.consensus, &start);
+    fixture.consensus.role = CONSENSUS_LEADER;
+    fixture.consensus.epoch_start_offset = LOG_END - 1;
+    fixture.consensus.leader_since_ns = TIMEOUT_NS;
 }
 
-static void tell(const struct quorum_config *config, const struct quorum_config *next)
+static void apply_config(const struct quorum_config *config, const struct quorum_config *next)
 {
-    replica_step(&fixture.replica, &(struct replica_event){.kind = REPLICA_EVENT_CONFIG,
-                                                           .now_ns = TIMEOUT_NS,
-                                                           .offset_end = LOG_END,
-                                                           .config = config,
-                                                           .config_next = next});
+    consensus_step(&fixture.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
+                                                                 .now_ns = TIMEOUT_NS,
+                                                                 .offset_end = LOG_END,
+                                                                 .config = config,
+                                                                 .config_next = next});
 }
 
 /* Return the peers as labels, in index order. */
 static const char *peers_text(void)
 {
-    static char text[REPLICA_PEERS_MAX + 1];
-    int32_t count = fixture.replica.peer_count;
+    static char text[CONSENSUS_PEERS_MAX + 1];
+    int32_t count = fixture.consensus.peer_count;
     for (int32_t peer = 0; peer < count; peer++) {
-        const struct quorum_member *member = replica_peer(&fixture.replica, peer);
+        const struct replica_id *member = consensus_peer(&fixture.consensus, peer);
         text[peer] = (char)('A' + member->node.value - 1);
-        CHECK_INT(replica_find(&fixture.replica, member), peer);
+        CHECK_INT(consensus_find(&fixture.consensus, member), peer);
     }
     text[count] = '\0';
     return text;
@@ -114,15 +114,15 @@ TEST(peers, are_numbered_voters_first)
         if (is_joint) {
             next = config_of(table[row].next_voters, table[row].next_learners);
         }
-        begin(&config, is_joint ? &next : NULL);
+        init_leader(&config, is_joint ? &next : NULL);
         CHECK_TEXT(peers_text(), table[row].peers);
-        CHECK_INT(fixture.replica.number, table[row].number);
-        CHECK_INT(fixture.replica.peer, table[row].peer);
+        CHECK_INT(fixture.consensus.number, table[row].number);
+        CHECK_INT(fixture.consensus.peer, table[row].peer);
     }
 }
 
 /* Return a random configuration in which A is a voter. */
-static struct quorum_config config_draw(struct prng *prng)
+static struct quorum_config random_config(struct prng *prng)
 {
     char nodes[NODES + 1] = "ABCDEFGHIJKL";
     for (uint64_t index = NODES - 1; index > 1; index--) {
@@ -144,43 +144,43 @@ static struct quorum_config config_draw(struct prng *prng)
 }
 
 /* Check that an existing peer has kept its state, and that a new peer has none. */
-static void check_row(const struct quorum_member *member, int32_t peer, bool was_there)
+static void check_row(const struct replica_id *member, int32_t peer, bool was_peer)
 {
-    const struct replica *replica = &fixture.replica;
+    const struct consensus *consensus = &fixture.consensus;
     int32_t node = member->node.value;
     bool is_self = node == 1;
     if (!is_self) {
-        CHECK_INT(replica->matches[peer], was_there ? node : QUORUM_END_UNKNOWN);
+        CHECK_INT(consensus->matches[peer], was_peer ? node : QUORUM_END_UNKNOWN);
     }
-    CHECK_INT((int64_t)replica->confirmed_ns[peer], was_there ? 10 * node : 0);
-    CHECK_INT(fixture.progress[peer].next, was_there ? node : LOG_END);
-    CHECK(was_there || fixture.progress[peer].is_probing);
+    CHECK_INT((int64_t)consensus->confirmed_ns[peer], was_peer ? 10 * node : 0);
+    CHECK_INT(fixture.progress[peer].next, was_peer ? node : LOG_END);
+    CHECK(was_peer || fixture.progress[peer].is_probing);
 }
 
 /* Tries random pairs of configurations. */
-TEST(peers, keep_what_is_known_of_them_when_the_numbers_change)
+TEST(peers, keep_their_state_when_indexes_change)
 {
     struct prng prng = prng_of(1, 1);
     for (int draw = 0; draw < DRAWS; draw++) {
-        struct quorum_config old = config_draw(&prng);
-        struct quorum_config next = config_draw(&prng);
+        struct quorum_config old = random_config(&prng);
+        struct quorum_config next = random_config(&prng);
         bool ends = prng_below(&prng, 2) == 0;
-        begin(&old, ends ? &next : NULL);
-        bool was_there[NODES + 1] = {false};
-        for (int32_t peer = 0; peer < fixture.replica.peer_count; peer++) {
-            int32_t node = replica_peer(&fixture.replica, peer)->node.value;
-            was_there[node] = true;
-            fixture.replica.matches[peer] = node;
-            fixture.replica.confirmed_ns[peer] = (uint64_t)node * 10;
-            fixture.progress[peer] = (struct replica_progress){.next = node, .is_reading = true};
+        init_leader(&old, ends ? &next : NULL);
+        bool was_peer[NODES + 1] = {false};
+        for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {
+            int32_t node = consensus_peer(&fixture.consensus, peer)->node.value;
+            was_peer[node] = true;
+            fixture.consensus.matches[peer] = node;
+            fixture.consensus.confirmed_ns[peer] = (uint64_t)node * 10;
+            fixture.progress[peer] = (struct consensus_progress){.next = node, .is_reading = true};
         }
-        fixture.replica.committed = LOG_END;
+        fixture.consensus.committed = LOG_END;
 
-        tell(ends ? &next : &old, ends ? NULL : &next);
+        apply_config(ends ? &next : &old, ends ? NULL : &next);
 
-        for (int32_t peer = 0; peer < fixture.replica.peer_count; peer++) {
-            const struct quorum_member *member = replica_peer(&fixture.replica, peer);
-            check_row(member, peer, was_there[member->node.value]);
+        for (int32_t peer = 0; peer < fixture.consensus.peer_count; peer++) {
+            const struct replica_id *member = consensus_peer(&fixture.consensus, peer);
+            check_row(member, peer, was_peer[member->node.value]);
         }
     }
 }
@@ -188,109 +188,110 @@ TEST(peers, keep_what_is_known_of_them_when_the_numbers_change)
 /* -- When a change may start -- */
 
 /* The newest configuration ends at offset 95. */
-TEST(peers, change_one_at_a_time_and_on_what_is_committed)
+TEST(peers, change_only_after_the_previous_change_commits)
 {
     static const struct {
-        enum replica_role role;
-        int64_t opening;
+        enum consensus_role role;
+        int64_t epoch_start;
         int64_t committed;
         int32_t successor;
         bool is_joint;
         bool may_change;
     } table[] = {
-        {REPLICA_LEADER, 90, 95, QUORUM_NO_MEMBER, false, true},
-        {REPLICA_LEADER, 90, 94, QUORUM_NO_MEMBER, false, false}, /* RPL-9 */
+        {CONSENSUS_LEADER, 90, 95, QUORUM_NO_MEMBER, false, true},
+        {CONSENSUS_LEADER, 90, 94, QUORUM_NO_MEMBER, false, false}, /* RPL-9 */
         /* No batch of its own epoch is committed. */
-        {REPLICA_LEADER, 97, 96, QUORUM_NO_MEMBER, false, false},
+        {CONSENSUS_LEADER, 97, 96, QUORUM_NO_MEMBER, false, false},
         /* It has not appended its epoch-start batch. */
-        {REPLICA_LEADER, -1, 96, QUORUM_NO_MEMBER, false, false},
-        {REPLICA_LEADER, 90, 95, QUORUM_NO_MEMBER, true, false}, /* A change is in progress. */
-        {REPLICA_LEADER, 90, 95, 1, false, false}, /* It is transferring leadership. */
-        {REPLICA_FOLLOWER, 90, 95, QUORUM_NO_MEMBER, false, false},
+        {CONSENSUS_LEADER, -1, 96, QUORUM_NO_MEMBER, false, false},
+        {CONSENSUS_LEADER, 90, 95, QUORUM_NO_MEMBER, true, false}, /* A change is in progress. */
+        {CONSENSUS_LEADER, 90, 95, 1, false, false}, /* It is transferring leadership. */
+        {CONSENSUS_FOLLOWER, 90, 95, QUORUM_NO_MEMBER, false, false},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         struct quorum_config config = config_of("ABC", "");
         struct quorum_config next = config_of("ABD", "");
-        begin(&config, table[row].is_joint ? &next : NULL);
-        fixture.replica.config_end = 95;
-        fixture.replica.role = table[row].role;
-        fixture.replica.opening = table[row].opening;
-        fixture.replica.committed = table[row].committed;
-        fixture.replica.successor = table[row].successor;
-        CHECK_INT(replica_may_change(&fixture.replica), table[row].may_change);
+        init_leader(&config, table[row].is_joint ? &next : NULL);
+        fixture.consensus.config_end = 95;
+        fixture.consensus.role = table[row].role;
+        fixture.consensus.epoch_start_offset = table[row].epoch_start;
+        fixture.consensus.committed = table[row].committed;
+        fixture.consensus.successor = table[row].successor;
+        CHECK_INT(consensus_can_reconfigure(&fixture.consensus), table[row].may_change);
     }
 }
 
-static void tell_alone(void *ctx)
+static void apply_final_config(void *ctx)
 {
-    tell(ctx, NULL);
+    apply_config(ctx, NULL);
 }
 
 /* Learners count toward no quorum, so changing them needs no joint configuration. */
-TEST(peers, take_other_learners_at_once_and_nothing_else)
+TEST(peers, skip_joint_consensus_only_for_learners)
 {
     struct quorum_config config = config_of("ABC", "D");
     struct quorum_config learners = config_of("ABC", "EF");
     struct quorum_config voters = config_of("ABD", "");
-    begin(&config, NULL);
-    fixture.replica.committed = LOG_END;
+    init_leader(&config, NULL);
+    fixture.consensus.committed = LOG_END;
 
-    tell(&learners, NULL);
+    apply_config(&learners, NULL);
 
     CHECK_TEXT(peers_text(), "ABCEF");
-    EXPECT_ABORT(tell_alone, &voters); /* RPL-9 */
+    EXPECT_ABORT(apply_final_config, &voters); /* RPL-9 */
 }
 
 /* -- Non-members -- */
 
-static struct replica_message vote_of(int64_t config_end, int32_t node)
+static struct consensus_message vote_of(int64_t config_end, int32_t node)
 {
-    return (struct replica_message){
-        .kind = REPLICA_VOTE,
+    return (struct consensus_message){
+        .kind = CONSENSUS_VOTE,
         .epoch = epoch_of(2, (struct node_id){node}),
         .config_end = config_end,
-        .as.candidacy = {.log = {epoch_of(1, (struct node_id){1}), LOG_END}}};
+        .as.vote_request = {.log = {epoch_of(1, (struct node_id){1}), LOG_END}}};
 }
 
 /* A non-member's request is served, unless it comes from a known node with a different disk and no
  * newer configuration. */
-TEST(peers, listen_to_strangers)
+TEST(peers, serve_non_members)
 {
-    struct quorum_member other_disk = member_of(2);
+    struct replica_id other_disk = member_of(2);
     other_disk.storage.value[1] = 1;
-    struct quorum_member own_disk = member_of(1);
+    struct replica_id own_disk = member_of(1);
     own_disk.storage.value[1] = 1;
 
     const struct {
-        struct quorum_member from;
-        struct replica_message message;
-        bool is_heard;
+        struct replica_id from;
+        struct consensus_message message;
+        bool is_served;
     } table[] = {
         {member_of(9), vote_of(0, 9), true},
         {other_disk, vote_of(0, 2), false},
         {other_disk, vote_of(LOG_END, 2), true},
         {own_disk, vote_of(0, 1), false},
         {member_of(9),
-         {.kind = REPLICA_VOTE_ANSWER, .epoch = epoch_of(1, (struct node_id){1})},
+         {.kind = CONSENSUS_VOTE_RESPONSE, .epoch = epoch_of(1, (struct node_id){1})},
          false},
         {member_of(9),
-         {.kind = REPLICA_HAND_OVER, .epoch = epoch_of(2, (struct node_id){9})},
+         {.kind = CONSENSUS_TIMEOUT_NOW, .epoch = epoch_of(2, (struct node_id){9})},
          false},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         struct quorum_config config = config_of("ABC", "");
-        begin(&config, NULL);
-        fixture.replica.role = REPLICA_FOLLOWER;
-        struct replica_envelope envelope = {.from = table[row].from};
-        replica_step(&fixture.replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                                               .now_ns = 5 * TIMEOUT_NS,
-                                                               .from = &envelope,
-                                                               .message = &table[row].message});
-        CHECK_INT(fixture.replica.effect_count > 0, table[row].is_heard);
-        int32_t number = replica_find(&fixture.replica, &table[row].from);
-        CHECK_INT(number == REPLICA_STRANGER_FOLLOWED, table[row].is_heard);
-        CHECK_INT(fixture.replica.candidate == REPLICA_STRANGER_FOLLOWED, table[row].is_heard);
+        init_leader(&config, NULL);
+        fixture.consensus.role = CONSENSUS_FOLLOWER;
+        struct consensus_envelope envelope = {.from = table[row].from};
+        consensus_step(&fixture.consensus,
+                       &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                                 .now_ns = 5 * TIMEOUT_NS,
+                                                 .from = &envelope,
+                                                 .message = &table[row].message});
+        CHECK_INT(fixture.consensus.effect_count > 0, table[row].is_served);
+        int32_t number = consensus_find(&fixture.consensus, &table[row].from);
+        CHECK_INT(number == CONSENSUS_NON_MEMBER_LEADER, table[row].is_served);
+        CHECK_INT(fixture.consensus.candidate == CONSENSUS_NON_MEMBER_LEADER, table[row].is_served);
     }
 }

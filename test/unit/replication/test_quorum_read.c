@@ -14,9 +14,9 @@ enum { ROWS_MAX = 4, NUMBER = 7, RUN = 70 };
 struct reader {
     struct quorum_config config;
     struct epoch_row rows[ROWS_MAX];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct replica_progress progress[3];
-    struct replica replica;
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
+    struct consensus_progress progress[3];
+    struct consensus consensus;
 };
 
 static struct reader reader;
@@ -27,214 +27,218 @@ static int32_t epoch_at(int32_t round, int32_t node)
 }
 
 /* The log has ten records of epoch 1.1, then five of 2.3. */
-static void reader_begin(int64_t committed)
+static void reader_init(int64_t committed)
 {
     memset(&reader, 0, sizeof reader);
     reader.config.rules =
         (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
     for (int32_t index = 0; index < 3; index++) {
         reader.config.voters[index] =
-            (struct quorum_member){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
+            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
     }
-    struct replica_start start = {.self = {.from = reader.config.voters[1], .run = RUN},
-                                  .promise = epoch_at(2, 3),
-                                  .epochs = {.rows = reader.rows, .count_max = ROWS_MAX},
-                                  .committed = committed,
-                                  .config = &reader.config,
-                                  .timeout_ns = TIMEOUT_NS,
-                                  .seed = 1,
-                                  .now_ns = TIMEOUT_NS,
-                                  .effects = reader.effects,
-                                  .progress = reader.progress,
-                                  .progress_max = 3};
+    struct consensus_start start = {.self = {.from = reader.config.voters[1], .boot_id = RUN},
+                                    .promised_epoch = epoch_at(2, 3),
+                                    .epochs = {.rows = reader.rows, .count_max = ROWS_MAX},
+                                    .committed = committed,
+                                    .config = &reader.config,
+                                    .timeout_ns = TIMEOUT_NS,
+                                    .seed = 1,
+                                    .now_ns = TIMEOUT_NS,
+                                    .effects = reader.effects,
+                                    .progress = reader.progress,
+                                    .progress_max = 3};
     epochs_append(&start.epochs, epoch_at(1, 1), 10);
     epochs_append(&start.epochs, epoch_at(2, 3), 15);
-    replica_init(&reader.replica, &start);
+    consensus_init(&reader.consensus, &start);
 }
 
-static struct replica_message answer_of(uint64_t run, uint64_t number, struct quorum_position log)
+static struct consensus_message response_of(uint64_t run,
+                                            uint64_t number,
+                                            struct quorum_position log)
 {
-    return (struct replica_message){.kind = REPLICA_TAIL_ANSWER,
-                                    .as.tail = {.run = run, .number = number, .log = log}};
+    return (struct consensus_message){.kind = CONSENSUS_GET_LOG_END_RESPONSE,
+                                      .as.log_end = {.boot_id = run, .number = number, .log = log}};
 }
 
 /* Start a read, deliver one response, and return the read's state. */
-static enum reads_state state_after(struct quorum_member from, struct replica_message answer)
+static enum quorum_read_state state_after(struct replica_id from, struct consensus_message response)
 {
     struct quorum_read read;
-    reads_begin(&read, &reader.replica, NUMBER);
-    reads_answer(&read, &reader.replica, &from, &answer);
-    return reads_state(&read, &reader.replica);
+    quorum_read_start(&read, &reader.consensus, NUMBER);
+    quorum_read_on_response(&read, &reader.consensus, &from, &response);
+    return quorum_read_state(&read, &reader.consensus);
 }
 
 /* -- Quorum reads -- */
 
-TEST(reads, ask_every_voter_but_themselves)
+TEST(reads, query_all_other_voters)
 {
-    reader_begin(12);
+    reader_init(12);
     struct quorum_read read;
 
-    reads_begin(&read, &reader.replica, NUMBER);
+    quorum_read_start(&read, &reader.consensus, NUMBER);
 
-    CHECK(reads_asks(&read, &reader.replica, 0));
-    CHECK(!reads_asks(&read, &reader.replica, 1));
-    CHECK(reads_asks(&read, &reader.replica, 2));
-    CHECK_INT(reads_question(&read, &reader.replica).kind, REPLICA_TAIL);
-    CHECK_INT(reads_question(&read, &reader.replica).as.tail.number, NUMBER);
-    CHECK_INT(reads_state(&read, &reader.replica), READS_ASKING);
+    CHECK(quorum_read_needs_response(&read, &reader.consensus, 0));
+    CHECK(!quorum_read_needs_response(&read, &reader.consensus, 1));
+    CHECK(quorum_read_needs_response(&read, &reader.consensus, 2));
+    CHECK_INT(quorum_read_request(&read, &reader.consensus).kind, CONSENSUS_GET_LOG_END);
+    CHECK_INT(quorum_read_request(&read, &reader.consensus).as.log_end.number, NUMBER);
+    CHECK_INT(quorum_read_state(&read, &reader.consensus), QUORUM_READ_ASKING);
 }
 
 /* QRD-2: the local commit position must reach the highest response. The reader's own log end,
  * 2.3:15, is one of the responses. */
-TEST(reads, wait_for_the_furthest_answer)
+TEST(reads, wait_for_the_highest_response)
 {
     const struct {
         int64_t committed;
-        struct quorum_position answer;
-        enum reads_state state;
+        struct quorum_position response;
+        enum quorum_read_state state;
     } table[] = {
-        {12, {epoch_at(2, 3), 12}, READS_WAITING}, /* The reader's own log is ahead. */
-        {15, {epoch_at(2, 3), 12}, READS_DONE},    /* Everything is committed. */
-        {15, {epoch_at(2, 3), 16}, READS_WAITING}, /* One more record. */
-        {15, {epoch_at(1, 1), 99}, READS_DONE},    /* A tail that epoch 2.3 has truncated. */
-        {15, {epoch_at(3, 1), 11}, READS_WAITING}, /* Shorter, but newer. */
-        {15, {EPOCH_NONE, 0}, READS_DONE},         /* An empty log. */
-        {10, {EPOCH_NONE, 0}, READS_WAITING},
+        {12, {epoch_at(2, 3), 12}, QUORUM_READ_WAITING}, /* The reader's own log is ahead. */
+        {15, {epoch_at(2, 3), 12}, QUORUM_READ_DONE},    /* Everything is committed. */
+        {15, {epoch_at(2, 3), 16}, QUORUM_READ_WAITING}, /* One more record. */
+        {15, {epoch_at(1, 1), 99}, QUORUM_READ_DONE},    /* A tail that epoch 2.3 has truncated. */
+        {15, {epoch_at(3, 1), 11}, QUORUM_READ_WAITING}, /* Shorter, but newer. */
+        {15, {EPOCH_NONE, 0}, QUORUM_READ_DONE},         /* An empty log. */
+        {10, {EPOCH_NONE, 0}, QUORUM_READ_WAITING},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
-        reader_begin(table[row].committed);
-        enum reads_state reached =
-            state_after(reader.config.voters[0], answer_of(RUN, NUMBER, table[row].answer));
+        reader_init(table[row].committed);
+        enum quorum_read_state reached =
+            state_after(reader.config.voters[0], response_of(RUN, NUMBER, table[row].response));
         CHECK_INT(reached, table[row].state);
     }
 }
 
 /* A response from before the read began says nothing about later commits. */
-TEST(reads, count_answers_to_their_own_question_only)
+TEST(reads, ignore_responses_to_other_requests)
 {
-    struct quorum_position level = {epoch_at(2, 3), 15};
+    struct quorum_position caught_up = {epoch_at(2, 3), 15};
 
     const struct {
-        struct replica_message answer;
-        enum reads_state state;
+        struct consensus_message response;
+        enum quorum_read_state state;
     } table[] = {
-        {answer_of(RUN, NUMBER, level), READS_DONE},
-        {answer_of(RUN, NUMBER - 1, level), READS_ASKING}, /* QRD-1: for an earlier read. */
-        {answer_of(RUN - 1, NUMBER, level), READS_ASKING}, /* For an earlier run of the process. */
-        {answer_of(RUN, NUMBER, (struct quorum_position){EPOCH_NONE, -1}), READS_ASKING},
+        {response_of(RUN, NUMBER, caught_up), QUORUM_READ_DONE},
+        {response_of(RUN, NUMBER - 1, caught_up),
+         QUORUM_READ_ASKING}, /* QRD-1: for an earlier read. */
+        {response_of(RUN - 1, NUMBER, caught_up),
+         QUORUM_READ_ASKING}, /* For an earlier run of the process. */
+        {response_of(RUN, NUMBER, (struct quorum_position){EPOCH_NONE, -1}), QUORUM_READ_ASKING},
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
-        reader_begin(15);
-        CHECK_INT(state_after(reader.config.voters[0], table[row].answer), table[row].state);
+        reader_init(15);
+        CHECK_INT(state_after(reader.config.voters[0], table[row].response), table[row].state);
     }
 }
 
 TEST(reads, count_voters_only_and_each_once)
 {
-    reader_begin(15);
-    struct replica_message answer =
-        answer_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
-    struct quorum_member other_disk = reader.config.voters[0];
+    reader_init(15);
+    struct consensus_message response =
+        response_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
+    struct replica_id other_disk = reader.config.voters[0];
     other_disk.storage.value[0] = 99;
-    struct quorum_member stranger = {.node = {9}, .storage = {{9}}};
+    struct replica_id non_member = {.node = {9}, .storage = {{9}}};
 
-    CHECK_INT(state_after(other_disk, answer), READS_ASKING);
-    CHECK_INT(state_after(stranger, answer), READS_ASKING);
+    CHECK_INT(state_after(other_disk, response), QUORUM_READ_ASKING);
+    CHECK_INT(state_after(non_member, response), QUORUM_READ_ASKING);
     /* The reader itself does not count twice. */
-    CHECK_INT(state_after(reader.config.voters[1], answer), READS_ASKING);
-    CHECK_INT(state_after(reader.config.voters[2], answer), READS_DONE);
+    CHECK_INT(state_after(reader.config.voters[1], response), QUORUM_READ_ASKING);
+    CHECK_INT(state_after(reader.config.voters[2], response), QUORUM_READ_DONE);
 }
 
 /* Every role responds; this replica is a follower. */
-TEST(reads, are_answered_with_the_end_of_the_log)
+TEST(reads, get_the_log_end_as_response)
 {
-    reader_begin(12);
-    struct replica_envelope envelope = {.from = reader.config.voters[2], .run = 33};
-    struct replica_message question = {.kind = REPLICA_TAIL, .as.tail = {.number = 5}};
+    reader_init(12);
+    struct consensus_envelope envelope = {.from = reader.config.voters[2], .boot_id = 33};
+    struct consensus_message request = {.kind = CONSENSUS_GET_LOG_END, .as.log_end = {.number = 5}};
 
-    replica_step(&reader.replica, &(struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                                          .now_ns = TIMEOUT_NS,
-                                                          .from = &envelope,
-                                                          .message = &question});
+    consensus_step(&reader.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                                                .now_ns = TIMEOUT_NS,
+                                                                .from = &envelope,
+                                                                .message = &request});
 
-    CHECK_INT(reader.replica.effect_count, 1);
+    CHECK_INT(reader.consensus.effect_count, 1);
     const struct replica_effect *effect = &reader.effects[0];
-    CHECK_INT(effect->kind, REPLICA_EFFECT_SEND);
+    CHECK_INT(effect->kind, CONSENSUS_EFFECT_SEND);
     CHECK_INT(effect->member, 2);
-    CHECK_INT(effect->message.kind, REPLICA_TAIL_ANSWER);
-    CHECK_INT(effect->message.promise, epoch_at(2, 3));
-    CHECK_INT(effect->message.as.tail.run, 33);
-    CHECK_INT(effect->message.as.tail.number, 5);
-    CHECK_INT(effect->message.as.tail.log.epoch, epoch_at(2, 3));
-    CHECK_INT(effect->message.as.tail.log.end, 15);
+    CHECK_INT(effect->message.kind, CONSENSUS_GET_LOG_END_RESPONSE);
+    CHECK_INT(effect->message.promised_epoch, epoch_at(2, 3));
+    CHECK_INT(effect->message.as.log_end.boot_id, 33);
+    CHECK_INT(effect->message.as.log_end.number, 5);
+    CHECK_INT(effect->message.as.log_end.log.epoch, epoch_at(2, 3));
+    CHECK_INT(effect->message.as.log_end.log.end, 15);
 }
 
 /* R voters of a stale configuration need not intersect the write quorums of the newer one. */
-TEST(reads, wait_for_a_configuration_that_an_answer_knows)
+TEST(reads, wait_for_a_newer_configuration)
 {
-    reader_begin(15);
-    struct replica_message answer =
-        answer_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
-    answer.config_end = 15;
+    reader_init(15);
+    struct consensus_message response =
+        response_of(RUN, NUMBER, (struct quorum_position){epoch_at(2, 3), 15});
+    response.config_end = 15;
 
-    CHECK_INT(state_after(reader.config.voters[0], answer), READS_ASKING); /* QRD-3 */
-    reader.replica.config_end = 15;
-    CHECK_INT(state_after(reader.config.voters[0], answer), READS_DONE);
+    CHECK_INT(state_after(reader.config.voters[0], response), QUORUM_READ_ASKING); /* QRD-3 */
+    reader.consensus.config_end = 15;
+    CHECK_INT(state_after(reader.config.voters[0], response), QUORUM_READ_DONE);
 }
 
-TEST(reads, begin_anew_when_the_configuration_changes)
+TEST(reads, restart_when_the_configuration_changes)
 {
-    reader_begin(15);
+    reader_init(15);
     struct quorum_read read;
-    reads_begin(&read, &reader.replica, NUMBER);
+    quorum_read_start(&read, &reader.consensus, NUMBER);
 
-    reader.replica.configured++;
+    reader.consensus.config_version++;
 
-    CHECK_INT(reads_state(&read, &reader.replica), READS_AGAIN);
-    CHECK(!reads_asks(&read, &reader.replica, 0));
+    CHECK_INT(quorum_read_state(&read, &reader.consensus), QUORUM_READ_AGAIN);
+    CHECK(!quorum_read_needs_response(&read, &reader.consensus, 0));
 }
 
 /* -- Read barrier -- */
 
 /* The read began at time 100. B is leader, with its epoch-start batch at offset 14. */
-TEST(barrier, holds_by_rounds_sent_after_the_read_began)
+TEST(barrier, needs_heartbeats_sent_after_the_read_began)
 {
     const struct {
-        enum replica_role role;
+        enum consensus_role role;
         int64_t committed;
         uint64_t confirmed_ns[3];
         bool holds;
     } table[] = {
-        {REPLICA_LEADER, 15, {101, 0, 0}, true},    /* Two of three, counting the leader. */
-        {REPLICA_LEADER, 15, {0, 0, 101}, true},    /* Either follower will do. */
-        {REPLICA_LEADER, 15, {0, 0, 0}, false},     /* Only the leader. */
-        {REPLICA_LEADER, 15, {99, 0, 99}, false},   /* RPL-8: confirmed before the read began. */
-        {REPLICA_LEADER, 15, {100, 0, 50}, false},  /* The same timestamp may have been earlier. */
-        {REPLICA_LEADER, 14, {101, 0, 101}, false}, /* The epoch-start batch is not committed. */
-        {REPLICA_FOLLOWER, 15, {101, 0, 101}, false}, /* No longer leader. */
+        {CONSENSUS_LEADER, 15, {101, 0, 0}, true},   /* Two of three, counting the leader. */
+        {CONSENSUS_LEADER, 15, {0, 0, 101}, true},   /* Either follower will do. */
+        {CONSENSUS_LEADER, 15, {0, 0, 0}, false},    /* Only the leader. */
+        {CONSENSUS_LEADER, 15, {99, 0, 99}, false},  /* RPL-8: confirmed before the read began. */
+        {CONSENSUS_LEADER, 15, {100, 0, 50}, false}, /* The same timestamp may have been earlier. */
+        {CONSENSUS_LEADER, 14, {101, 0, 101}, false}, /* The epoch-start batch is not committed. */
+        {CONSENSUS_FOLLOWER, 15, {101, 0, 101}, false}, /* No longer leader. */
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
-        reader_begin(table[row].committed);
-        reader.replica.role = table[row].role;
-        reader.replica.opening = 14;
-        memcpy(reader.replica.confirmed_ns, table[row].confirmed_ns,
+        reader_init(table[row].committed);
+        reader.consensus.role = table[row].role;
+        reader.consensus.epoch_start_offset = 14;
+        memcpy(reader.consensus.confirmed_ns, table[row].confirmed_ns,
                sizeof table[row].confirmed_ns);
-        CHECK_INT(replica_barrier_holds(&reader.replica, 100), table[row].holds);
+        CHECK_INT(consensus_read_barrier_passed(&reader.consensus, 100), table[row].holds);
     }
 }
 
 /* Unlike a lease, a barrier depends only on the past. */
-TEST(barrier, holds_while_a_leader_hands_over)
+TEST(barrier, passes_during_a_leadership_transfer)
 {
-    reader_begin(15);
-    reader.replica.role = REPLICA_LEADER;
-    reader.replica.opening = 14;
-    reader.replica.has_handed_over = true;
-    reader.replica.confirmed_ns[0] = 101;
+    reader_init(15);
+    reader.consensus.role = CONSENSUS_LEADER;
+    reader.consensus.epoch_start_offset = 14;
+    reader.consensus.has_sent_timeout_now = true;
+    reader.consensus.confirmed_ns[0] = 101;
 
-    CHECK(replica_barrier_holds(&reader.replica, 100));
-    CHECK(!replica_lease_holds(&reader.replica, 102));
+    CHECK(consensus_read_barrier_passed(&reader.consensus, 100));
+    CHECK(!consensus_has_lease(&reader.consensus, 102));
 }

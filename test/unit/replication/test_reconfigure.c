@@ -46,7 +46,7 @@ TEST(members, needs_both_configurations_to_commit)
 
 /* A removes itself. It leads until B and C have committed that, and then transfers leadership, so
  * there is no election timeout. */
-TEST(members, leads_on_until_it_has_struck_itself_off)
+TEST(members, leader_stays_until_its_removal_commits)
 {
     static const char table[] =
         "step            A                 B                 C\n"
@@ -67,7 +67,7 @@ TEST(members, leads_on_until_it_has_struck_itself_off)
 
 /* The change to A, D, E reaches only A and D. B is elected by the old voters and truncates it, and
  * A reverts to the old configuration. */
-TEST(members, restores_the_configuration_when_its_batch_is_cut)
+TEST(members, reverts_a_truncated_configuration)
 {
     static const char table[] = "step              A                 B                 C           "
                                 "      D                 E\n"
@@ -118,7 +118,7 @@ TEST(members, restores_the_configuration_when_its_batch_is_cut)
 
 /* Only A has the final configuration, which makes B the sole voter. B cannot win without it, so A
  * must campaign although it is removed, and lead until B has that batch. */
-TEST(members, stands_although_it_is_struck_off)
+TEST(members, removed_voter_campaigns_if_needed)
 {
     static const char table[] = "step                A                 B\n"
                                 "stand A             C1A?:|            .\n"
@@ -146,7 +146,7 @@ TEST(members, stands_although_it_is_struck_off)
 
 /* C is offline while the voters change to C, D, E. It must accept batches from D, which is in no
  * configuration that it knows. */
-TEST(members, listens_to_a_leader_it_does_not_know)
+TEST(members, follows_an_unknown_leader)
 {
     static const char table[] = "step              A                 B                 C           "
                                 "      D                 E\n"
@@ -171,7 +171,7 @@ TEST(members, listens_to_a_leader_it_does_not_know)
 
 /* B is now the sole voter, but has confirmed the lease of A, which has not stepped down yet. After
  * a restart, B must wait for the election timeout. */
-TEST(members, is_bound_to_a_leader_that_leaves)
+TEST(members, honors_the_lease_of_a_departing_leader)
 {
     static const char table[] = "step              A                 B\n"
                                 "stand A           P0:|              .\n"
@@ -188,7 +188,7 @@ TEST(members, is_bound_to_a_leader_that_leaves)
 
 /* C was removed while offline. The response to its pre-vote says so, and it stops campaigning until
  * it is added again. */
-TEST(members, are_told_that_they_are_removed)
+TEST(members, learn_of_their_removal)
 {
     static const char table[] =
         "step                A                 B                 C                 D\n"

@@ -13,214 +13,224 @@
 enum { A, B, C, END = 10, EPOCH = 2 * EPOCH_NODES + A + 1, LATER = 3 * EPOCH_NODES + C + 1 };
 
 /* The replica under test. A led the last epoch in its log. */
-struct one {
+struct fixture {
     struct quorum_config config;
     struct epoch_row rows[8];
-    struct replica_effect effects[REPLICA_EFFECTS_MAX];
-    struct replica_progress progress[3];
-    struct replica replica;
+    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
+    struct consensus_progress progress[3];
+    struct consensus consensus;
     uint64_t now_ns;
 };
 
-static struct one one;
+static struct fixture fixture;
 
-static void step(struct replica_event event)
+static void step(struct consensus_event event)
 {
-    event.now_ns = one.now_ns;
-    replica_step(&one.replica, &event);
+    event.now_ns = fixture.now_ns;
+    consensus_step(&fixture.consensus, &event);
 }
 
-static void begin(int32_t self, bool is_suspect)
+static void init(int32_t self, bool is_recovering)
 {
-    memset(&one, 0, sizeof one);
-    one.config.rules = (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
+    memset(&fixture, 0, sizeof fixture);
+    fixture.config.rules =
+        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
     for (int32_t index = A; index <= C; index++) {
-        one.config.voters[index] =
-            (struct quorum_member){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
+        fixture.config.voters[index] =
+            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
     }
-    struct replica_start start = {.self = {.from = one.config.voters[self], .run = 1},
-                                  .promise = EPOCH,
-                                  .is_suspect = is_suspect,
-                                  .epochs = {.rows = one.rows, .count_max = 8},
-                                  .config = &one.config,
-                                  .timeout_ns = TIMEOUT_NS,
-                                  .seed = 1,
-                                  .now_ns = TIMEOUT_NS,
-                                  .effects = one.effects,
-                                  .progress = one.progress,
-                                  .progress_max = 3};
+    struct consensus_start start = {.self = {.from = fixture.config.voters[self], .boot_id = 1},
+                                    .promised_epoch = EPOCH,
+                                    .is_recovering = is_recovering,
+                                    .epochs = {.rows = fixture.rows, .count_max = 8},
+                                    .config = &fixture.config,
+                                    .timeout_ns = TIMEOUT_NS,
+                                    .seed = 1,
+                                    .now_ns = TIMEOUT_NS,
+                                    .effects = fixture.effects,
+                                    .progress = fixture.progress,
+                                    .progress_max = 3};
     epochs_append(&start.epochs, EPOCH, END);
-    replica_init(&one.replica, &start);
-    one.now_ns = 4 * TIMEOUT_NS;
+    consensus_init(&fixture.consensus, &start);
+    fixture.now_ns = 4 * TIMEOUT_NS;
 }
 
 /* Deliver @message from @from. Returns the last message sent in reaction, or one of kind NONE. */
-static struct replica_message hear(int32_t from, struct replica_message message)
+static struct consensus_message deliver(int32_t from, struct consensus_message message)
 {
-    const struct replica_envelope envelope = {.from = one.config.voters[from], .run = 2};
-    struct replica_message sent = {.kind = REPLICA_MESSAGE_NONE};
-    step((struct replica_event){.kind = REPLICA_EVENT_MESSAGE,
-                                .from = &envelope,
-                                .message = &message});
-    for (uint32_t index = 0; index < one.replica.effect_count; index++) {
-        sent = one.effects[index].kind == REPLICA_EFFECT_SEND ? one.effects[index].message : sent;
+    const struct consensus_envelope envelope = {.from = fixture.config.voters[from], .boot_id = 2};
+    struct consensus_message sent = {.kind = CONSENSUS_MESSAGE_NONE};
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
+                                  .from = &envelope,
+                                  .message = &message});
+    for (uint32_t index = 0; index < fixture.consensus.effect_count; index++) {
+        sent = fixture.effects[index].kind == CONSENSUS_EFFECT_SEND ? fixture.effects[index].message
+                                                                    : sent;
     }
     return sent;
 }
 
-/* Deliver a response from @from with the log end @end and the upper bound @reach. */
-static void answer(int32_t from, int64_t end, int64_t reach)
+/* Deliver a response from @from with the log end @end and the upper bound @bound. */
+static void respond(int32_t from, int64_t end, int64_t bound)
 {
-    (void)hear(from, (struct replica_message){.kind = REPLICA_TAIL_ANSWER,
-                                              .as.tail = {.run = one.replica.mark,
-                                                          .log = {EPOCH, end},
-                                                          .reach = {EPOCH, reach}}});
+    (void)deliver(
+        from, (struct consensus_message){.kind = CONSENSUS_GET_LOG_END_RESPONSE,
+                                         .as.log_end = {.boot_id = fixture.consensus.request_nonce,
+                                                        .log = {EPOCH, end},
+                                                        .upper_bound = {EPOCH, bound}}});
 }
 
-static struct replica_tail ask(uint64_t number)
+static struct consensus_log_end query_log_end(uint64_t number)
 {
-    return hear(C, (struct replica_message){.kind = REPLICA_TAIL, .as.tail.number = number})
-        .as.tail;
+    return deliver(C, (struct consensus_message){.kind = CONSENSUS_GET_LOG_END,
+                                                 .as.log_end.number = number})
+        .as.log_end;
 }
 
 /* Return whether the replica would vote for C if C's log ended at @end in @epoch. */
-static bool elects(int32_t epoch, int64_t end)
+static bool would_vote_for(int32_t epoch, int64_t end)
 {
-    const struct replica_message prevote = {.kind = REPLICA_PREVOTE,
-                                            .epoch = LATER + EPOCH_NODES,
-                                            .as.candidacy.log = {epoch, end}};
-    return hear(C, prevote).as.ballot.is_granted;
+    const struct consensus_message prevote = {.kind = CONSENSUS_PREVOTE,
+                                              .epoch = LATER + EPOCH_NODES,
+                                              .as.vote_request.log = {epoch, end}};
+    return deliver(C, prevote).as.vote_response.is_granted;
 }
 
 /* Deliver an APPEND from the leader of @epoch that covers @before to @end. */
 static void append(int32_t epoch, struct quorum_position before, int64_t end)
 {
-    (void)hear(epoch_node(epoch).value - 1,
-               (struct replica_message){
-                   .kind = REPLICA_APPEND,
-                   .epoch = epoch,
-                   .promise = epoch,
-                   .as.batches = {.before = before, .epoch = epoch, .offset_end = end}});
+    (void)deliver(epoch_node(epoch).value - 1,
+                  (struct consensus_message){
+                      .kind = CONSENSUS_APPEND,
+                      .epoch = epoch,
+                      .promised_epoch = epoch,
+                      .as.batches = {.before = before, .epoch = epoch, .offset_end = end}});
 }
 
 /* Allow relaxed acknowledgement of the whole log, and return the offset that is acknowledged. */
-static int64_t held(void)
+static int64_t acked_buffered(void)
 {
-    step((struct replica_event){.kind = REPLICA_EVENT_HELD,
-                                .offset_end = one.replica.epochs.offset_end});
-    return one.replica.effect_count > 0 ? one.effects[0].message.as.answer.held : 0;
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_BUFFERED,
+                                  .offset_end = fixture.consensus.epochs.offset_end});
+    return fixture.consensus.effect_count > 0 ? fixture.effects[0].message.as.response.buffered : 0;
 }
 
-TEST(suspect, elects_nobody_who_may_have_less_than_it_had)
+TEST(recovering, votes_for_no_log_that_may_be_shorter)
 {
-    begin(B, false);
-    CHECK(elects(EPOCH, END));
+    init(B, false);
+    CHECK(would_vote_for(EPOCH, END));
 
-    begin(B, true);
-    CHECK(!elects(EPOCH, END + 1000));
-    CHECK(elects(LATER, END)); /* That epoch's leader was elected without this replica. */
-    step((struct replica_event){.kind = REPLICA_EVENT_TIME});
-    CHECK_INT(one.replica.role, REPLICA_FOLLOWER);
-    CHECK_INT(one.replica.effect_count, 1);
-    CHECK_INT(one.effects[0].message.kind, REPLICA_TAIL);
-    CHECK_INT(one.effects[0].member, A);
+    init(B, true);
+    CHECK(!would_vote_for(EPOCH, END + 1000));
+    CHECK(would_vote_for(LATER, END)); /* That epoch's leader was elected without this replica. */
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_TIME});
+    CHECK_INT(fixture.consensus.role, CONSENSUS_FOLLOWER);
+    CHECK_INT(fixture.consensus.effect_count, 1);
+    CHECK_INT(fixture.effects[0].message.kind, CONSENSUS_GET_LOG_END);
+    CHECK_INT(fixture.effects[0].member, A);
 }
 
-TEST(suspect, goes_by_the_word_of_who_led_and_of_nobody_else)
+TEST(recovering, trusts_only_the_former_leaders_bound)
 {
-    begin(B, true);
-    answer(C, END, END);
-    CHECK(!elects(EPOCH, END + 5));
+    init(B, true);
+    respond(C, END, END);
+    CHECK(!would_vote_for(EPOCH, END + 5));
 
-    answer(A, END, END + 5);
-    CHECK(!elects(EPOCH, END + 4));
-    CHECK(elects(EPOCH, END + 5));
-    CHECK_INT(ask(1).log.end, QUORUM_END_UNKNOWN);
+    respond(A, END, END + 5);
+    CHECK(!would_vote_for(EPOCH, END + 4));
+    CHECK(would_vote_for(EPOCH, END + 5));
+    CHECK_INT(query_log_end(1).log.end, QUORUM_END_UNKNOWN);
 
     append(EPOCH, (struct quorum_position){EPOCH, END}, END + 5);
-    CHECK(!replica_is_suspect(&one.replica));
-    CHECK_INT(ask(1).log.end, END + 5);
+    CHECK(!consensus_is_recovering(&fixture.consensus));
+    CHECK_INT(query_log_end(1).log.end, END + 5);
 }
 
 /* The voter with the longest log may crash too, which lowers the bound. */
-TEST(suspect, asks_all_if_it_led_and_again_until_it_has_that_much)
+TEST(recovering, former_leader_queries_all_until_caught_up)
 {
-    begin(A, true);
-    answer(C, END, END);
-    CHECK_INT(replica_awaited(&one.replica), 1 << B);
-    CHECK_INT(replica_unheard(&one.replica), 1 << B);
-    CHECK(ask(RECALL_NUMBER).reach.end > END + 1000);
+    init(A, true);
+    respond(C, END, END);
+    CHECK_INT(consensus_awaited_voters(&fixture.consensus), 1 << B);
+    CHECK_INT(consensus_unresponsive_voters(&fixture.consensus), 1 << B);
+    CHECK(query_log_end(ROLLBACK_CHECK_REQUEST).upper_bound.end > END + 1000);
 
-    answer(B, END + 5, INT64_MAX);
-    CHECK_INT(ask(RECALL_NUMBER).reach.end, END + 5);
-    CHECK_INT(replica_awaited(&one.replica), 1 << B | 1 << C);
-    CHECK_INT(replica_unheard(&one.replica), 0);
+    respond(B, END + 5, INT64_MAX);
+    CHECK_INT(query_log_end(ROLLBACK_CHECK_REQUEST).upper_bound.end, END + 5);
+    CHECK_INT(consensus_awaited_voters(&fixture.consensus), 1 << B | 1 << C);
+    CHECK_INT(consensus_unresponsive_voters(&fixture.consensus), 0);
 
-    answer(B, END - 1, INT64_MAX);
-    answer(C, END, END);
-    CHECK(!replica_is_suspect(&one.replica));
-    CHECK(elects(EPOCH, END));
+    respond(B, END - 1, INT64_MAX);
+    respond(C, END, END);
+    CHECK(!consensus_is_recovering(&fixture.consensus));
+    CHECK(would_vote_for(EPOCH, END));
 }
 
 /* An older version reports no bound, and never acknowledged unsynced writes. */
-TEST(suspect, is_cleared_by_a_leader_that_knows_of_no_such_thing)
+TEST(recovering, ends_on_a_response_from_an_older_version)
 {
-    begin(B, true);
-    (void)hear(
-        A, (struct replica_message){.kind = REPLICA_TAIL_ANSWER,
-                                    .as.tail = {.run = one.replica.mark, .log = {EPOCH, END + 5}}});
-    CHECK(elects(EPOCH, END));
+    init(B, true);
+    (void)deliver(
+        A, (struct consensus_message){.kind = CONSENSUS_GET_LOG_END_RESPONSE,
+                                      .as.log_end = {.boot_id = fixture.consensus.request_nonce,
+                                                     .log = {EPOCH, END + 5}}});
+    CHECK(would_vote_for(EPOCH, END));
 }
 
 /* The remaining voters may have more, and must still respond. */
-TEST(suspect, waits_only_for_those_whom_an_operator_has_not_given_up)
+TEST(recovering, skips_voters_declared_lost)
 {
     const struct node_id led = {A + 1};
     const struct node_id other = {C + 1};
     int64_t missing = -1;
-    begin(B, true);
-    CHECK_INT(replica_bury(&one.replica, &(struct replica_order){&other, 1, 0}, one.now_ns,
-                           &missing, NULL),
+    init(B, true);
+    CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
+                                          &(struct consensus_force_request){&other, 1, 0},
+                                          fixture.now_ns, &missing, NULL),
               PYR_ERR_CONDITION);
-    CHECK_INT(
-        replica_bury(&one.replica, &(struct replica_order){&led, 1, 0}, one.now_ns, &missing, NULL),
-        PYR_OK);
+    CHECK_INT(consensus_force_reconfigure(&fixture.consensus,
+                                          &(struct consensus_force_request){&led, 1, 0},
+                                          fixture.now_ns, &missing, NULL),
+              PYR_OK);
     /* Two voters are a quorum, so none is excluded. */
-    CHECK_INT(one.replica.set.halves[0].voter_count, 3);
-    CHECK_INT(replica_awaited(&one.replica), 1 << C);
+    CHECK_INT(fixture.consensus.set.halves[0].voter_count, 3);
+    CHECK_INT(consensus_awaited_voters(&fixture.consensus), 1 << C);
 
-    answer(C, END + 5, END + 5);
-    CHECK(!elects(EPOCH, END + 4));
-    CHECK(elects(EPOCH, END + 5));
+    respond(C, END + 5, END + 5);
+    CHECK(!would_vote_for(EPOCH, END + 4));
+    CHECK(would_vote_for(EPOCH, END + 5));
 }
 
-TEST(suspect, asks_on_when_it_was_handed_over_to_in_vain)
+TEST(recovering, continues_after_a_failed_transfer)
 {
-    begin(B, true);
+    init(B, true);
     append(EPOCH, (struct quorum_position){EPOCH, END}, END + 1);
-    (void)hear(A, (struct replica_message){.kind = REPLICA_HAND_OVER, .epoch = EPOCH});
-    CHECK_INT(one.replica.role, REPLICA_CANDIDATE);
+    (void)deliver(A, (struct consensus_message){.kind = CONSENSUS_TIMEOUT_NOW, .epoch = EPOCH});
+    CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
 
-    one.now_ns += 4 * TIMEOUT_NS;
-    step((struct replica_event){.kind = REPLICA_EVENT_TIME});
+    fixture.now_ns += 4 * TIMEOUT_NS;
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_TIME});
 
-    CHECK_INT(one.replica.role, REPLICA_FOLLOWER);
-    CHECK_INT(one.effects[one.replica.effect_count - 1].message.kind, REPLICA_TAIL);
+    CHECK_INT(fixture.consensus.role, CONSENSUS_FOLLOWER);
+    CHECK_INT(fixture.effects[fixture.consensus.effect_count - 1].message.kind,
+              CONSENSUS_GET_LOG_END);
 }
 
-TEST(suspect, tells_from_memory_only_in_an_epoch_that_a_start_would_find)
+TEST(recovering, relaxed_ack_needs_a_durable_batch_of_the_epoch)
 {
-    begin(B, false);
+    init(B, false);
     append(LATER, (struct quorum_position){EPOCH, END}, END + 1);
     append(LATER, (struct quorum_position){LATER, END + 1}, END + 3);
-    step((struct replica_event){.kind = REPLICA_EVENT_DURABLE, .epoch = LATER, .offset_end = END});
-    CHECK_INT(held(), 0);
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
+                                  .epoch = LATER,
+                                  .offset_end = END});
+    CHECK_INT(acked_buffered(), 0);
 
-    step((struct replica_event){.kind = REPLICA_EVENT_DURABLE,
-                                .epoch = LATER,
-                                .offset_end = END + 1});
-    CHECK_INT(one.effects[0].message.as.answer.durable, END + 1);
-    CHECK_INT(one.effects[0].message.as.answer.held, END + 3);
+    step((struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
+                                  .epoch = LATER,
+                                  .offset_end = END + 1});
+    CHECK_INT(fixture.effects[0].message.as.response.durable, END + 1);
+    CHECK_INT(fixture.effects[0].message.as.response.buffered, END + 3);
     append(LATER, (struct quorum_position){LATER, END + 3}, END + 4);
-    CHECK_INT(held(), END + 4);
+    CHECK_INT(acked_buffered(), END + 4);
 }

@@ -56,7 +56,7 @@ TEST(scenario, commits_before_the_leaders_own_disk)
 
 /* KIP-101, scenario 1. B has acknowledged record a but does not know that it is committed. If B
  * truncated to its own commit offset after restarting, a would be lost when A fails. */
-TEST(scenario, keeps_what_its_own_commit_end_does_not_know)
+TEST(scenario, does_not_truncate_to_its_own_commit_offset)
 {
     static const char table[] = "step              A             B             C\n"
                                 "stand A           P0:|          .             .\n"
@@ -78,7 +78,7 @@ TEST(scenario, keeps_what_its_own_commit_end_does_not_know)
 
 /* A restarted follower cannot advance its commit offset until its log has been matched. On an idle
  * partition it must ask for a probe. */
-TEST(scenario, tells_who_starts_anew_what_is_committed)
+TEST(scenario, restarted_follower_learns_the_commit_offset)
 {
     static const char table[] = "step              A             B             C\n"
                                 "stand A           P0:|          .             .\n"
@@ -92,7 +92,7 @@ TEST(scenario, tells_who_starts_anew_what_is_committed)
 }
 
 /* The follower must also ask if a delayed message has matched only part of its log. */
-TEST(scenario, tells_who_starts_anew_what_is_committed_after_a_late_message_too)
+TEST(scenario, restarted_follower_asks_despite_a_partial_match)
 {
     static const char table[] = "step              A             B             C\n"
                                 "stand A           P0:|          .             .\n"
@@ -112,7 +112,7 @@ TEST(scenario, tells_who_starts_anew_what_is_committed_after_a_late_message_too)
 
 /* Duplicate and delayed election messages neither depose the leader, nor raise a promised epoch,
  * nor count for another request. */
-TEST(scenario, elects_by_no_question_or_answer_twice)
+TEST(scenario, tolerates_duplicate_election_messages)
 {
     static const char table[] = "step                 A          B         C\n"
                                 "stand A              P0:|       .         .\n"
@@ -138,7 +138,7 @@ TEST(scenario, elects_by_no_question_or_answer_twice)
 
 /* KIP-101, scenario 2. All nodes crash, only A has record a, and B then writes other batches at
  * that offset. Only the epochs reveal the divergence, and A truncates. */
-TEST(scenario, heals_what_parted_in_a_power_cut)
+TEST(scenario, resolves_divergence_after_a_power_failure)
 {
     static const char table[] =
         "step                       A             B              C\n"
@@ -245,7 +245,7 @@ TEST(scenario, does_not_commit_an_old_epoch_by_counting)
 
 /* A duplicate of the append of a arrives after b was acknowledged. B must not truncate (RPL-4),
  * because the commit of b may depend on it. */
-TEST(scenario, keeps_what_stands_behind_a_delayed_shorter_append)
+TEST(scenario, does_not_truncate_on_a_delayed_append)
 {
     static const char table[] = "step        A            B            C\n"
                                 "stand A     P0:|         .            .\n"
@@ -265,7 +265,7 @@ TEST(scenario, keeps_what_stands_behind_a_delayed_shorter_append)
 
 /* The first acknowledgement is lost. The duplicate append changes nothing and is acknowledged
  * again. */
-TEST(scenario, answers_a_repeated_append_again)
+TEST(scenario, acknowledges_a_duplicate_append)
 {
     static const char table[] = "step        A           B           C\n"
                                 "stand A     P0:|        .           .\n"
@@ -282,7 +282,7 @@ TEST(scenario, answers_a_repeated_append_again)
 }
 
 /* A late acknowledgement of a and a duplicate one of b do not move the follower's progress back. */
-TEST(scenario, takes_no_step_back_for_a_stale_acknowledgement)
+TEST(scenario, ignores_a_stale_acknowledgement)
 {
     static const char table[] = "step        A             B             C\n"
                                 "stand A     P0:|          .             .\n"
@@ -307,7 +307,7 @@ TEST(scenario, takes_no_step_back_for_a_stale_acknowledgement)
 }
 
 /* B reports that it lacks a, and then catches up. A late duplicate of that response is ignored. */
-TEST(scenario, takes_no_step_back_for_a_stale_fork_answer)
+TEST(scenario, ignores_a_stale_divergence_response)
 {
     static const char table[] = "step        A             B             C\n"
                                 "stand A     P0:|          .             .\n"
@@ -331,7 +331,7 @@ TEST(scenario, takes_no_step_back_for_a_stale_fork_answer)
 
 /* C was elected while A was partitioned. The higher epoch in B's rejection makes A step down
  * (RPL-1). */
-TEST(scenario, lets_a_refusal_depose_a_leader)
+TEST(scenario, leader_steps_down_on_a_rejection)
 {
     static const char table[] = "step              A           B            C\n"
                                 "stand A           P0:|        .            .\n"
@@ -349,7 +349,7 @@ TEST(scenario, lets_a_refusal_depose_a_leader)
 
 /* A appends a and b locally while C leads epoch 2C. Neither reached a quorum, so both are
  * truncated. */
-TEST(scenario, cuts_the_tail_of_a_deposed_leader)
+TEST(scenario, truncates_the_tail_of_a_deposed_leader)
 {
     static const char table[] = "step              A             B             C\n"
                                 "stand A           P0:|          .             .\n"
@@ -371,7 +371,7 @@ TEST(scenario, cuts_the_tail_of_a_deposed_leader)
 
 /* The quorum-loss scenario from Omni-Paxos: only C can reach everyone, and the leader A reaches
  * only C. A steps down, and only C's pre-vote can succeed. */
-TEST(scenario, elects_the_only_one_who_reaches_enough)
+TEST(scenario, elects_the_only_node_that_reaches_a_quorum)
 {
     static const char table[] =
         "step       A            B            C              D            E\n"
@@ -392,7 +392,7 @@ TEST(scenario, elects_the_only_one_who_reaches_enough)
 /* The constrained-election scenario from Omni-Paxos: only E can reach a quorum, but it lacks the
  * committed record a. There is no leader until a link recovers, which is a known limitation. No
  * epochs are used up in the meantime. */
-TEST(scenario, elects_nobody_who_lacks_what_is_committed)
+TEST(scenario, never_elects_a_node_without_committed_data)
 {
     static const char table[] =
         "step       A             B            C            D            E\n"
@@ -415,7 +415,7 @@ TEST(scenario, elects_nobody_who_lacks_what_is_committed)
 
 /* The chained scenario from Omni-Paxos: A leads, and C reaches only B. B still hears from A and
  * rejects C, so leadership is stable. When A loses B too, B and C elect a leader. */
-TEST(scenario, stays_with_its_leader_along_a_chain)
+TEST(scenario, keeps_its_leader_in_a_chained_partition)
 {
     static const char table[] = "step        A            B              C\n"
                                 "stand A     P0:|         .              .\n"
@@ -476,7 +476,7 @@ TEST(scenario, commits_with_all_and_elects_with_few)
 }
 
 /* A is paused for longer than its lease. It must check the clock before serving a read. */
-TEST(scenario, does_not_believe_a_lease_over_a_pause)
+TEST(scenario, lease_expires_during_a_pause)
 {
     static const char table[] = "step     A            B            C\n"
                                 "stand A  P0:|         .            .\n"
@@ -493,7 +493,7 @@ TEST(scenario, does_not_believe_a_lease_over_a_pause)
 
 /* B confirms A's lease and then restarts. It must grant no vote for one timeout (RPL-7), or C could
  * be elected during that lease. */
-TEST(scenario, grants_nothing_right_after_a_start)
+TEST(scenario, grants_no_vote_right_after_a_restart)
 {
     static const char table[] = "step              A          B         C\n"
                                 "stand A           P0:|       .         .\n"
@@ -513,7 +513,7 @@ TEST(scenario, grants_nothing_right_after_a_start)
 
 /* A stops accepting proposals, waits for B to catch up, and sends TIMEOUT_NOW. No timeout is
  * involved, and A gives up its lease. */
-TEST(scenario, hands_over_without_a_pause)
+TEST(scenario, transfers_leadership_without_a_timeout)
 {
     static const char table[] = "step        A              B               C\n"
                                 "stand A     P0:|           .               .\n"
@@ -536,7 +536,7 @@ TEST(scenario, hands_over_without_a_pause)
 
 /* B never catches up. After a timeout, A accepts proposals again without having sent
  * TIMEOUT_NOW. */
-TEST(scenario, goes_on_when_a_hand_over_comes_to_nothing)
+TEST(scenario, resumes_after_an_aborted_transfer)
 {
     static const char table[] = "step            A             B         C\n"
                                 "stand A         P0:|          .         .\n"
@@ -560,7 +560,7 @@ TEST(scenario, goes_on_when_a_hand_over_comes_to_nothing)
 }
 
 /* The TIMEOUT_NOW is lost, and A resends it on its next tick. */
-TEST(scenario, repeats_a_hand_over_that_was_lost)
+TEST(scenario, resends_a_lost_timeout_now)
 {
     static const char table[] = "step            A             B             C\n"
                                 "stand A         P0:|          .             .\n"
@@ -577,7 +577,7 @@ TEST(scenario, repeats_a_hand_over_that_was_lost)
 
 /* The delayed TIMEOUT_NOW could arrive at any time, so A cannot hold a lease in this epoch. When
  * the transfer times out, A starts a new epoch. */
-TEST(scenario, opens_a_new_epoch_when_a_hand_over_comes_to_nothing)
+TEST(scenario, starts_a_new_epoch_after_a_failed_transfer)
 {
     static const char table[] = "step            A             B             C\n"
                                 "stand A         P0:|          .             .\n"
@@ -602,7 +602,7 @@ TEST(scenario, opens_a_new_epoch_when_a_hand_over_comes_to_nothing)
 
 /* A TIMEOUT_NOW of epoch 1A reaches B after A has started 2A. B campaigns, but voters that have
  * promised 2A do not treat it as a transfer. */
-TEST(scenario, obeys_no_hand_over_of_an_epoch_before)
+TEST(scenario, rejects_a_transfer_from_an_older_epoch)
 {
     static const char table[] = "step            A             B             C\n"
                                 "stand A         P0:|          .             .\n"
@@ -628,7 +628,7 @@ TEST(scenario, obeys_no_hand_over_of_an_epoch_before)
 
 /* B and C commit without A's slow disk. When committed data is still not durable on A a timeout
  * later, A transfers leadership to C, the faster follower. */
-TEST(scenario, hands_over_when_its_own_disk_is_slow)
+TEST(scenario, transfers_leadership_from_a_slow_disk)
 {
     static const char table[] =
         "step                    A             B             C\n"
@@ -651,7 +651,7 @@ TEST(scenario, hands_over_when_its_own_disk_is_slow)
 }
 
 /* The driver reports a single flush that has taken longer than a timeout. */
-TEST(scenario, hands_over_when_its_own_disk_hangs)
+TEST(scenario, transfers_leadership_from_a_hung_disk)
 {
     static const char table[] = "step                    A             B             C\n"
                                 "stand A                 P0:|          .             .\n"
@@ -674,7 +674,7 @@ TEST(scenario, hands_over_when_its_own_disk_hangs)
 
 /* With W = N, every commit waits for A's disk whichever node leads, so a transfer would not
  * help. */
-TEST(scenario, leads_on_with_a_slow_disk_that_every_commit_needs)
+TEST(scenario, keeps_leading_if_every_commit_needs_its_disk)
 {
     static const char table[] = "step                    A             B             C\n"
                                 "stand A                 P0:|          .             .\n"
@@ -711,7 +711,7 @@ TEST(scenario, ignores_a_candidate_from_another_disk)
 
 /* With W = 3 of 4, two votes elect, so A and C both win the same round. Their epochs differ
  * (QUO-1), and A cannot find a write quorum. */
-TEST(scenario, lets_two_win_one_round_in_two_epochs)
+TEST(scenario, two_winners_of_a_round_get_different_epochs)
 {
     static const char table[] =
         "step               A          B              C              D\n"
@@ -792,7 +792,7 @@ TEST(scenario, counts_a_repeated_acknowledgement_once)
 
 /* The append of b overtakes that of a. B rejects it, A probes and resends both, and the late a
  * changes nothing. */
-TEST(scenario, mends_appends_that_overtook_each_other)
+TEST(scenario, recovers_from_reordered_appends)
 {
     static const char table[] = "step        A            B           C\n"
                                 "stand A     P0:|         .           .\n"
@@ -809,7 +809,7 @@ TEST(scenario, mends_appends_that_overtook_each_other)
 
 /* Until its epoch-start batch is committed, a leader does not know the commit offset and must serve
  * no lease reads. */
-TEST(scenario, holds_no_lease_before_its_opening_is_committed)
+TEST(scenario, has_no_lease_before_its_epoch_start_commits)
 {
     static const char table[] = "step               A            B        C\n"
                                 "stand A            P0:|         .        .\n"
@@ -825,7 +825,7 @@ TEST(scenario, holds_no_lease_before_its_opening_is_committed)
 }
 
 /* Even with N = 1, a record is committed only once it is on disk. */
-TEST(scenario, commits_from_the_disk_where_one_is_alone)
+TEST(scenario, sole_voter_commits_only_after_a_flush)
 {
     static const char table[] = "step        A\n"
                                 "look A      C1A?:|\n"
@@ -842,42 +842,42 @@ TEST(scenario, commits_from_the_disk_where_one_is_alone)
 
 /* The new leader's log diverges below A's commit offset, which is possible only if some disk has
  * lost acknowledged data. A keeps its log and stops (RPL-4). A table cannot produce this state. */
-TEST(scenario, stands_still_rather_than_cut_what_is_committed)
+TEST(scenario, stops_rather_than_truncate_committed_data)
 {
-    static struct paper paper;
-    paper_begin(&paper, 1, &(struct quorum_rules){3, 2, 2, false});
-    struct paper_node *node = &paper.nodes[0];
-    paper_crash(&paper, 0, 0);
-    node->image.promise = epoch_of(1, (struct node_id){1});
+    static struct model model;
+    model_init(&model, 1, &(struct quorum_rules){3, 2, 2, false});
+    struct model_node *node = &model.nodes[0];
+    model_crash(&model, 0, 0);
+    node->image.promised_epoch = epoch_of(1, (struct node_id){1});
     for (int64_t offset = 0; offset < 10; offset++) {
-        node->image.records[offset] = (struct paper_record){node->image.promise, 1};
+        node->image.records[offset] = (struct model_record){node->image.promised_epoch, 1};
         node->image.offset_end = offset + 1;
     }
-    paper_start(&paper, 0);
-    node->replica.committed = 7;
-    struct replica_batches batches = {.before = {node->image.promise, 6},
-                                      .epoch = epoch_of(2, (struct node_id){3}),
-                                      .offset_end = 9};
-    paper.messages[0] = (struct paper_message){
-        .kind = PAPER_MESSAGE,
+    model_start(&model, 0);
+    node->consensus.committed = 7;
+    struct consensus_batches batches = {.before = {node->image.promised_epoch, 6},
+                                        .epoch = epoch_of(2, (struct node_id){3}),
+                                        .offset_end = 9};
+    model.messages[0] = (struct model_message){
+        .kind = MODEL_MESSAGE,
         .from = 2,
-        .envelope = paper.nodes[2].replica.self,
-        .message = {.kind = REPLICA_APPEND, .epoch = batches.epoch, .as.batches = batches}};
-    paper.message_count = 1;
+        .envelope = model.nodes[2].consensus.self,
+        .message = {.kind = CONSENSUS_APPEND, .epoch = batches.epoch, .as.batches = batches}};
+    model.message_count = 1;
 
-    paper_deliver(&paper, 0, true);
+    model_deliver(&model, 0, true);
 
-    CHECK_INT(node->replica.role, REPLICA_STOPPED);
-    CHECK_INT(paper.counts.stops, 1);
-    CHECK_INT(paper.counts.truncations, 0);
+    CHECK_INT(node->consensus.role, CONSENSUS_STOPPED);
+    CHECK_INT(model.counts.stops, 1);
+    CHECK_INT(model.counts.truncations, 0);
     CHECK_INT(node->log.offset_end, 10);
-    paper_deliver(&paper, 0, false);
-    CHECK_INT(node->replica.effect_count, 0);
+    model_deliver(&model, 0, false);
+    CHECK_INT(node->consensus.effect_count, 0);
 }
 
 /* The learner D replicates and acknowledges, but record a is not committed until a second voter has
  * it. */
-TEST(scenario, brings_a_learner_level_and_does_not_count_it)
+TEST(scenario, replicates_to_a_learner_without_counting_it)
 {
     static const char table[] =
         "step                A             B             C             D\n"
@@ -903,7 +903,7 @@ TEST(scenario, brings_a_learner_level_and_does_not_count_it)
 /* A truncates record a for the leader B. B then fails, and E, which still has a, is elected and
  * commits it. So a record is lost only when another is committed at its offset, not when it is
  * truncated locally. */
-TEST(scenario, may_commit_what_a_deposed_leader_has_cut)
+TEST(scenario, may_commit_what_a_deposed_leader_truncated)
 {
     static const char table[] =
         "step                        A            B            C             D             E\n"

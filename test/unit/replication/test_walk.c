@@ -17,41 +17,41 @@ struct walk {
     const struct quorum_rules *rules;
     int32_t learner_count;
     int32_t spare_count; /* Extra nodes. If there are any, the walk includes membership changes. */
-    bool is_calm;
+    bool is_fault_free;
 };
 
-static void walk_seed(const struct walk *walk, uint64_t seed, struct paper_counts *sum)
+static void walk_seed(const struct walk *walk, uint64_t seed, struct model_counts *sum)
 {
-    static struct paper paper;
-    paper_begin_with(&paper, seed, walk->rules, walk->learner_count);
-    paper_spare(&paper, walk->spare_count);
-    paper.weights = walk->is_calm ? paper_calm() : paper_drawn(seed);
-    paper.weights.change = walk->spare_count > 0 ? CHANGE_WEIGHT : 0;
-    for (int step = 0; step < STEPS && !paper.violation; step++) {
-        paper_step(&paper);
+    static struct model model;
+    model_init_with_learners(&model, seed, walk->rules, walk->learner_count);
+    model_add_spare_nodes(&model, walk->spare_count);
+    model.weights = walk->is_fault_free ? model_fault_free_weights() : model_random_weights(seed);
+    model.weights.change = walk->spare_count > 0 ? CHANGE_WEIGHT : 0;
+    for (int step = 0; step < STEPS && !model.violation; step++) {
+        model_step(&model);
     }
-    bool is_settled = paper.violation || paper_settle(&paper, SETTLE_STEPS);
-    if (paper.violation || !is_settled) {
+    bool is_settled = model.violation || model_settle(&model, SETTLE_STEPS);
+    if (model.violation || !is_settled) {
         fail_msg("N %d, W %d, seed %llu, step %llu: %s", walk->rules->voter_count,
                  walk->rules->write_quorum, (unsigned long long)seed,
-                 (unsigned long long)paper.counts.steps,
-                 paper.violation ? paper.violation : "did not converge after the faults stopped");
+                 (unsigned long long)model.counts.steps,
+                 model.violation ? model.violation : "did not converge after the faults stopped");
     }
-    sum->commits += paper.counts.commits;
-    sum->openings += paper.counts.openings;
-    sum->truncations += paper.counts.truncations;
-    sum->crashes += paper.counts.crashes;
-    sum->rivals += paper.counts.rivals;
-    sum->leases += paper.counts.leases;
-    sum->reads += paper.counts.reads;
-    sum->barriers += paper.counts.barriers;
-    sum->changes += paper.counts.changes;
-    sum->changes_ended += paper.counts.changes_ended;
+    sum->commits += model.counts.commits;
+    sum->elections += model.counts.elections;
+    sum->truncations += model.counts.truncations;
+    sum->crashes += model.counts.crashes;
+    sum->rivals += model.counts.rivals;
+    sum->leases += model.counts.leases;
+    sum->reads += model.counts.reads;
+    sum->barriers += model.counts.barriers;
+    sum->changes += model.counts.changes;
+    sum->changes_ended += model.counts.changes_ended;
 }
 
 static void walk_seeds(const struct walk *walk, uint64_t seeds)
 {
-    struct paper_counts sum = {0};
+    struct model_counts sum = {0};
     for (uint64_t seed = 1; seed <= seeds; seed++) {
         walk_seed(walk, seed, &sum);
     }
@@ -59,13 +59,13 @@ static void walk_seeds(const struct walk *walk, uint64_t seeds)
         "# N %d, W %d: %llu commits, %llu elections, %llu truncations, %llu crashes, %llu rival "
         "leaders, %llu leases, %llu reads, %llu of them by barrier, %llu changes, %llu completed\n",
         walk->rules->voter_count, walk->rules->write_quorum, (unsigned long long)sum.commits,
-        (unsigned long long)sum.openings, (unsigned long long)sum.truncations,
+        (unsigned long long)sum.elections, (unsigned long long)sum.truncations,
         (unsigned long long)sum.crashes, (unsigned long long)sum.rivals,
         (unsigned long long)sum.leases, (unsigned long long)sum.reads,
         (unsigned long long)sum.barriers, (unsigned long long)sum.changes,
         (unsigned long long)sum.changes_ended);
     CHECK(sum.commits > seeds);
-    CHECK(sum.openings >= seeds);
+    CHECK(sum.elections >= seeds);
     CHECK(sum.barriers > seeds);
     CHECK(sum.reads > sum.barriers);
     CHECK(walk->spare_count == 0 || sum.changes_ended > seeds);
@@ -82,40 +82,40 @@ static const struct quorum_rules all_rules[] = {
     {.voter_count = 5, .write_quorum = 4, .read_quorum = 2},
 };
 
-static void walk_all(bool is_calm, uint64_t seeds)
+static void walk_all(bool is_fault_free, uint64_t seeds)
 {
     for (size_t index = 0; index < sizeof all_rules / sizeof all_rules[0]; index++) {
-        walk_seeds(&(struct walk){.rules = &all_rules[index], .is_calm = is_calm},
+        walk_seeds(&(struct walk){.rules = &all_rules[index], .is_fault_free = is_fault_free},
                    case_scale(seeds));
     }
 }
 
-TEST(replica, keeps_its_promises_in_calm_weather)
+TEST(consensus, is_safe_without_faults)
 {
     walk_all(true, 20);
 }
 
-TEST(replica, keeps_its_promises_in_all_weathers)
+TEST(consensus, is_safe_under_random_faults)
 {
     walk_all(false, 1000);
 }
 
-TEST(replica, keeps_its_promises_with_learners)
+TEST(consensus, is_safe_with_learners)
 {
     for (size_t index = 0; index < sizeof all_rules / sizeof all_rules[0]; index++) {
         struct walk walk = {.rules = &all_rules[index], .learner_count = 1 + (int32_t)index % 2};
-        if (walk.rules->voter_count + walk.learner_count <= PAPER_NODES_MAX) {
+        if (walk.rules->voter_count + walk.learner_count <= MODEL_NODES_MAX) {
             walk_seeds(&walk, case_scale(300));
         }
     }
 }
 
 /* Changes between arbitrary configurations of five nodes, with any W, while faults occur. */
-TEST(replica, keeps_its_promises_while_members_change)
+TEST(consensus, is_safe_during_membership_changes)
 {
     for (size_t index = 0; index < sizeof all_rules / sizeof all_rules[0]; index++) {
         struct walk walk = {.rules = &all_rules[index],
-                            .spare_count = PAPER_NODES_MAX - all_rules[index].voter_count};
+                            .spare_count = MODEL_NODES_MAX - all_rules[index].voter_count};
         if (walk.spare_count > 0) {
             walk_seeds(&walk, case_scale(300));
         }

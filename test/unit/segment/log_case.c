@@ -20,36 +20,33 @@ enum {
 
 static const struct log_id case_log = {{7, 1, 4, 9}};
 
-void log_case_init(struct log_case *subject,
-                   struct io *io,
-                   const char *folder,
-                   int64_t segment_bytes)
+void log_case_init(struct log_case *subject, struct io *io, const char *dir, int64_t segment_bytes)
 {
-    *subject = (struct log_case){.io = io, .folder = folder, .epoch = 0, .timestamp_ms = 1000};
-    segment_files_init(&subject->files, io, 4);
+    *subject = (struct log_case){.io = io, .dir = dir, .epoch = 0, .timestamp_ms = 1000};
+    file_cache_init(&subject->files, io, 4);
     subject->options = (struct segment_log_options){
         .io = io,
         .files = &subject->files,
-        .folder = folder,
+        .dir = dir,
         .log = case_log,
         .segment_bytes_max = segment_bytes,
     };
-    subject->claim = (struct segment_end){.epoch = -1};
+    subject->recovery_point = (struct segment_end){.epoch = -1};
     struct segment_metadata metadata = {.log = case_log, .topic = {{1, 2, 3}}};
-    enum pyr_err err = segment_log_create(io, folder, &metadata, &subject->error);
+    enum pyr_err err = segment_log_create(io, dir, &metadata, &subject->error);
     CHECK(err == PYR_OK || err == PYR_ERR_EXISTS);
 }
 
 enum pyr_err log_case_open(struct log_case *subject)
 {
-    struct segment_claim claim = {
+    struct recovery_point claim = {
         .offset_start = subject->start,
-        .offset_end = subject->claim.offset,
-        .has_end_point = true,
-        .digest = subject->claim.digest,
-        .epoch = subject->claim.epoch,
+        .offset_end = subject->recovery_point.offset,
+        .has_end_digest = true,
+        .digest = subject->recovery_point.digest,
+        .epoch = subject->recovery_point.epoch,
         .may_scan = subject->may_scan,
-        .may_mend = subject->may_mend,
+        .may_repair = subject->may_repair,
     };
     CHECK(!subject->log);
     return segment_log_open(&subject->options, &claim, &subject->report, &subject->log,
@@ -60,7 +57,7 @@ void log_case_close(struct log_case *subject)
 {
     segment_log_close(subject->log);
     subject->log = NULL;
-    segment_files_deinit(&subject->files);
+    file_cache_deinit(&subject->files);
 }
 
 int64_t log_case_end(const struct log_case *subject)
@@ -69,11 +66,11 @@ int64_t log_case_end(const struct log_case *subject)
 }
 
 /* Generate the value of the record at @offset: text, then padding. */
-static size_t value_of(int64_t offset, int32_t epoch, uint32_t extra, char *value, size_t room)
+static size_t value_of(int64_t offset, int32_t epoch, uint32_t extra, char *value, size_t capacity)
 {
     size_t count =
-        (size_t)snprintf(value, room, "value %lld of epoch %d", (long long)offset, epoch);
-    assert_true(count + extra < room);
+        (size_t)snprintf(value, capacity, "value %lld of epoch %d", (long long)offset, epoch);
+    assert_true(count + extra < capacity);
     memset(value + count, (int)('a' + offset % 26), extra);
     return count + extra;
 }
@@ -82,7 +79,7 @@ struct bytes log_case_batch(struct log_case *subject, struct bytes_mut memory, i
 {
     static char value[BATCH_MEMORY];
     struct builder builder;
-    uint32_t count = subject->records_of_batch ? subject->records_of_batch : RECORDS_DEFAULT;
+    uint32_t count = subject->records_per_batch ? subject->records_per_batch : RECORDS_DEFAULT;
 
     builder_init(&builder, memory);
     for (uint32_t index = 0; index < count; index++) {
@@ -95,7 +92,7 @@ struct bytes log_case_batch(struct log_case *subject, struct bytes_mut memory, i
         };
         assert_int_equal(builder_add(&builder, &record, NULL), PYR_OK);
     }
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     stamp.base_offset = offset;
     stamp.epoch = subject->epoch;
     struct bytes_mut batch = builder_seal(&builder, &stamp);
@@ -130,13 +127,13 @@ enum pyr_err log_case_append(struct log_case *subject, uint32_t batches)
     enum pyr_err err = PYR_OK;
 
     assert_true(batches <= PARTS_MAX);
-    uint32_t records = subject->records_of_batch ? subject->records_of_batch : RECORDS_DEFAULT;
+    uint32_t records = subject->records_per_batch ? subject->records_per_batch : RECORDS_DEFAULT;
     for (uint32_t index = 0; index < batches; index++) {
-        size_t room = (size_t)records * (subject->value_bytes + 128) + 256;
-        memory[index] = malloc(room);
+        size_t capacity = (size_t)records * (subject->value_bytes + 128) + 256;
+        memory[index] = malloc(capacity);
         assert_non_null(memory[index]);
         parts[index] = log_case_batch(
-            subject, (struct bytes_mut){.data = memory[index], .count = room}, offset);
+            subject, (struct bytes_mut){.data = memory[index], .count = capacity}, offset);
         offset += records;
     }
     size_t first = 0;
@@ -169,7 +166,7 @@ enum pyr_err log_case_sync(struct log_case *subject)
         }
     } while (err == PYR_OK && segment_log_synced(subject->log).offset < end);
     if (err == PYR_OK) {
-        subject->claim = segment_log_synced(subject->log);
+        subject->recovery_point = segment_log_synced(subject->log);
     }
     free(job);
     return err;
@@ -185,7 +182,7 @@ enum pyr_err log_case_truncate(struct log_case *subject, int64_t offset)
         err = segment_truncate_apply(subject->log, job, &subject->error);
     }
     if (err == PYR_OK) {
-        subject->claim = segment_log_synced(subject->log);
+        subject->recovery_point = segment_log_synced(subject->log);
     }
     free(job);
     return err;
@@ -195,14 +192,14 @@ int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, si
 {
     static char value[BATCH_MEMORY];
     struct batch_header header;
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
     int64_t count = 0;
 
     assert_int_equal(batch_header_read(data, &header, NULL), PYR_OK);
     assert_int_equal(batch_verify(data, &header, NULL), PYR_OK);
-    walk_init(&walk, &header, batch_records(data, &header));
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, &header, batch_records(data, &header));
+    while (record_iter_next(&walk, &view)) {
         /* Expect the text for this offset and epoch, followed only by padding. */
         size_t bytes = value_of(view.offset, header.epoch, 0, value, sizeof value);
         assert_true(view.value.count >= bytes);
@@ -212,7 +209,7 @@ int64_t log_case_check(struct bytes data, int64_t offset, int64_t offset_end, si
         }
         count += view.offset >= offset && view.offset < offset_end;
     }
-    assert_int_equal(walk_end(&walk, NULL), PYR_OK);
+    assert_int_equal(record_iter_end(&walk, NULL), PYR_OK);
     *ret_bytes = header.bytes;
     return count;
 }
@@ -260,7 +257,7 @@ const char *log_case_path(struct log_case *subject, int64_t base, enum segment_k
     static char paths[8][PATH_BYTES_MAX];
     static unsigned next;
     char *path = paths[next++ % 8];
-    assert_true(segment_path(path, subject->folder, base, kind, SEGMENT_SUFFIX_NONE));
+    assert_true(segment_path(path, subject->dir, base, kind, SEGMENT_SUFFIX_NONE));
     return path;
 }
 

@@ -15,29 +15,26 @@
 /* One log under test. */
 struct log_case {
     struct io *io;
-    const char *folder;
-    struct segment_files files;
+    const char *dir;
+    struct file_cache files;
     struct segment_log_options options;
     struct segment_log *log;
-    struct segment_report report; /* From the last open. */
-    struct pyr_error error;       /* From the last failed call. */
-    struct segment_end claim;     /* Recovery point: the result of the last sync. */
-    int64_t start;                /* Log start offset for the next open. */
+    struct segment_report report;      /* From the last open. */
+    struct pyr_error error;            /* From the last failed call. */
+    struct segment_end recovery_point; /* Recovery point: the result of the last sync. */
+    int64_t start;                     /* Log start offset for the next open. */
     bool may_scan;
-    bool may_mend;
+    bool may_repair;
     int32_t epoch;
     int64_t clock_ms;
-    int64_t timestamp_ms;      /* Timestamp of the next batch. */
-    uint32_t records_of_batch; /* 0 means 3. */
-    uint32_t value_bytes;      /* Padding added to each value. */
-    const char *key;           /* Key of every record, or NULL. */
+    int64_t timestamp_ms;       /* Timestamp of the next batch. */
+    uint32_t records_per_batch; /* 0 means 3. */
+    uint32_t value_bytes;       /* Padding added to each value. */
+    const char *key;            /* Key of every record, or NULL. */
 };
 
-/** Create a log in @folder with segments of @segment_bytes, without opening it. */
-void log_case_init(struct log_case *subject,
-                   struct io *io,
-                   const char *folder,
-                   int64_t segment_bytes);
+/** Create a log in @dir with segments of @segment_bytes, without opening it. */
+void log_case_init(struct log_case *subject, struct io *io, const char *dir, int64_t segment_bytes);
 
 /** Open the log at the saved recovery point. */
 enum pyr_err log_case_open(struct log_case *subject);

@@ -8,17 +8,17 @@
 #include "log_case.h"
 #include "unit/io/backend.h"
 
-static void begin(struct log_case *subject, int64_t segment_bytes)
+static void setup(struct log_case *subject, int64_t segment_bytes)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    log_case_init(subject, io, strdup(seam_path(seam_folder(io), "topic-0")), segment_bytes);
+    struct io *io = backend_create(&(struct backend_options){0});
+    log_case_init(subject, io, strdup(backend_path(backend_dir(io), "topic-0")), segment_bytes);
     CHECK_INT(log_case_open(subject), PYR_OK);
 }
 
-static void end(struct log_case *subject)
+static void teardown(struct log_case *subject)
 {
     log_case_close(subject);
-    free(bytes_unconst(subject->folder));
+    free(bytes_unconst(subject->dir));
     io_destroy(subject->io);
 }
 
@@ -29,15 +29,15 @@ TEST(segment_append, ends_a_segment_one_byte_below_two_gibibytes)
     for (int64_t spare = -1; spare <= 0; spare++) {
         struct log_case subject;
         static uint8_t memory[4096];
-        begin(&subject, 3 * GIB);
+        setup(&subject, 3 * GIB);
         CHECK_INT(log_case_append(&subject, 1), PYR_OK);
         struct bytes batch = log_case_batch(&subject, (struct bytes_mut){memory, sizeof memory}, 3);
         struct segment_append *job = calloc(1, sizeof *job);
         CHECK(job);
         CHECK_INT(segment_append_plan(subject.log, job, &batch, 1, 0, &subject.error), PYR_OK);
         int64_t position = SEGMENT_BYTES_MAX - (int64_t)batch.count - spare;
-        job->shape.end.position = (uint32_t)position;
-        job->shape.bytes_allocated = position;
+        job->info.end.position = (uint32_t)position;
+        job->info.bytes_allocated = position;
 
         segment_append_run(job);
 
@@ -50,23 +50,23 @@ TEST(segment_append, ends_a_segment_one_byte_below_two_gibibytes)
         CHECK_INT(io_stat(subject.io, path, &stat), 0);
         CHECK(stat.bytes <= SEGMENT_BYTES_MAX);
         if (fits) {
-            CHECK_INT(job->shape.end.position, SEGMENT_BYTES_MAX);
+            CHECK_INT(job->info.end.position, SEGMENT_BYTES_MAX);
         }
         job->err = PYR_ERR_DISK_FULL; /* Discard the job's result. */
         CHECK_INT(segment_append_apply(subject.log, job, &subject.error), PYR_ERR_DISK_FULL);
         free(job);
-        end(&subject);
+        teardown(&subject);
     }
 }
 
 /* Replicas compare digests at the first batch end at or past each multiple of the stride, so all
  * must store the same entries. */
-TEST(segment_points, stand_at_each_stride_of_offsets)
+TEST(digest_index, exist_at_every_stride_boundary)
 {
     enum { BATCHES = 280, RECORDS = 999 };
     struct log_case subject;
-    begin(&subject, 1 << 26);
-    subject.records_of_batch = RECORDS;
+    setup(&subject, 1 << 26);
+    subject.records_per_batch = RECORDS;
     for (uint32_t batch = 0; batch < BATCHES; batch += 20) {
         CHECK_INT(log_case_append(&subject, 20), PYR_OK);
     }
@@ -79,24 +79,24 @@ TEST(segment_points, stand_at_each_stride_of_offsets)
     const struct segment_identity identity = {.log = subject.options.log, .offset_base = 0};
     int64_t multiple = SEGMENT_STRIDE_OFFSETS;
     uint32_t position = 0;
-    struct segment_point point;
+    struct digest_entry point;
     uint32_t slot = 0;
-    size_t at = (size_t)segment_point_position(0);
-    while (at + SEGMENT_POINT_BYTES <= count &&
-           segment_point_get(data + at, &identity, slot, &point)) {
-        if (point.kind & SEGMENT_POINT_STRIDE) {
+    size_t at = (size_t)digest_entry_position(0);
+    while (at + DIGEST_ENTRY_BYTES <= count &&
+           digest_entry_get(data + at, &identity, slot, &point)) {
+        if (point.kind & DIGEST_ENTRY_STRIDE) {
             int64_t batch_end = (multiple + RECORDS - 1) / RECORDS * RECORDS;
             CHECK_INT(point.offset, batch_end);
             multiple += SEGMENT_STRIDE_OFFSETS;
         }
-        if (point.kind & SEGMENT_POINT_INDEX) {
+        if (point.kind & DIGEST_ENTRY_INDEX) {
             CHECK(slot == 0 || point.position >= position + SEGMENT_INDEX_INTERVAL_BYTES);
             position = point.position;
         }
-        at = (size_t)segment_point_position(++slot);
+        at = (size_t)digest_entry_position(++slot);
     }
     CHECK(multiple > log_case_end(&subject)); /* None is missing. */
     CHECK_INT(multiple, 5 * SEGMENT_STRIDE_OFFSETS);
     free(data);
-    end(&subject);
+    teardown(&subject);
 }

@@ -16,7 +16,7 @@
 
 /* -- Fixture: a log of keyed records, and a list of what was written -- */
 
-enum { KEYS = 40, RECORDS_MAX = 4000, BATCH_ROOM = 65536 };
+enum { KEYS = 40, RECORDS_MAX = 4000, BATCH_CAPACITY = 65536 };
 
 struct fixture {
     struct io *io;
@@ -27,20 +27,20 @@ struct fixture {
     int64_t count;
 };
 
-static void begin(struct fixture *fixture, int64_t segment_bytes)
+static void setup(struct fixture *fixture, int64_t segment_bytes)
 {
-    fixture->io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_path(seam_folder(fixture->io), "topic-0");
-    log_case_init(&fixture->log, fixture->io, strdup(folder), segment_bytes);
+    fixture->io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_path(backend_dir(fixture->io), "topic-0");
+    log_case_init(&fixture->log, fixture->io, strdup(dir), segment_bytes);
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
     fixture->prng = prng_of(7, 0);
     fixture->count = 0;
 }
 
-static void end(struct fixture *fixture)
+static void teardown(struct fixture *fixture)
 {
     log_case_close(&fixture->log);
-    free(bytes_unconst(fixture->log.folder));
+    free(bytes_unconst(fixture->log.dir));
     io_destroy(fixture->io);
 }
 
@@ -55,21 +55,21 @@ static size_t value_text(int64_t offset, char *text)
 }
 
 /* Compress the builder's records with LZ4 into @out. */
-static struct bytes pack(struct builder *builder,
-                         const struct batch_stamp *stamp,
-                         struct bytes_mut out)
+static struct bytes compress_batch(struct builder *builder,
+                                   const struct batch_identity *stamp,
+                                   struct bytes_mut out)
 {
     static uint8_t workspace[1 << 16] __attribute__((aligned(16)));
     size_t count = 0;
-    assert_true(compress_pack_workspace_bytes() <= sizeof workspace);
-    assert_int_equal(compress_pack(builder_records(builder),
-                                   (struct bytes_mut){workspace, sizeof workspace},
-                                   (struct bytes_mut){out.data + BATCH_HEADER_BYTES,
-                                                      out.count - BATCH_HEADER_BYTES},
-                                   &count, NULL),
+    assert_true(compress_encode_workspace_bytes() <= sizeof workspace);
+    assert_int_equal(compress_encode(builder_records(builder),
+                                     (struct bytes_mut){workspace, sizeof workspace},
+                                     (struct bytes_mut){out.data + BATCH_HEADER_BYTES,
+                                                        out.count - BATCH_HEADER_BYTES},
+                                     &count, NULL),
                      PYR_OK);
     struct bytes_mut packed = {.data = out.data, .count = BATCH_HEADER_BYTES + count};
-    builder_seal_packed(builder, stamp, BATCH_CODEC_LZ4, packed);
+    builder_seal_compressed(builder, stamp, BATCH_CODEC_LZ4, packed);
     return (struct bytes){.data = packed.data, .count = packed.count};
 }
 
@@ -111,12 +111,12 @@ static void add_keyed(struct fixture *fixture, struct builder *builder)
  * is a tombstone. */
 static void append_keyed(struct fixture *fixture, int batches)
 {
-    static uint8_t memory[BATCH_ROOM];
-    static uint8_t packed[BATCH_ROOM];
+    static uint8_t memory[BATCH_CAPACITY];
+    static uint8_t packed[BATCH_CAPACITY];
     for (int index = 0; index < batches; index++) {
         struct builder builder;
         builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-        struct batch_stamp stamp = BATCH_STAMP_NONE;
+        struct batch_identity stamp = BATCH_IDENTITY_NONE;
         stamp.base_offset = fixture->count;
         stamp.epoch = fixture->log.epoch;
         uint64_t records = 1 + prng_below(&fixture->prng, 6);
@@ -124,8 +124,8 @@ static void append_keyed(struct fixture *fixture, int batches)
             add_keyed(fixture, &builder);
         }
         if (index % 4 == 0) {
-            append_bytes(fixture,
-                         pack(&builder, &stamp, (struct bytes_mut){packed, sizeof packed}));
+            append_bytes(fixture, compress_batch(&builder, &stamp,
+                                                 (struct bytes_mut){packed, sizeof packed}));
         } else {
             struct bytes_mut batch = builder_seal(&builder, &stamp);
             append_bytes(fixture, (struct bytes){batch.data, batch.count});
@@ -137,7 +137,7 @@ static struct segment_compact_options options_up_to(struct fixture *fixture, int
 {
     return (struct segment_compact_options){
         .offset_clean = clean,
-        .offset_limit = fixture->log.claim.offset,
+        .offset_limit = fixture->log.recovery_point.offset,
         .map_bytes = 1 << 20,
         .seed = 99,
     };
@@ -168,7 +168,10 @@ static struct segment_compact_report compact(struct fixture *fixture,
 }
 
 /* Return whether the record at @offset must survive compaction up to @limit. */
-static bool must_stay(const struct fixture *fixture, int64_t offset, int64_t limit, int64_t purge)
+static bool must_survive(const struct fixture *fixture,
+                         int64_t offset,
+                         int64_t limit,
+                         int64_t purge)
 {
     int key = fixture->key[offset];
     if (key < 0 || offset >= limit) {
@@ -207,33 +210,33 @@ static void check_record(const struct fixture *fixture, const struct record_view
 
 static void check_batch(const struct fixture *fixture, struct bytes data, bool *seen)
 {
-    static uint8_t unpacked[BATCH_ROOM];
+    static uint8_t unpacked[BATCH_CAPACITY];
     static uint8_t workspace[1 << 16] __attribute__((aligned(16)));
     struct batch_header header;
-    struct walk walk;
+    struct record_iter walk;
     struct record_view view;
     assert_int_equal(batch_header_read(data, &header, NULL), PYR_OK);
     struct bytes records = batch_records(data, &header);
     if (batch_codec(&header) != BATCH_CODEC_NONE) {
         size_t count = 0;
-        assert_int_equal(compress_unpack(batch_codec(&header), records,
+        assert_int_equal(compress_decode(batch_codec(&header), records,
                                          (struct bytes_mut){workspace, sizeof workspace},
                                          (struct bytes_mut){unpacked, sizeof unpacked}, &count,
                                          NULL),
                          PYR_OK);
         records = (struct bytes){unpacked, count};
     }
-    walk_init(&walk, &header, records);
-    while (walk_next(&walk, &view)) {
+    record_iter_init(&walk, &header, records);
+    while (record_iter_next(&walk, &view)) {
         check_record(fixture, &view, seen);
     }
-    assert_int_equal(walk_end(&walk, NULL), PYR_OK);
+    assert_int_equal(record_iter_end(&walk, NULL), PYR_OK);
 }
 
 /* Read the whole log and note which offsets are there. */
 static void read_all(struct fixture *fixture, bool *seen)
 {
-    static uint8_t memory[BATCH_ROOM];
+    static uint8_t memory[BATCH_CAPACITY];
     int64_t offset = 0;
     memset(seen, 0, RECORDS_MAX * sizeof *seen);
     while (offset < log_case_end(&fixture->log)) {
@@ -265,11 +268,11 @@ static void check_all(struct fixture *fixture, int64_t limit, int64_t purge)
     static bool seen[RECORDS_MAX];
     read_all(fixture, seen);
     for (int64_t offset = 0; offset < fixture->count; offset++) {
-        if (seen[offset] != must_stay(fixture, offset, limit, purge)) {
+        if (seen[offset] != must_survive(fixture, offset, limit, purge)) {
             print_message("offset %lld, key %d, limit %lld\n", (long long)offset,
                           fixture->key[offset], (long long)limit);
         }
-        assert_int_equal(seen[offset], must_stay(fixture, offset, limit, purge));
+        assert_int_equal(seen[offset], must_survive(fixture, offset, limit, purge));
     }
 }
 
@@ -280,7 +283,7 @@ TEST(segment_compact, keeps_exactly_the_newest_of_each_key)
 {
     static struct fixture fixture;
     int64_t clean = 0;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
 
     for (int round = 0; round < 4; round++) {
         append_keyed(&fixture, 150);
@@ -304,13 +307,13 @@ TEST(segment_compact, keeps_exactly_the_newest_of_each_key)
     size_t epochs = 0;
     (void)segment_log_epochs(fixture.log.log, &epochs);
     CHECK_INT(epochs, 4);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 TEST(segment_compact, drops_tombstones_below_the_horizon_only)
 {
     static struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     append_keyed(&fixture, 300);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     struct segment_compact_options options = options_up_to(&fixture, 0);
@@ -320,28 +323,28 @@ TEST(segment_compact, drops_tombstones_below_the_horizon_only)
 
     CHECK(report.tombstones_dropped > 0);
     check_all(&fixture, report.offset_end, options.purge_horizon);
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_compact, goes_on_where_the_map_was_full)
+TEST(segment_compact, offset_map_fills_to_three_quarters)
 {
-    struct segment_keymap map;
-    struct io *io = seam_create(&(struct seam_options){0});
+    struct offset_map map;
+    struct io *io = backend_create(&(struct backend_options){0});
 
-    CHECK_INT(segment_keymap_init(&map, io, 0, 5), PYR_OK);
-    uint64_t room = segment_keymap_room(&map);
-    CHECK_INT(room, 768);
-    for (uint64_t index = 0; index < room; index++) {
-        segment_keymap_put(&map, SEGMENT_KEYMAP_RECORD,
-                           (struct bytes){(const uint8_t *)&index, sizeof index}, (int64_t)index);
+    CHECK_INT(offset_map_init(&map, io, 0, 5), PYR_OK);
+    uint64_t space = offset_map_space(&map);
+    CHECK_INT(space, 768);
+    for (uint64_t index = 0; index < space; index++) {
+        offset_map_put(&map, OFFSET_MAP_RECORD,
+                       (struct bytes){(const uint8_t *)&index, sizeof index}, (int64_t)index);
     }
-    CHECK_INT(segment_keymap_room(&map), 0);
-    for (uint64_t index = 0; index < room; index++) {
+    CHECK_INT(offset_map_space(&map), 0);
+    for (uint64_t index = 0; index < space; index++) {
         struct bytes key = {(const uint8_t *)&index, sizeof index};
-        CHECK_INT(segment_keymap_get(&map, SEGMENT_KEYMAP_RECORD, key), (int64_t)index);
-        CHECK_INT(segment_keymap_get(&map, SEGMENT_KEYMAP_PRODUCER, key), -1);
+        CHECK_INT(offset_map_get(&map, OFFSET_MAP_RECORD, key), (int64_t)index);
+        CHECK_INT(offset_map_get(&map, OFFSET_MAP_PRODUCER, key), -1);
     }
-    segment_keymap_deinit(&map);
+    offset_map_deinit(&map);
     io_destroy(io);
 }
 
@@ -352,7 +355,7 @@ static void append_one(struct fixture *fixture, int key, bool is_null)
     char text[32];
     char value[64];
     struct builder builder;
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
     int64_t offset = fixture->count++;
     stamp.base_offset = offset;
     stamp.epoch = fixture->log.epoch;
@@ -371,15 +374,15 @@ static void append_one(struct fixture *fixture, int key, bool is_null)
 
 /* Tombstones beyond a full offset map must stay until a later compaction covers them (mutant
  * purge_past_the_map). */
-TEST(segment_compact, keeps_deletions_that_the_map_does_not_know)
+TEST(segment_compact, keeps_tombstones_beyond_the_offset_map)
 {
-    enum { ROOM = 768 }; /* Capacity of the smallest offset map. */
+    enum { MAP_CAPACITY = 768 }; /* Capacity of the smallest offset map. */
     static struct fixture fixture;
-    begin(&fixture, 8192);
-    for (int key = 0; key < ROOM; key++) {
+    setup(&fixture, 8192);
+    for (int key = 0; key < MAP_CAPACITY; key++) {
         append_one(&fixture, key, false);
     }
-    for (int key = 0; key < ROOM; key++) {
+    for (int key = 0; key < MAP_CAPACITY; key++) {
         append_one(&fixture, key, true);
     }
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -389,15 +392,15 @@ TEST(segment_compact, keeps_deletions_that_the_map_does_not_know)
 
     struct segment_compact_report report = compact(&fixture, &options);
 
-    CHECK(report.offset_end < ROOM);
+    CHECK(report.offset_end < MAP_CAPACITY);
     CHECK_INT(report.tombstones_dropped, 0);
     check_all(&fixture, report.offset_end, report.offset_end); /* SEG-13 */
     options = options_up_to(&fixture, report.offset_end);
     options.purge_horizon = fixture.count;
     report = compact(&fixture, &options);
-    CHECK(report.tombstones_dropped > ROOM / 2);
+    CHECK(report.tombstones_dropped > MAP_CAPACITY / 2);
     check_all(&fixture, report.offset_end, report.offset_end);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Batches that must not be touched -- */
@@ -413,7 +416,7 @@ static int count_text(struct fixture *fixture, const char *text)
             base = segment_log_segment_of(fixture->log.log, base);
             struct segment_view view;
             assert_int_equal(segment_log_view(fixture->log.log, base, &view, NULL), PYR_OK);
-            base = view.shape.end.offset;
+            base = view.info.end.offset;
             segment_log_view_release(fixture->log.log, &view);
         }
         uint8_t *data = log_case_load(fixture->io,
@@ -430,7 +433,7 @@ static int count_text(struct fixture *fixture, const char *text)
 
 static struct bytes one_record(struct builder *builder,
                                struct bytes_mut memory,
-                               struct batch_stamp *stamp,
+                               struct batch_identity *stamp,
                                const char *key,
                                const char *value)
 {
@@ -443,41 +446,41 @@ static struct bytes one_record(struct builder *builder,
 
 /* Undecodable batches are kept and counted, transactional records supersede nothing, and a
  * producer's last batch keeps its header. */
-TEST(segment_compact, keeps_what_it_must_not_touch)
+TEST(segment_compact, keeps_special_batches)
 {
     static struct fixture fixture;
     struct builder builder;
     static uint8_t memory[4096];
-    struct bytes_mut room = {memory, sizeof memory};
-    struct batch_stamp stamp = BATCH_STAMP_NONE;
-    begin(&fixture, 1 << 16);
+    struct bytes_mut space = {memory, sizeof memory};
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    setup(&fixture, 1 << 16);
     stamp.epoch = 0;
 
     stamp.base_offset = 0;
-    append_bytes(&fixture, one_record(&builder, room, &stamp, "a", "superseded"));
+    append_bytes(&fixture, one_record(&builder, space, &stamp, "a", "superseded"));
     stamp.base_offset = 1; /* Invalid records with a valid checksum. */
-    struct bytes batch = one_record(&builder, room, &stamp, "a", "undecodable");
+    struct bytes batch = one_record(&builder, space, &stamp, "a", "undecodable");
     memory[BATCH_HEADER_BYTES] = 0x7f;
     struct batch_header header;
     assert_int_equal(batch_header_read(batch, &header, NULL), PYR_OK);
     batch_seal((struct bytes_mut){memory, batch.count}, &header);
     append_bytes(&fixture, batch);
     stamp.base_offset = 2;
-    append_bytes(&fixture, one_record(&builder, room, &stamp, "a", "newest"));
+    append_bytes(&fixture, one_record(&builder, space, &stamp, "a", "newest"));
     stamp.base_offset = 3;
     stamp.is_transactional = true;
     stamp.producer_id = 77;
     stamp.producer_epoch = 1;
     stamp.base_sequence = 4;
-    append_bytes(&fixture, one_record(&builder, room, &stamp, "a", "aborted"));
+    append_bytes(&fixture, one_record(&builder, space, &stamp, "a", "aborted"));
     stamp.is_transactional = false;
     stamp.base_offset = 4;
     stamp.producer_id = 55;
-    append_bytes(&fixture, one_record(&builder, room, &stamp, "b", "lastofproducer"));
-    stamp = BATCH_STAMP_NONE;
+    append_bytes(&fixture, one_record(&builder, space, &stamp, "b", "lastofproducer"));
+    stamp = BATCH_IDENTITY_NONE;
     stamp.epoch = 1;
     stamp.base_offset = 5;
-    append_bytes(&fixture, one_record(&builder, room, &stamp, "b", "newest"));
+    append_bytes(&fixture, one_record(&builder, space, &stamp, "b", "newest"));
     fixture.log.epoch = 1;
     fixture.log.options.segment_age_max_ms = 10;
     fixture.log.value_bytes = 3000;
@@ -508,7 +511,7 @@ TEST(segment_compact, keeps_what_it_must_not_touch)
     }
     CHECK(has_header);
     free(data);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- With readers -- */
@@ -521,12 +524,12 @@ TEST(segment_compact, lets_readers_finish)
     struct segment_view opened;
     struct segment_view unopened;
     struct segment_compact *compaction = NULL;
-    static uint8_t memory[BATCH_ROOM];
+    static uint8_t memory[BATCH_CAPACITY];
     struct segment_run run;
     struct segment_read want = {.offset_end = INT64_MAX,
                                 .bytes_max = 300,
                                 .buffer = {memory, sizeof memory}};
-    begin(&fixture, 8192);
+    setup(&fixture, 8192);
     append_keyed(&fixture, 200);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     log_case_close(&fixture.log);
@@ -559,5 +562,5 @@ TEST(segment_compact, lets_readers_finish)
     CHECK_INT(segment_view_read(&opened, &want, &run, NULL), PYR_OK);
     CHECK(run.batches > 0);
     segment_log_view_release(fixture.log.log, &opened);
-    end(&fixture);
+    teardown(&fixture);
 }

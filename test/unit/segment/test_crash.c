@@ -17,87 +17,92 @@
 
 /* -- Workload -- */
 
-enum { CLAIMS_MAX = 64, COMPACT_STEP = 2000, KEYED_RECORDS = 60 };
+enum { RECOVERY_POINTS_MAX = 64, COMPACT_STEP = 2000, KEYED_RECORDS = 60 };
 
 /* The recovery point that the checkpoint and WAL hold at one moment. */
-struct known {
-    struct segment_claim claim;
+struct expected {
+    struct recovery_point recovery_point;
     int64_t records_min; /* Minimum records expected, allowing for compaction. */
 };
 
-struct life {
+struct workload {
     struct sim_disk *disk;
     struct sim *sim;
     struct log_case log;
-    struct known known[CLAIMS_MAX];
-    uint64_t known_count;
+    struct expected expected[RECOVERY_POINTS_MAX];
+    uint64_t expected_count;
     int64_t dropped_max; /* Records that compaction may have dropped. */
     bool is_direct;      /* Use direct I/O, with larger segments and batches. */
     enum pyr_err err;    /* The first error. */
 };
 
-static void know(struct life *life, const struct segment_claim *claim, int64_t records_min)
+static void record_recovery_point(struct workload *workload,
+                                  const struct recovery_point *recovery_point,
+                                  int64_t records_min)
 {
-    assert_true(life->known_count < CLAIMS_MAX);
-    life->known[life->known_count] = (struct known){*claim, records_min};
-    sim_record_mark(life->disk, life->known_count);
-    life->known_count++;
+    assert_true(workload->expected_count < RECOVERY_POINTS_MAX);
+    workload->expected[workload->expected_count] = (struct expected){*recovery_point, records_min};
+    sim_record_mark(workload->disk, workload->expected_count);
+    workload->expected_count++;
 }
 
 /* Record the synced end as the recovery point, as a checkpoint would. */
-static void checkpoint(struct life *life)
+static void checkpoint(struct workload *workload)
 {
-    struct segment_claim claim = {
-        .offset_start = life->log.start,
-        .offset_end = life->log.claim.offset,
-        .has_end_point = true,
-        .digest = life->log.claim.digest,
-        .epoch = life->log.claim.epoch,
+    struct recovery_point recovery_point = {
+        .offset_start = workload->log.start,
+        .offset_end = workload->log.recovery_point.offset,
+        .has_end_digest = true,
+        .digest = workload->log.recovery_point.digest,
+        .epoch = workload->log.recovery_point.epoch,
     };
-    know(life, &claim, claim.offset_end - claim.offset_start - life->dropped_max);
+    record_recovery_point(workload, &recovery_point,
+                          recovery_point.offset_end - recovery_point.offset_start -
+                              workload->dropped_max);
 }
 
-static bool goes(struct life *life, enum pyr_err err)
+static bool succeeds(struct workload *workload, enum pyr_err err)
 {
-    if (life->err == PYR_OK) {
-        life->err = err;
+    if (workload->err == PYR_OK) {
+        workload->err = err;
     }
-    return life->err == PYR_OK;
+    return workload->err == PYR_OK;
 }
 
-static bool append_and_sync(struct life *life, uint32_t batches)
+static bool append_and_sync(struct workload *workload, uint32_t batches)
 {
-    if (!goes(life, log_case_append(&life->log, batches)) ||
-        !goes(life, log_case_sync(&life->log))) {
+    if (!succeeds(workload, log_case_append(&workload->log, batches)) ||
+        !succeeds(workload, log_case_sync(&workload->log))) {
         return false;
     }
-    checkpoint(life);
+    checkpoint(workload);
     return true;
 }
 
 /* Record the truncation first, as the WAL would, then truncate. */
-static bool truncate_to(struct life *life, int64_t offset)
+static bool truncate_to(struct workload *workload, int64_t offset)
 {
-    struct segment_claim claim = {.offset_start = life->log.start, .offset_end = offset};
-    know(life, &claim, offset - claim.offset_start);
-    life->log.epoch++;
-    if (!goes(life, log_case_truncate(&life->log, offset))) {
+    struct recovery_point recovery_point = {.offset_start = workload->log.start,
+                                            .offset_end = offset};
+    record_recovery_point(workload, &recovery_point, offset - recovery_point.offset_start);
+    workload->log.epoch++;
+    if (!succeeds(workload, log_case_truncate(&workload->log, offset))) {
         return false;
     }
-    checkpoint(life);
+    checkpoint(workload);
     return true;
 }
 
-static bool compact(struct life *life)
+static bool compact(struct workload *workload)
 {
-    struct segment_compact_options options = {.offset_limit = life->log.claim.offset,
+    struct segment_compact_options options = {.offset_limit = workload->log.recovery_point.offset,
                                               .map_bytes = 1 << 16,
                                               .seed = 3};
     struct segment_compact *compaction = NULL;
-    life->dropped_max = KEYED_RECORDS - 1;
-    checkpoint(life);
-    if (!goes(life,
-              segment_compact_create(life->log.log, &options, &compaction, &life->log.error))) {
+    workload->dropped_max = KEYED_RECORDS - 1;
+    checkpoint(workload);
+    if (!succeeds(workload, segment_compact_create(workload->log.log, &options, &compaction,
+                                                   &workload->log.error))) {
         return false;
     }
     if (!compaction) {
@@ -108,20 +113,21 @@ static bool compact(struct life *life)
         segment_compact_run(compaction, COMPACT_STEP);
         step = segment_compact_next(compaction);
     }
-    enum pyr_err err = segment_compact_error(compaction, &life->log.error);
+    enum pyr_err err = segment_compact_error(compaction, &workload->log.error);
     segment_compact_destroy(compaction);
-    return goes(life, err);
+    return succeeds(workload, err);
 }
 
-static bool remove_below(struct life *life, int64_t offset)
+static bool remove_below(struct workload *workload, int64_t offset)
 {
     struct segment_removal job;
-    segment_log_set_start(life->log.log, offset);
-    life->log.start = offset;
-    checkpoint(life);
-    while (segment_removal_plan(life->log.log, &job)) {
+    segment_log_set_start(workload->log.log, offset);
+    workload->log.start = offset;
+    checkpoint(workload);
+    while (segment_removal_plan(workload->log.log, &job)) {
         segment_removal_run(&job);
-        if (!goes(life, segment_removal_apply(life->log.log, &job, &life->log.error))) {
+        if (!succeeds(workload,
+                      segment_removal_apply(workload->log.log, &job, &workload->log.error))) {
             return false;
         }
         segment_removal_run(&job);
@@ -129,35 +135,36 @@ static bool remove_below(struct life *life, int64_t offset)
     return true;
 }
 
-static void prepare(struct life *life)
+static void prepare(struct workload *workload)
 {
     struct segment_prepare job;
-    if (segment_prepare_plan(life->log.log, &job)) {
+    if (segment_prepare_plan(workload->log.log, &job)) {
         segment_prepare_run(&job);
-        segment_prepare_apply(life->log.log, &job);
+        segment_prepare_apply(workload->log.log, &job);
     }
 }
 
 /* Run the workload until the first failure. */
-static void live(struct life *life)
+static void run_workload(struct workload *workload)
 {
-    if (!append_and_sync(life, 4) || !append_and_sync(life, 20)) {
+    if (!append_and_sync(workload, 4) || !append_and_sync(workload, 20)) {
         return;
     }
-    prepare(life);
-    if (!append_and_sync(life, 12) || !goes(life, log_case_append(&life->log, 20)) ||
-        !truncate_to(life, 90) || !append_and_sync(life, 10) || !truncate_to(life, 60)) {
+    prepare(workload);
+    if (!append_and_sync(workload, 12) ||
+        !succeeds(workload, log_case_append(&workload->log, 20)) || !truncate_to(workload, 90) ||
+        !append_and_sync(workload, 10) || !truncate_to(workload, 60)) {
         return;
     }
-    life->log.key = "one key";
-    if (!append_and_sync(life, 20)) {
+    workload->log.key = "one key";
+    if (!append_and_sync(workload, 20)) {
         return;
     }
-    life->log.key = NULL;
-    if (!append_and_sync(life, 20) || !compact(life) || !remove_below(life, 70)) {
+    workload->log.key = NULL;
+    if (!append_and_sync(workload, 20) || !compact(workload) || !remove_below(workload, 70)) {
         return;
     }
-    (void)append_and_sync(life, 3);
+    (void)append_and_sync(workload, 3);
 }
 
 /* Set up @log in @sim, with direct I/O appends if @is_direct. */
@@ -171,48 +178,49 @@ static void log_init(struct log_case *log, struct sim *sim, bool is_direct)
     }
 }
 
-static void begin_life(struct life *life, bool is_direct)
+static void setup_workload(struct workload *workload, bool is_direct)
 {
-    *life = (struct life){.disk = sim_disk_create(), .is_direct = is_direct};
-    life->sim = sim_create(&(struct sim_options){.disk = life->disk, .seed = 5});
-    log_init(&life->log, life->sim, is_direct);
-    CHECK_INT(io_sync_folder(sim_io(life->sim), "/"), 0);
-    CHECK_INT(log_case_open(&life->log), PYR_OK);
+    *workload = (struct workload){.disk = sim_disk_create(), .is_direct = is_direct};
+    workload->sim = sim_create(&(struct sim_options){.disk = workload->disk, .seed = 5});
+    log_init(&workload->log, workload->sim, is_direct);
+    CHECK_INT(io_sync_dir(sim_io(workload->sim), "/"), 0);
+    CHECK_INT(log_case_open(&workload->log), PYR_OK);
 }
 
-static void begin(struct life *life)
+static void setup(struct workload *workload)
 {
-    begin_life(life, false);
+    setup_workload(workload, false);
 }
 
-static void end(struct life *life)
+static void teardown(struct workload *workload)
 {
-    log_case_close(&life->log);
-    sim_destroy(life->sim);
-    sim_disk_destroy(life->disk);
+    log_case_close(&workload->log);
+    sim_destroy(workload->sim);
+    sim_disk_destroy(workload->disk);
 }
 
 /* -- After a crash -- */
 
-/* Recover @disk at the recovery point @known and verify its contents. Prints the reason on
+/* Recover @disk at the recovery point @expected and verify its contents. Prints the reason on
  * failure. */
-static bool holds(struct sim_disk *disk,
-                  const struct known *known,
-                  bool is_direct,
-                  const char *where)
+static bool recovers(struct sim_disk *disk,
+                     const struct expected *expected,
+                     bool is_direct,
+                     const char *where)
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
     struct log_case log;
     bool is_good = false;
     log_init(&log, sim, is_direct);
-    log.start = known->claim.offset_start;
-    enum pyr_err err =
-        segment_log_open(&log.options, &known->claim, &log.report, &log.log, &log.error);
+    log.start = expected->recovery_point.offset_start;
+    enum pyr_err err = segment_log_open(&log.options, &expected->recovery_point, &log.report,
+                                        &log.log, &log.error);
     if (err == PYR_OK) {
         int64_t end_offset = log_case_end(&log);
         int64_t count = log_case_read(&log, log.start, 1000);
-        is_good = end_offset == known->claim.offset_end && count >= known->records_min &&
-                  count <= end_offset - log.start && log.report.quarantined == 0;
+        is_good = end_offset == expected->recovery_point.offset_end &&
+                  count >= expected->records_min && count <= end_offset - log.start &&
+                  log.report.quarantined == 0;
         if (!is_good) {
             print_message("%s: end %lld, %lld records, %s\n", where, (long long)end_offset,
                           (long long)count, count < 0 ? log.error.message : "");
@@ -225,31 +233,32 @@ static bool holds(struct sim_disk *disk,
             is_good && log_case_open(&log) == PYR_OK && log_case_read(&log, log.start, 1000) >= 24;
         log_case_close(&log);
     } else {
-        print_message("%s: claim %lld to %lld: %s\n", where, (long long)known->claim.offset_start,
-                      (long long)known->claim.offset_end, log.error.message);
+        print_message("%s: claim %lld to %lld: %s\n", where,
+                      (long long)expected->recovery_point.offset_start,
+                      (long long)expected->recovery_point.offset_end, log.error.message);
     }
     sim_destroy(sim);
     return is_good;
 }
 
 /* Verify recovery after each kind of crash at every recorded operation. */
-static void crash_everywhere(struct life *life)
+static void crash_everywhere(struct workload *workload)
 {
     static const enum sim_crash crashes[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_SECTORS,
                                              SIM_CRASH_RANDOM, SIM_CRASH_RANDOM};
 
     uint64_t bad = 0;
-    size_t events = sim_record_count(life->disk);
+    size_t events = sim_record_count(workload->disk);
     CHECK(events > 200);
     for (size_t index = 0; index < events && bad < 5; index += (size_t)case_step()) {
         for (size_t how = 0; how < sizeof crashes / sizeof crashes[0]; how++) {
             uint64_t mark = 0;
             char where[200];
             struct sim_disk *disk =
-                sim_record_image(life->disk, index, crashes[how], 1000 * index + how, &mark);
+                sim_record_image(workload->disk, index, crashes[how], 1000 * index + how, &mark);
             (void)snprintf(where, sizeof where, "event %zu (%s), crash %zu, claim %llu", index,
-                           sim_record_text(life->disk, index), how, (unsigned long long)mark);
-            bad += !holds(disk, &life->known[mark], life->is_direct, where);
+                           sim_record_text(workload->disk, index), how, (unsigned long long)mark);
+            bad += !recovers(disk, &workload->expected[mark], workload->is_direct, where);
             sim_disk_destroy(disk);
         }
     }
@@ -257,38 +266,38 @@ static void crash_everywhere(struct life *life)
 }
 
 /* Run the workload, recording its disk operations. */
-static void record_life(struct life *life)
+static void record_workload(struct workload *workload)
 {
-    know(life, &(struct segment_claim){0}, 0);
-    sim_record_start(life->disk);
-    sim_record_mark(life->disk, 0);
-    live(life);
-    CHECK_INT(life->err, PYR_OK);
-    sim_record_stop(life->disk);
+    record_recovery_point(workload, &(struct recovery_point){0}, 0);
+    sim_record_start(workload->disk);
+    sim_record_mark(workload->disk, 0);
+    run_workload(workload);
+    CHECK_INT(workload->err, PYR_OK);
+    sim_record_stop(workload->disk);
 }
 
-/* Catches mutant no_folder_sync. */
-TEST(segment_crash, leaves_what_was_claimed)
+/* Catches mutant no_dir_sync. */
+TEST(segment_crash, preserves_synced_data)
 {
-    static struct life life;
-    begin(&life);
+    static struct workload workload;
+    setup(&workload);
 
-    record_life(&life);
+    record_workload(&workload);
 
-    crash_everywhere(&life);
-    end(&life);
+    crash_everywhere(&workload);
+    teardown(&workload);
 }
 
 /* Direct writes must never cover a block that holds synced data (SEG-12). */
-TEST(segment_crash, leaves_what_was_claimed_past_the_page_cache)
+TEST(segment_crash, preserves_synced_data_with_direct_io)
 {
-    static struct life life;
-    begin_life(&life, true);
+    static struct workload workload;
+    setup_workload(&workload, true);
 
-    record_life(&life);
+    record_workload(&workload);
 
-    crash_everywhere(&life);
-    end(&life);
+    crash_everywhere(&workload);
+    teardown(&workload);
 }
 
 /* -- Failures -- */
@@ -296,28 +305,28 @@ TEST(segment_crash, leaves_what_was_claimed_past_the_page_cache)
 /* Fail each operation of @kind in turn, and check that no synced data is lost. */
 static void fail_each(enum sim_kind kind, int error)
 {
-    static struct life life;
+    static struct workload workload;
     bool has_failed = true;
     uint64_t bad = 0;
     for (uint64_t nth = 1; has_failed && nth < 2000; nth += case_step()) {
         char where[64];
-        begin(&life);
-        know(&life, &(struct segment_claim){0}, 0);
-        sim_fault_add(life.sim, &(struct sim_fault){.kind = kind, .nth = nth, .error = error});
+        setup(&workload);
+        record_recovery_point(&workload, &(struct recovery_point){0}, 0);
+        sim_fault_add(workload.sim, &(struct sim_fault){.kind = kind, .nth = nth, .error = error});
 
-        live(&life);
+        run_workload(&workload);
 
-        has_failed = sim_fault_count(life.sim) > 0;
-        sim_faults_clear(life.sim);
-        struct known known = life.known[life.known_count - 1];
-        log_case_close(&life.log);
+        has_failed = sim_fault_count(workload.sim) > 0;
+        sim_faults_clear(workload.sim);
+        struct expected expected = workload.expected[workload.expected_count - 1];
+        log_case_close(&workload.log);
         (void)snprintf(where, sizeof where, "kind %d, failure %llu", (int)kind,
                        (unsigned long long)nth);
-        struct sim_disk *disk = sim_disk_crash(life.disk, SIM_CRASH_NONE, nth);
-        bad += !holds(disk, &known, false, where);
+        struct sim_disk *disk = sim_disk_crash(workload.disk, SIM_CRASH_NONE, nth);
+        bad += !recovers(disk, &expected, false, where);
         sim_disk_destroy(disk);
-        sim_destroy(life.sim);
-        sim_disk_destroy(life.disk);
+        sim_destroy(workload.sim);
+        sim_disk_destroy(workload.disk);
     }
     CHECK_INT(bad, 0);
     CHECK(!has_failed);
@@ -332,7 +341,7 @@ TEST(segment_failure, of_every_write_loses_nothing)
 TEST(segment_failure, of_every_sync_loses_nothing)
 {
     fail_each(SIM_SYNC, 0);
-    fail_each(SIM_SYNC_FOLDER, 0);
+    fail_each(SIM_SYNC_DIR, 0);
 }
 
 TEST(segment_failure, of_every_rename_and_remove_loses_nothing)
@@ -353,63 +362,63 @@ TEST(segment_failure, of_every_open_and_read_loses_nothing)
 /* Fail each allocation in turn: no leak and no data loss. */
 TEST(segment_failure, of_every_allocation_loses_nothing)
 {
-    static struct life life;
+    static struct workload workload;
     uint64_t bad = 0;
     uint64_t allocations = UINT64_MAX;
     for (uint64_t nth = 1; nth < allocations; nth += case_step()) {
         char where[64];
-        begin(&life);
-        know(&life, &(struct segment_claim){0}, 0);
-        uint64_t before = io_testing_allocations(sim_io(life.sim));
-        io_testing_fail_allocation(sim_io(life.sim), nth);
+        setup(&workload);
+        record_recovery_point(&workload, &(struct recovery_point){0}, 0);
+        uint64_t before = io_testing_allocations(sim_io(workload.sim));
+        io_testing_fail_allocation(sim_io(workload.sim), nth);
 
-        live(&life);
+        run_workload(&workload);
 
-        io_testing_fail_allocation(sim_io(life.sim), 0);
+        io_testing_fail_allocation(sim_io(workload.sim), 0);
         allocations = nth == 1 ? UINT64_MAX : allocations;
-        if (life.err == PYR_OK) {
-            allocations = io_testing_allocations(sim_io(life.sim)) - before;
+        if (workload.err == PYR_OK) {
+            allocations = io_testing_allocations(sim_io(workload.sim)) - before;
         }
-        struct known known = life.known[life.known_count - 1];
-        log_case_close(&life.log);
-        CHECK_INT(io_testing_allocations_live(sim_io(life.sim)), 0);
+        struct expected expected = workload.expected[workload.expected_count - 1];
+        log_case_close(&workload.log);
+        CHECK_INT(io_testing_allocations_live(sim_io(workload.sim)), 0);
         (void)snprintf(where, sizeof where, "allocation %llu", (unsigned long long)nth);
-        bad += !holds(life.disk, &known, false, where);
-        sim_destroy(life.sim);
-        sim_disk_destroy(life.disk);
+        bad += !recovers(workload.disk, &expected, false, where);
+        sim_destroy(workload.sim);
+        sim_disk_destroy(workload.disk);
     }
     CHECK_INT(bad, 0);
 }
 
 /* A full disk fails only appends, which succeed again once space is freed. */
-TEST(segment_failure, of_space_passes)
+TEST(segment_failure, of_a_full_disk_is_transient)
 {
-    static struct life life;
-    begin(&life);
-    CHECK_INT(log_case_append(&life.log, 20), PYR_OK);
-    CHECK_INT(log_case_sync(&life.log), PYR_OK);
-    sim_disk_set_space(life.disk, 1);
+    static struct workload workload;
+    setup(&workload);
+    CHECK_INT(log_case_append(&workload.log, 20), PYR_OK);
+    CHECK_INT(log_case_sync(&workload.log), PYR_OK);
+    sim_disk_set_space(workload.disk, 1);
 
-    life.log.value_bytes = 0;
+    workload.log.value_bytes = 0;
     enum pyr_err err = PYR_OK;
     for (int round = 0; round < 400 && err == PYR_OK; round++) {
-        err = log_case_append(&life.log, 20);
+        err = log_case_append(&workload.log, 20);
     }
 
     CHECK_INT(err, PYR_ERR_DISK_FULL);
-    CHECK(!segment_log_has_failed(life.log.log));
-    int64_t end_offset = log_case_end(&life.log);
-    CHECK_INT(log_case_read(&life.log, 0, 4096), end_offset);
-    sim_disk_set_space(life.disk, UINT64_MAX);
-    CHECK_INT(log_case_append(&life.log, 20), PYR_OK);
-    CHECK_INT(log_case_sync(&life.log), PYR_OK);
-    CHECK_INT(log_case_read(&life.log, 0, 4096), end_offset + 60);
-    end(&life);
+    CHECK(!segment_log_has_failed(workload.log.log));
+    int64_t end_offset = log_case_end(&workload.log);
+    CHECK_INT(log_case_read(&workload.log, 0, 4096), end_offset);
+    sim_disk_set_space(workload.disk, UINT64_MAX);
+    CHECK_INT(log_case_append(&workload.log, 20), PYR_OK);
+    CHECK_INT(log_case_sync(&workload.log), PYR_OK);
+    CHECK_INT(log_case_read(&workload.log, 0, 4096), end_offset + 60);
+    teardown(&workload);
 }
 
 /* Regression: retrying a failed preallocation for every batch stalled a nearly full store for
  * minutes. */
-TEST(segment_append, asks_for_space_that_is_refused_once_a_job)
+TEST(segment_append, does_not_retry_a_failed_preallocation)
 {
     struct sim_disk *disk = sim_disk_create();
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 1});

@@ -10,34 +10,34 @@
 #include "log_case.h"
 #include "unit/io/backend.h"
 
-/* Run the reader on @folder. Returns its exit status, and its output in @text. */
-static int judge(const char *folder, char *text, size_t room)
+/* Run the reader on @dir. Returns its exit status, and its output in @text. */
+static int run_reader(const char *dir, char *text, size_t capacity)
 {
     char command[1024];
     const char *program = getenv("PYRALOG_JUDGE");
     if (!program) {
         case_skip("PYRALOG_JUDGE does not name the program");
     }
-    (void)snprintf(command, sizeof command, "python3 '%s' '%s'", program, folder);
+    (void)snprintf(command, sizeof command, "python3 '%s' '%s'", program, dir);
     FILE *pipe = popen(command, "r");
     assert_non_null(pipe);
-    size_t count = fread(text, 1, room - 1, pipe);
+    size_t count = fread(text, 1, capacity - 1, pipe);
     text[count] = '\0';
     return pclose(pipe);
 }
 
 /* Also checks that the reader rejects a corrupted index. */
-TEST(segment_format, is_kafkas_to_an_outside_judge)
+TEST(segment_format, is_accepted_by_an_independent_kafka_reader)
 {
-    struct io *io = seam_create(&(struct seam_options){0});
-    char folder[PATH_BYTES_MAX]; /* On the stack, so that skipping the test leaks nothing. */
+    struct io *io = backend_create(&(struct backend_options){0});
+    char dir[PATH_BYTES_MAX]; /* On the stack, so that skipping the test leaks nothing. */
     char index[PATH_BYTES_MAX];
     struct stat stat_of;
     char text[512];
     struct log_case log;
-    (void)snprintf(folder, sizeof folder, "%s", seam_path(seam_folder(io), "topic-0"));
-    log_case_init(&log, io, folder, 40000);
-    if (stat(folder, &stat_of) != 0) {
+    (void)snprintf(dir, sizeof dir, "%s", backend_path(backend_dir(io), "topic-0"));
+    log_case_init(&log, io, dir, 40000);
+    if (stat(dir, &stat_of) != 0) {
         io_destroy(io);
         case_skip("this implementation has no real files");
     }
@@ -53,13 +53,13 @@ TEST(segment_format, is_kafkas_to_an_outside_judge)
     (void)snprintf(index, sizeof index, "%s", log_case_path(&log, 0, SEGMENT_KIND_INDEX));
     log_case_close(&log);
 
-    int status = judge(folder, text, sizeof text);
+    int status = run_reader(dir, text, sizeof text);
     print_message("reader: %s", text);
     CHECK_INT(status, 0);
     CHECK(strstr(text, "180 batches"));
     CHECK(strstr(text, "end 540"));
     log_case_poke(io, index, 12, (struct bytes){(const uint8_t *)"\0\0\1", 3});
-    CHECK(judge(folder, text, sizeof text) != 0);
+    CHECK(run_reader(dir, text, sizeof text) != 0);
 
     io_destroy(io);
 }

@@ -20,18 +20,18 @@ struct fixture {
     struct log_case log;
 };
 
-static void begin(struct fixture *fixture, int64_t segment_bytes)
+static void setup(struct fixture *fixture, int64_t segment_bytes)
 {
-    fixture->io = seam_create(&(struct seam_options){0});
-    const char *folder = seam_path(seam_folder(fixture->io), "topic-0");
-    log_case_init(&fixture->log, fixture->io, strdup(folder), segment_bytes);
+    fixture->io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_path(backend_dir(fixture->io), "topic-0");
+    log_case_init(&fixture->log, fixture->io, strdup(dir), segment_bytes);
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
 }
 
-static void end(struct fixture *fixture)
+static void teardown(struct fixture *fixture)
 {
     log_case_close(&fixture->log);
-    free(bytes_unconst(fixture->log.folder));
+    free(bytes_unconst(fixture->log.dir));
     io_destroy(fixture->io);
 }
 
@@ -46,7 +46,7 @@ static void reopen(struct fixture *fixture)
 TEST(segment_log, reads_back_what_was_appended)
 {
     struct fixture fixture;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
 
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
 
@@ -54,13 +54,13 @@ TEST(segment_log, reads_back_what_was_appended)
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 300);
     CHECK_INT(log_case_read(&fixture.log, 151, 100), 149);
     CHECK_INT(log_case_read(&fixture.log, 299, 1), 1);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 TEST(segment_log, reads_through_mappings)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     fixture.log.options.use_mmap = true;
     reopen(&fixture);
 
@@ -71,24 +71,24 @@ TEST(segment_log, reads_through_mappings)
     CHECK(segment_log_segments(fixture.log.log) > 5);
     CHECK_INT(log_case_read(&fixture.log, 0, 1), 900);
     CHECK_INT(log_case_read(&fixture.log, 450, 3000), 450);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* A fake SIGBUS guard. */
-struct watch {
+struct fake_guard {
     struct segment_guard guard;
     int runs;
     int error; /* Error to simulate for an unreadable page. */
 };
 
-static int watch_run(const struct segment_guard *guard, void (*work)(void *arg), void *arg)
+static int fake_guard_run(const struct segment_guard *guard, void (*work)(void *arg), void *arg)
 {
-    struct watch *watch = container_of(bytes_unconst(guard), struct watch, guard);
-    watch->runs++;
-    if (watch->error == 0) {
+    struct fake_guard *fake_guard = container_of(bytes_unconst(guard), struct fake_guard, guard);
+    fake_guard->runs++;
+    if (fake_guard->error == 0) {
         work(arg);
     }
-    return watch->error;
+    return fake_guard->error;
 }
 
 /* The guard is used only with mmap, and the error names the file. */
@@ -96,28 +96,28 @@ TEST(segment_guard, turns_a_fault_into_a_read_error)
 {
     for (int mapped = 0; mapped < 2; mapped++) {
         struct fixture fixture;
-        struct watch watch = {.guard = {.run = watch_run}};
-        begin(&fixture, 4096);
+        struct fake_guard fake_guard = {.guard = {.run = fake_guard_run}};
+        setup(&fixture, 4096);
         fixture.log.options.use_mmap = mapped == 1;
-        fixture.log.options.guard = &watch.guard;
+        fixture.log.options.guard = &fake_guard.guard;
         reopen(&fixture);
         CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
 
         CHECK_INT(log_case_read(&fixture.log, 0, 1000), 300);
 
-        CHECK((watch.runs > 0) == (mapped == 1));
-        watch.error = EIO;
+        CHECK((fake_guard.runs > 0) == (mapped == 1));
+        fake_guard.error = EIO;
         CHECK_INT(log_case_read(&fixture.log, 0, 1000), mapped == 1 ? -1 : 300);
         CHECK(mapped == 0 || fixture.log.error.code == PYR_ERR_IO);
         CHECK(mapped == 0 || strstr(fixture.log.error.message, ".log"));
-        end(&fixture);
+        teardown(&fixture);
     }
 }
 
 TEST(segment_log, rolls_by_bytes)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
 
     CHECK_INT(log_case_append(&fixture.log, 300), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -134,17 +134,17 @@ TEST(segment_log, rolls_by_bytes)
     free(data);
     reopen(&fixture);
     CHECK_INT(segment_log_segments(fixture.log.log), segments);
-    CHECK_INT(fixture.log.report.bytes_cut, 0);
+    CHECK_INT(fixture.log.report.bytes_truncated, 0);
     CHECK_INT(fixture.log.report.indexes_rebuilt, 0);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 900);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Age is measured on the caller's clock. */
 TEST(segment_log, rolls_by_age)
 {
     struct fixture fixture;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     fixture.log.options.segment_age_max_ms = 1000;
     reopen(&fixture);
 
@@ -157,27 +157,27 @@ TEST(segment_log, rolls_by_age)
 
     CHECK_INT(segment_log_segments(fixture.log.log), 2);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 9);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 TEST(segment_log, caps_the_segment_size)
 {
     struct fixture fixture;
-    begin(&fixture, 3 * GIB);
+    setup(&fixture, 3 * GIB);
     bool is_capped = false;
 
     CHECK(segment_log_bytes_max(fixture.log.log, &is_capped) == SEGMENT_BYTES_MAX);
 
     CHECK(is_capped);
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_append, refuses_what_does_not_follow)
+TEST(segment_append, rejects_an_offset_gap)
 {
     struct fixture fixture;
     uint8_t memory[4096];
     struct segment_append job;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
     struct bytes part =
         log_case_batch(&fixture.log, (struct bytes_mut){.data = memory, .count = sizeof memory}, 7);
@@ -189,14 +189,14 @@ TEST(segment_append, refuses_what_does_not_follow)
     CHECK_INT(log_case_end(&fixture.log), 6);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 12);
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_prepare, makes_the_next_file_ahead)
+TEST(segment_prepare, preallocates_the_next_segment)
 {
     struct fixture fixture;
     struct segment_prepare job;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK(!segment_prepare_plan(fixture.log.log, &job));
     CHECK_INT(log_case_append(&fixture.log, 25), PYR_OK);
 
@@ -208,13 +208,13 @@ TEST(segment_prepare, makes_the_next_file_ahead)
 
     struct io_stat stat;
     char path[PATH_BYTES_MAX];
-    CHECK(segment_path_join(path, fixture.log.folder, SEGMENT_PREPARED_FILE_NAME));
+    CHECK(segment_path_join(path, fixture.log.dir, SEGMENT_PREPARED_FILE_NAME));
     CHECK(io_stat(fixture.io, path, &stat) != 0);
     CHECK_INT(segment_log_segments(fixture.log.log), 2);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     reopen(&fixture);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 150);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Find -- */
@@ -224,7 +224,7 @@ TEST(segment_view, finds_by_time)
     struct fixture fixture;
     struct segment_view view;
     int64_t offset = -1;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
 
     for (int64_t batch = 0; batch < 200; batch += 7) {
@@ -236,10 +236,10 @@ TEST(segment_view, finds_by_time)
     }
     CHECK_INT(segment_log_view_time(fixture.log.log, 1000 + 10 * 200, &view, NULL),
               PYR_ERR_NOT_FOUND);
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_view, says_which_buffer_a_batch_needs)
+TEST(segment_view, reports_the_required_buffer)
 {
     struct fixture fixture;
     struct segment_view view;
@@ -248,7 +248,7 @@ TEST(segment_view, says_which_buffer_a_batch_needs)
     struct segment_read want = {.offset_end = INT64_MAX,
                                 .bytes_max = 50,
                                 .buffer = {memory, sizeof memory}};
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
 
     CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
@@ -256,15 +256,15 @@ TEST(segment_view, says_which_buffer_a_batch_needs)
     segment_log_view_release(fixture.log.log, &view);
 
     CHECK(run.bytes_needed > 100 && run.bytes_needed < 300);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* A cached mapping that is shorter than the segment must not be used after mmap is disabled. */
-TEST(segment_view, does_not_read_behind_an_old_mapping)
+TEST(segment_view, does_not_read_past_a_stale_mapping)
 {
     struct fixture fixture;
     struct segment_view view;
-    begin(&fixture, 1 << 24);
+    setup(&fixture, 1 << 24);
     fixture.log.options.use_mmap = true;
     fixture.log.value_bytes = 4096;
     reopen(&fixture);
@@ -280,27 +280,27 @@ TEST(segment_view, does_not_read_behind_an_old_mapping)
     segment_log_configure(fixture.log.log, 1 << 24, 0, false);
 
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), log_case_end(&fixture.log));
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* An entry with a valid checksum but out-of-range fields must be rejected. */
-TEST(segment_point, is_refused_out_of_its_bounds)
+TEST(digest_entry, is_refused_out_of_its_bounds)
 {
     const struct segment_identity identity = {.offset_base = 100};
-    struct segment_point point = {.offset = 105, .epoch = 0, .kind = SEGMENT_POINT_INDEX};
-    struct segment_point got;
-    uint8_t data[SEGMENT_POINT_BYTES];
+    struct digest_entry point = {.offset = 105, .epoch = 0, .kind = DIGEST_ENTRY_INDEX};
+    struct digest_entry got;
+    uint8_t data[DIGEST_ENTRY_BYTES];
 
     point.batch_delta = INT32_MAX - 5;
-    segment_point_put(data, &identity, 1, &point);
-    CHECK(segment_point_get(data, &identity, 1, &got)); /* SEG-1 */
-    CHECK(!segment_point_get(data, &identity, 2, &got));
+    digest_entry_put(data, &identity, 1, &point);
+    CHECK(digest_entry_get(data, &identity, 1, &got)); /* SEG-1 */
+    CHECK(!digest_entry_get(data, &identity, 2, &got));
     point.batch_delta++;
-    segment_point_put(data, &identity, 1, &point);
-    CHECK(!segment_point_get(data, &identity, 1, &got));
+    digest_entry_put(data, &identity, 1, &point);
+    CHECK(!digest_entry_get(data, &identity, 1, &got));
 }
 
-TEST(segment_view, stops_at_the_committed_end)
+TEST(segment_view, stops_at_the_offset_limit)
 {
     struct fixture fixture;
     struct segment_view view;
@@ -309,7 +309,7 @@ TEST(segment_view, stops_at_the_committed_end)
     struct segment_read want = {.offset_end = 8,
                                 .bytes_max = sizeof memory,
                                 .buffer = {memory, sizeof memory}};
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 5), PYR_OK);
 
     CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
@@ -320,16 +320,16 @@ TEST(segment_view, stops_at_the_committed_end)
     CHECK_INT(run.records, 6);
     CHECK_INT(run.offset_next, 6);
     CHECK_INT(segment_log_view(fixture.log.log, 15, &view, NULL), PYR_ERR_OUT_OF_RANGE);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Open -- */
 
 /* WAL replay restores the truncated data. */
-TEST(segment_open, cuts_what_the_claim_does_not_name)
+TEST(segment_open, truncates_to_the_recovery_point)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
@@ -337,18 +337,18 @@ TEST(segment_open, cuts_what_the_claim_does_not_name)
     reopen(&fixture);
 
     CHECK_INT(log_case_end(&fixture.log), 30);
-    CHECK(fixture.log.report.bytes_cut > 0);
+    CHECK(fixture.log.report.bytes_truncated > 0);
     CHECK(fixture.log.report.files_removed >= 2);
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 330);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Only the torn last batch is truncated. */
-TEST(segment_open, takes_over_what_checks_out_if_it_may_scan)
+TEST(segment_open, keeps_valid_batches_when_scanning)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
@@ -362,44 +362,44 @@ TEST(segment_open, takes_over_what_checks_out_if_it_may_scan)
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
 
     CHECK_INT(log_case_end(&fixture.log), 327);
-    CHECK(fixture.log.report.bytes_cut > 0);
-    CHECK(strstr(fixture.log.report.cut_reason, "offset 327"));
+    CHECK(fixture.log.report.bytes_truncated > 0);
+    CHECK(strstr(fixture.log.report.truncate_reason, "offset 327"));
     CHECK_INT(fixture.log.report.records, 327);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 327);
     CHECK_INT(segment_log_synced(fixture.log.log).offset, 30);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     fixture.log.may_scan = false;
     reopen(&fixture);
-    CHECK_INT(fixture.log.report.bytes_cut, 0);
+    CHECK_INT(fixture.log.report.bytes_truncated, 0);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 327);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Missing data below the recovery point is corruption, not a shorter log. */
-TEST(segment_open, refuses_a_claim_that_is_not_met)
+TEST(segment_open, fails_if_the_recovery_point_is_unreachable)
 {
     struct fixture fixture;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    struct segment_end claim = fixture.log.claim;
+    struct segment_end recovery_point = fixture.log.recovery_point;
     log_case_close(&fixture.log);
 
     log_case_poke(fixture.io, log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG),
-                  (int64_t)claim.bytes - 5000, (struct bytes){0});
+                  (int64_t)recovery_point.bytes - 5000, (struct bytes){0});
     CHECK_INT(log_case_open(&fixture.log), PYR_ERR_CORRUPT);
 
     CHECK(strstr(fixture.log.error.message, "00000000000000000000.log"));
     CHECK_INT(log_case_open(&fixture.log), PYR_ERR_CORRUPT);
-    fixture.log.claim = (struct segment_end){.epoch = -1};
+    fixture.log.recovery_point = (struct segment_end){.epoch = -1};
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_open, refuses_another_logs_folder)
+TEST(segment_open, refuses_another_logs_directory)
 {
     struct fixture fixture;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     log_case_close(&fixture.log);
@@ -410,7 +410,7 @@ TEST(segment_open, refuses_another_logs_folder)
     fixture.log.options.log.value[3] ^= 1;
     CHECK_INT(log_case_open(&fixture.log), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 3);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 TEST(segment_open, moves_unknown_files_to_quarantine)
@@ -418,21 +418,21 @@ TEST(segment_open, moves_unknown_files_to_quarantine)
     struct fixture fixture;
     char path[PATH_BYTES_MAX];
     size_t count = 0;
-    begin(&fixture, 1 << 20);
-    CHECK(segment_path_join(path, fixture.log.folder, "precious.txt"));
+    setup(&fixture, 1 << 20);
+    CHECK(segment_path_join(path, fixture.log.dir, "precious.txt"));
     log_case_poke(fixture.io, path, 0, bytes_of_text("keep me"));
-    CHECK(segment_path_join(path, fixture.log.folder, "00000000000000000000.snapshot"));
+    CHECK(segment_path_join(path, fixture.log.dir, "00000000000000000000.snapshot"));
     log_case_poke(fixture.io, path, 0, bytes_of_text("me too"));
 
     reopen(&fixture);
 
     CHECK_INT(fixture.log.report.quarantined, 2);
-    CHECK(segment_path_join(path, fixture.log.folder, "quarantine/precious.txt"));
+    CHECK(segment_path_join(path, fixture.log.dir, "quarantine/precious.txt"));
     uint8_t *data = log_case_load(fixture.io, path, &count);
     CHECK_INT(count, 7);
     CHECK_BYTES(data, "keep me", 7);
     free(data);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Damage the index @kind of the segment at @offset and check that recovery rebuilds it. @cut is the
@@ -440,7 +440,7 @@ TEST(segment_open, moves_unknown_files_to_quarantine)
 static void check_index_rebuilt(int64_t offset, int64_t cut, enum segment_kind kind)
 {
     struct fixture fixture;
-    begin(&fixture, 30000);
+    setup(&fixture, 30000);
     fixture.log.value_bytes = 200;
     CHECK_INT(log_case_append(&fixture.log, 75), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -468,7 +468,7 @@ static void check_index_rebuilt(int64_t offset, int64_t cut, enum segment_kind k
     CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 225);
     free(good);
     free(again);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Missing, short and overlong indexes (mutant stale_index_trusted). */
@@ -487,7 +487,7 @@ TEST(segment_open, rebuilds_a_missing_digest)
 {
     for (int place = 0; place < 2; place++) {
         struct fixture fixture;
-        begin(&fixture, 30000);
+        setup(&fixture, 30000);
         fixture.log.value_bytes = 200;
         CHECK_INT(log_case_append(&fixture.log, 75), PYR_OK);
         CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -509,7 +509,7 @@ TEST(segment_open, rebuilds_a_missing_digest)
         CHECK(fixture.log.report.indexes_rebuilt > 0);
         free(good);
         free(again);
-        end(&fixture);
+        teardown(&fixture);
     }
 }
 
@@ -521,7 +521,7 @@ TEST(segment_log, keeps_the_epoch_table)
     struct fixture fixture;
     char path[PATH_BYTES_MAX];
     size_t count = 0;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 2), PYR_OK);
     fixture.log.epoch = 5;
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
@@ -529,7 +529,7 @@ TEST(segment_log, keeps_the_epoch_table)
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
 
-    CHECK(segment_path_join(path, fixture.log.folder, SEGMENT_EPOCH_FILE_NAME));
+    CHECK(segment_path_join(path, fixture.log.dir, SEGMENT_EPOCH_FILE_NAME));
     uint8_t *text = log_case_load(fixture.io, path, &count);
     CHECK_INT(count, strlen("0\n3\n0 0\n5 6\n9 306\n"));
     CHECK_BYTES(text, "0\n3\n0 0\n5 6\n9 306\n", count);
@@ -546,16 +546,16 @@ TEST(segment_log, keeps_the_epoch_table)
     CHECK_INT(rows[1].epoch, 5);
     CHECK_INT(rows[1].offset_start, 6);
     CHECK_INT(log_case_read(&fixture.log, 0, 4096), 306);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Truncate -- */
 
-TEST(segment_truncate, cuts_at_every_batch)
+TEST(segment_truncate, works_at_every_batch_boundary)
 {
     for (int64_t offset = 0; offset <= 150; offset += 3) {
         struct fixture fixture;
-        begin(&fixture, 2048);
+        setup(&fixture, 2048);
         CHECK_INT(log_case_append(&fixture.log, 50), PYR_OK);
         if (offset % 2 == 0) {
             CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -572,14 +572,14 @@ TEST(segment_truncate, cuts_at_every_batch)
         reopen(&fixture);
         CHECK_INT(fixture.log.report.indexes_rebuilt, 0);
         CHECK_INT(log_case_read(&fixture.log, 0, 4096), offset + 60);
-        end(&fixture);
+        teardown(&fixture);
     }
 }
 
 TEST(segment_truncate, refuses_the_inside_of_a_batch)
 {
     struct fixture fixture;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
 
     CHECK_INT(log_case_truncate(&fixture.log, 7), PYR_ERR_INVALID);
@@ -587,7 +587,7 @@ TEST(segment_truncate, refuses_the_inside_of_a_batch)
     CHECK_INT(log_case_end(&fixture.log), 30);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 4096), 60);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 TEST(segment_truncate, waits_for_views)
@@ -595,7 +595,7 @@ TEST(segment_truncate, waits_for_views)
     struct fixture fixture;
     struct segment_view view;
     struct segment_truncate job;
-    begin(&fixture, 1 << 20);
+    setup(&fixture, 1 << 20);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     reopen(&fixture);
@@ -606,7 +606,7 @@ TEST(segment_truncate, waits_for_views)
     segment_log_view_release(fixture.log.log, &view);
     CHECK_INT(log_case_truncate(&fixture.log, 15), PYR_OK);
     CHECK_INT(log_case_read(&fixture.log, 0, 4096), 15);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Retention -- */
@@ -625,7 +625,7 @@ TEST(segment_removal, removes_whole_segments_below_the_start)
 {
     struct fixture fixture;
     struct io_stat stat;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 300), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     const char *first = log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG);
@@ -642,16 +642,16 @@ TEST(segment_removal, removes_whole_segments_below_the_start)
     struct segment_view view;
     CHECK_INT(segment_log_view(fixture.log.log, 499, &view, NULL), PYR_ERR_OUT_OF_RANGE);
     reopen(&fixture);
-    CHECK_INT(fixture.log.report.bytes_cut, 0);
+    CHECK_INT(fixture.log.report.bytes_truncated, 0);
     CHECK_INT(log_case_read(&fixture.log, 500, 4096), 400);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 static size_t count_deleted(struct fixture *fixture)
 {
     struct io_entries entries;
     size_t count = 0;
-    CHECK_INT(io_list(fixture->io, fixture->log.folder, &entries), 0);
+    CHECK_INT(io_list(fixture->io, fixture->log.dir, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
         count += strstr(entries.rows[index].name, ".deleted") != NULL;
     }
@@ -661,10 +661,10 @@ static size_t count_deleted(struct fixture *fixture)
 
 /* Recovery only renames segments past the end, and the first removal job unlinks them. New segments
  * with the same names must survive. */
-TEST(segment_removal, removes_what_opening_found_beyond_the_end)
+TEST(segment_removal, unlinks_segments_dropped_by_recovery)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
@@ -680,14 +680,14 @@ TEST(segment_removal, removes_what_opening_found_beyond_the_end)
     reopen(&fixture);
     reopen(&fixture); /* Recovery deletes any leftovers. */
     CHECK_INT(count_deleted(&fixture), 0);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Record timestamps in 2100 or 1970 have no effect. */
-TEST(segment_retention, judges_age_by_the_logs_clock)
+TEST(segment_retention, measures_age_on_the_log_clock)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     fixture.log.clock_ms = 1000000;
     fixture.log.timestamp_ms = INT64_C(4102444800000); /* 2100-01-01. */
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
@@ -712,14 +712,14 @@ TEST(segment_retention, judges_age_by_the_logs_clock)
     retention = (struct segment_retention){.bytes_max = 8192, .offset_limit = INT64_MAX};
     start = segment_retention_start(fixture.log.log, &retention);
     CHECK(start > 300 && start < 600);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Expiry and roll times must be exact to the millisecond. */
-TEST(segment_retention, knows_when_it_is_due)
+TEST(segment_retention, computes_exact_due_times)
 {
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     fixture.log.clock_ms = 1000000;
     CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
     fixture.log.clock_ms = 2000000;
@@ -751,16 +751,16 @@ TEST(segment_retention, knows_when_it_is_due)
     fixture.log.clock_ms = 2600000;
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     CHECK(segment_log_end(log).segment > base);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Open files -- */
 
-TEST(segment_files, keeps_its_bound)
+TEST(file_cache, limits_open_handles)
 {
     enum { LOGS = 20 };
     struct fixture fixture;
-    begin(&fixture, 4096);
+    setup(&fixture, 4096);
     CHECK_INT(log_case_append(&fixture.log, 300), PYR_OK);
 
     for (int round = 0; round < 2; round++) {
@@ -768,5 +768,5 @@ TEST(segment_files, keeps_its_bound)
         CHECK(fixture.log.files.handle_count <= 4); /* SEG-5 */
     }
 
-    end(&fixture);
+    teardown(&fixture);
 }

@@ -17,14 +17,14 @@ struct fixture {
     struct sim *sim;
     struct log_case log;
     struct segment_cursor cursor;
-    struct segment_run run;   /* Result of the last read. */
-    uint64_t reads;           /* Disk reads that it needed. */
-    uint8_t *memory;          /* Read buffer. */
-    size_t memory_bytes;      /* Usable size of the buffer. */
-    struct bytes_mut stretch; /* If not empty, read through this direct I/O buffer. */
+    struct segment_run run;         /* Result of the last read. */
+    uint64_t reads;                 /* Disk reads that it needed. */
+    uint8_t *memory;                /* Read buffer. */
+    size_t memory_bytes;            /* Usable size of the buffer. */
+    struct bytes_mut direct_buffer; /* If not empty, read through this direct I/O buffer. */
 };
 
-static void begin(struct fixture *fixture)
+static void setup(struct fixture *fixture)
 {
     *fixture = (struct fixture){.disk = sim_disk_create(), .memory_bytes = MEMORY_BYTES};
     fixture->sim = sim_create(&(struct sim_options){.disk = fixture->disk, .seed = 3});
@@ -34,7 +34,7 @@ static void begin(struct fixture *fixture)
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
 }
 
-static void end(struct fixture *fixture)
+static void teardown(struct fixture *fixture)
 {
     log_case_close(&fixture->log);
     free(fixture->memory);
@@ -56,9 +56,9 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
     CHECK_INT(segment_log_view(fixture->log.log, offset, &view, &fixture->log.error), PYR_OK);
     CHECK_INT(segment_view_open(&view, &fixture->log.error), PYR_OK);
     uint64_t before = sim_count(fixture->sim, SIM_READ);
-    enum pyr_err err = fixture->stretch.count > 0
-                           ? segment_stage_read_once(&view, &want, fixture->stretch, &fixture->run,
-                                                     &fixture->log.error)
+    enum pyr_err err = fixture->direct_buffer.count > 0
+                           ? segment_view_read_uncached(&view, &want, fixture->direct_buffer,
+                                                        &fixture->run, &fixture->log.error)
                            : segment_view_read(&view, &want, &fixture->run, &fixture->log.error);
     fixture->reads = sim_count(fixture->sim, SIM_READ) - before;
     segment_log_view_release(fixture->log.log, &view);
@@ -85,12 +85,12 @@ static void expect_at(struct fixture *fixture, int64_t offset, size_t bytes_max)
 /* -- Number of disk reads -- */
 
 /* One read for the digest entries, and one for all batches between two of them. */
-TEST(segment_read, reads_what_lies_between_two_points_at_once)
+TEST(segment_read, needs_two_disk_reads_per_lookup)
 {
     struct prng prng = prng_of(1, 1);
     for (uint32_t value_bytes = 10; value_bytes <= 10000; value_bytes *= 10) {
         struct fixture fixture;
-        begin(&fixture);
+        setup(&fixture);
         fixture.log.value_bytes = value_bytes;
         CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
 
@@ -100,15 +100,15 @@ TEST(segment_read, reads_what_lies_between_two_points_at_once)
             CHECK_INT(fixture.reads, 2);
             CHECK_INT(fixture.run.batches, 1);
         }
-        end(&fixture);
+        teardown(&fixture);
     }
 }
 
 /* Sequential reads use the cursor and need no index search. */
-TEST(segment_read, goes_on_without_a_search)
+TEST(segment_read, continues_without_a_search)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 300;
     for (int round = 0; round < 4; round++) {
         CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
@@ -127,13 +127,13 @@ TEST(segment_read, goes_on_without_a_search)
         CHECK(bytes_max > 1 || reads < runs * 3 / 2);
         fixture.cursor = (struct segment_cursor){0};
     }
-    end(&fixture);
+    teardown(&fixture);
 }
 
-TEST(segment_read, searches_rather_than_walks_far)
+TEST(segment_read, uses_the_index_for_distant_offsets)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 1000;
     CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
     CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
@@ -144,14 +144,14 @@ TEST(segment_read, searches_rather_than_walks_far)
     CHECK(fixture.reads <= 10);
     expect_at(&fixture, 100, 1); /* And back again. */
     CHECK(fixture.reads <= 10);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* A partly buffered batch is moved to the start of the buffer and completed. */
-TEST(segment_read, reads_on_for_a_larger_batch)
+TEST(segment_read, completes_a_partly_buffered_batch)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
     fixture.log.value_bytes = 10000;
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
@@ -168,7 +168,7 @@ TEST(segment_read, reads_on_for_a_larger_batch)
         CHECK_INT(fixture.run.data.count, needed);
         CHECK(fixture.reads <= 3);
     }
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* -- Verification -- */
@@ -193,15 +193,15 @@ static void poke_batch(struct fixture *fixture, int64_t offset, size_t at, uint8
 
 /* SEG-9: the batch CRC does not cover the epoch, so a read from a cursor must still check the next
  * digest entry. */
-TEST(segment_read, finds_a_changed_epoch_behind_the_cursor)
+TEST(segment_read, detects_a_corrupt_epoch_after_the_cursor)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 100;
     CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
     expect_at(&fixture, 90, 1);
     /* The last batch before the next digest entry. */
-    int64_t last = fixture.cursor.goal.offset - 3;
+    int64_t last = fixture.cursor.next_entry.offset - 3;
     CHECK(last > 90);
 
     poke_batch(&fixture, last, BATCH_EPOCH_POSITION + 3, 1);
@@ -212,14 +212,14 @@ TEST(segment_read, finds_a_changed_epoch_behind_the_cursor)
     /* Other batches between the same entries fail too. */
     CHECK_INT(read_at(&fixture, 90, 1), PYR_ERR_CORRUPT);
     expect_at(&fixture, 0, 1);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* After a truncation, the same offsets hold different batches. */
-TEST(segment_read, forgets_the_cursor_over_a_truncation)
+TEST(segment_read, invalidates_cursors_on_truncation)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 100;
     CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -227,38 +227,38 @@ TEST(segment_read, forgets_the_cursor_over_a_truncation)
 
     CHECK_INT(log_case_truncate(&fixture.log, 87), PYR_OK);
     fixture.log.epoch = 2;
-    fixture.log.records_of_batch = 1;
+    fixture.log.records_per_batch = 1;
     fixture.log.value_bytes = 150;
     CHECK_INT(log_case_append(&fixture.log, 50), PYR_OK);
 
     expect_at(&fixture, 93, 1);
     expect_at(&fixture, 94, 2000);
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Flip a bit of the digest entry in @slot. */
-static void damage_point(struct fixture *fixture, uint32_t slot)
+static void corrupt_entry(struct fixture *fixture, uint32_t slot)
 {
     const char *path = log_case_path(&fixture->log, 0, SEGMENT_KIND_DIGEST);
     size_t count = 0;
     uint8_t *digest = log_case_load(sim_io(fixture->sim), path, &count);
     assert_non_null(digest);
-    int64_t position = segment_point_position(slot) + 8;
+    int64_t position = digest_entry_position(slot) + 8;
     CHECK(position < (int64_t)count);
     digest[position] ^= 4;
     log_case_poke(sim_io(fixture->sim), path, position, (struct bytes){digest + position, 1});
     free(digest);
 }
 
-TEST(segment_read, steps_over_a_damaged_point)
+TEST(segment_read, skips_a_corrupt_digest_entry)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 1500;
     CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
 
     for (uint32_t slot = 1; slot < 200; slot += 11) {
-        damage_point(&fixture, slot);
+        corrupt_entry(&fixture, slot);
         for (int64_t offset = 0; offset < 600; offset += 13) {
             fixture.cursor = (struct segment_cursor){0};
             expect_at(&fixture, offset, 1);
@@ -266,82 +266,82 @@ TEST(segment_read, steps_over_a_damaged_point)
             expect_at(&fixture, fixture.run.offset_next < 600 ? fixture.run.offset_next : 0, 9000);
             CHECK(fixture.reads <= 8);
         }
-        damage_point(&fixture, slot); /* And back again. */
+        corrupt_entry(&fixture, slot); /* And back again. */
     }
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* After skipping corrupt entries, the read must still verify against the nearest valid one. */
-TEST(segment_read, proves_by_the_nearest_point)
+TEST(segment_read, verifies_against_the_nearest_entry)
 {
     struct fixture fixture;
-    begin(&fixture);
+    setup(&fixture);
     fixture.log.value_bytes = 1500;
     CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
     for (uint32_t slot = 100; slot < 104; slot++) {
-        damage_point(&fixture, slot); /* Every entry of the search's first probe. */
+        corrupt_entry(&fixture, slot); /* Every entry of the search's first probe. */
     }
 
     expect_at(&fixture, 294, 1);
 
     CHECK(fixture.reads <= 10);
-    CHECK_INT(fixture.cursor.goal.offset, 309);
-    end(&fixture);
+    CHECK_INT(fixture.cursor.next_entry.offset, 309);
+    teardown(&fixture);
 }
 
 /* -- Uncached reads -- */
 
-enum { ONCE_BYTES = 4 * BLOCK_BYTES };
+enum { UNCACHED_BYTES = 4 * BLOCK_BYTES };
 
 /* Set up a log that is not in the page cache, for uncached reads. */
-static void begin_once(struct fixture *fixture)
+static void setup_uncached(struct fixture *fixture)
 {
-    static _Alignas(BLOCK_BYTES) uint8_t stretch[ONCE_BYTES + SEGMENT_STAGE_SLACK_BYTES];
-    begin(fixture);
+    static _Alignas(BLOCK_BYTES) uint8_t direct_buffer[UNCACHED_BYTES + DIRECT_READER_SLACK_BYTES];
+    setup(fixture);
     fixture->log.value_bytes = 1500;
     CHECK_INT(log_case_append(&fixture->log, 60), PYR_OK);
-    memset(stretch, 0, sizeof stretch);
-    fixture->stretch = (struct bytes_mut){stretch, sizeof stretch};
+    memset(direct_buffer, 0, sizeof direct_buffer);
+    fixture->direct_buffer = (struct bytes_mut){direct_buffer, sizeof direct_buffer};
     sim_set_cold(fixture->sim, true);
 }
 
 /* Direct I/O must not need more reads than buffered I/O. */
-TEST(segment_stage, reads_past_the_page_cache_only_what_that_lacks)
+TEST(direct_reader, uses_direct_io_only_for_uncached_data)
 {
     static const uint8_t untouched[BLOCK_BYTES];
     struct fixture fixture;
-    begin_once(&fixture);
+    setup_uncached(&fixture);
 
     for (int64_t offset = 0; offset < 180; offset += 7) {
-        memset(fixture.stretch.data, 0, fixture.stretch.count);
+        memset(fixture.direct_buffer.data, 0, fixture.direct_buffer.count);
         sim_set_cold(fixture.sim, false);
         fixture.cursor = (struct segment_cursor){0};
-        expect_at(&fixture, offset, ONCE_BYTES);
+        expect_at(&fixture, offset, UNCACHED_BYTES);
         uint64_t reads = fixture.reads;
-        CHECK(memcmp(fixture.stretch.data, untouched, sizeof untouched) == 0);
+        CHECK(memcmp(fixture.direct_buffer.data, untouched, sizeof untouched) == 0);
 
         sim_set_cold(fixture.sim, true);
         fixture.cursor = (struct segment_cursor){0};
-        expect_at(&fixture, offset, ONCE_BYTES);
+        expect_at(&fixture, offset, UNCACHED_BYTES);
         CHECK(fixture.reads <= reads);
-        CHECK(memcmp(fixture.stretch.data, untouched, sizeof untouched) != 0);
+        CHECK(memcmp(fixture.direct_buffer.data, untouched, sizeof untouched) != 0);
     }
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Deleting or replacing a file that is open is not corruption. */
-TEST(segment_stage, believes_only_the_file_that_the_view_has)
+TEST(direct_reader, falls_back_to_the_open_file)
 {
     struct fixture fixture;
-    begin_once(&fixture);
+    setup_uncached(&fixture);
     struct io *io = sim_io(fixture.sim);
     const char *path = log_case_path(&fixture.log, 0, SEGMENT_KIND_LOG);
     poke_batch(&fixture, 90, BATCH_HEADER_BYTES + 20, 0xEE);
     CHECK_INT(read_at(&fixture, 90, 1), PYR_ERR_CORRUPT);
 
     CHECK_INT(io_remove(io, path), 0);
-    expect_at(&fixture, 0, ONCE_BYTES);
+    expect_at(&fixture, 0, UNCACHED_BYTES);
     log_case_poke(io, path, 0, bytes_of_text("what has taken its place"));
-    expect_at(&fixture, 3, ONCE_BYTES);
-    end(&fixture);
+    expect_at(&fixture, 3, UNCACHED_BYTES);
+    teardown(&fixture);
 }

@@ -21,15 +21,15 @@ struct fixture {
     struct io_file *file;
     struct io_file *direct;
     uint8_t *buffer;
-    struct segment_stream stream;
+    struct write_buffer stream;
 };
 
-static void begin(struct fixture *fixture, int64_t position)
+static void setup(struct fixture *fixture, int64_t position)
 {
     static uint8_t before[FILE_BYTES];
     memset(before, BEFORE, sizeof before);
-    *fixture = (struct fixture){.io = seam_create(&(struct seam_options){0})};
-    fixture->path = seam_path(seam_folder(fixture->io), "stream");
+    *fixture = (struct fixture){.io = backend_create(&(struct backend_options){0})};
+    fixture->path = backend_path(backend_dir(fixture->io), "stream");
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE;
     CHECK_INT(io_open(fixture->io, fixture->path, flags | IO_OPEN_CREATE, &fixture->file), 0);
     struct bytes data = {.data = before, .count = (size_t)position};
@@ -38,14 +38,14 @@ static void begin(struct fixture *fixture, int64_t position)
     fixture->buffer = io_alloc(fixture->io, BUFFER_BYTES, BLOCK_BYTES);
     assert_non_null(fixture->buffer);
     memset(fixture->buffer, '?', BUFFER_BYTES); /* Stale data from an earlier use. */
-    segment_stream_init(&fixture->stream, fixture->io, fixture->file, position);
-    segment_stream_lend(&fixture->stream, fixture->direct,
-                        (struct bytes_mut){.data = fixture->buffer, .count = BUFFER_BYTES});
+    write_buffer_init(&fixture->stream, fixture->io, fixture->file, position);
+    write_buffer_set_direct(&fixture->stream, fixture->direct,
+                            (struct bytes_mut){.data = fixture->buffer, .count = BUFFER_BYTES});
 }
 
-static void end(struct fixture *fixture)
+static void teardown(struct fixture *fixture)
 {
-    segment_stream_deinit(&fixture->stream);
+    write_buffer_deinit(&fixture->stream);
     io_free(fixture->io, fixture->buffer);
     io_close(fixture->io, fixture->direct);
     io_close(fixture->io, fixture->file);
@@ -53,11 +53,11 @@ static void end(struct fixture *fixture)
 }
 
 /* Write @pieces pieces of @bytes each, flush, and verify the whole file. */
-static bool goes_through(int64_t position, size_t bytes, size_t pieces)
+static bool writes_correctly(int64_t position, size_t bytes, size_t pieces)
 {
     struct fixture fixture;
     static uint8_t data[FILE_BYTES];
-    begin(&fixture, position);
+    setup(&fixture, position);
     size_t total = bytes * pieces;
     for (size_t index = 0; index < total; index++) {
         data[index] = (uint8_t)(1 + index % 251);
@@ -65,90 +65,90 @@ static bool goes_through(int64_t position, size_t bytes, size_t pieces)
     int number = 0;
     for (size_t piece = 0; number == 0 && piece < pieces; piece++) {
         struct bytes part = {.data = data + piece * bytes, .count = bytes};
-        number = segment_stream_put(&fixture.stream, part);
+        number = write_buffer_put(&fixture.stream, part);
     }
-    number = number == 0 ? segment_stream_flush(&fixture.stream) : number;
+    number = number == 0 ? write_buffer_flush(&fixture.stream) : number;
 
     bool is_good = number == 0 && fixture.stream.position == position + (int64_t)total;
     size_t count = 0;
-    uint8_t *there = log_case_load(fixture.io, fixture.path, &count);
+    uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
     is_good = is_good && count == (size_t)position + total;
     for (size_t index = 0; is_good && index < (size_t)position; index++) {
-        is_good = there[index] == BEFORE; /* SEG-12 */
+        is_good = on_disk[index] == BEFORE; /* SEG-12 */
     }
-    is_good = is_good && memcmp(there + position, data, total) == 0;
-    free(there);
-    end(&fixture);
+    is_good = is_good && memcmp(on_disk + position, data, total) == 0;
+    free(on_disk);
+    teardown(&fixture);
     return is_good;
 }
 
 /* Covers start positions and write sizes around the block and buffer sizes. */
-TEST(segment_stream, puts_every_byte_in_its_place)
+TEST(write_buffer, writes_any_amount_at_any_position)
 {
     static const int64_t positions[] = {0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 700};
     static const size_t counts[] = {1, 700, BLOCK_BYTES, 3000, BUFFER_BYTES, BUFFER_BYTES + 5};
     for (size_t at = 0; at < sizeof positions / sizeof positions[0]; at++) {
         for (size_t piece = 0; piece < sizeof counts / sizeof counts[0]; piece++) {
-            CHECK(goes_through(positions[at], counts[piece], 1));
-            CHECK(goes_through(positions[at], counts[piece], 3));
+            CHECK(writes_correctly(positions[at], counts[piece], 1));
+            CHECK(writes_correctly(positions[at], counts[piece], 3));
         }
     }
 }
 
-TEST(segment_stream, goes_on_behind_a_flush)
+TEST(write_buffer, continues_after_a_mid_block_flush)
 {
     struct fixture fixture;
     static uint8_t data[2 * BLOCK_BYTES];
     memset(data, 'x', sizeof data);
-    begin(&fixture, 10);
+    setup(&fixture, 10);
 
     for (int round = 0; round < 3; round++) {
         struct bytes part = {.data = data, .count = sizeof data - 100};
-        CHECK_INT(segment_stream_put(&fixture.stream, part), 0);
-        CHECK_INT(segment_stream_flush(&fixture.stream), 0);
+        CHECK_INT(write_buffer_put(&fixture.stream, part), 0);
+        CHECK_INT(write_buffer_flush(&fixture.stream), 0);
     }
 
     size_t count = 0;
-    uint8_t *there = log_case_load(fixture.io, fixture.path, &count);
+    uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
     CHECK_INT(count, 10 + 3 * (sizeof data - 100));
     for (size_t index = 0; index < count; index++) {
-        CHECK_INT(there[index], index < 10 ? BEFORE : 'x');
+        CHECK_INT(on_disk[index], index < 10 ? BEFORE : 'x');
     }
-    free(there);
-    end(&fixture);
+    free(on_disk);
+    teardown(&fixture);
 }
 
 /* SEG-16. A failed writeback loses data, so even ENOSPC must be reported as EIO. */
-TEST(segment_stream, gives_the_device_each_whole_piece)
+TEST(write_buffer, writes_back_each_complete_chunk)
 {
     static uint8_t data[SEGMENT_WRITE_BACK_BYTES];
     struct fixture fixture;
-    begin(&fixture, 10);
-    segment_stream_init(&fixture.stream, fixture.io, fixture.file, 10);
+    setup(&fixture, 10);
+    write_buffer_init(&fixture.stream, fixture.io, fixture.file, 10);
 
-    CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data}), 0);
+    CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data}), 0);
     for (int round = 0; round < 5; round++) {
-        CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data / 2}), 0);
-        CHECK_INT(segment_stream_flush(&fixture.stream), 0);
+        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data / 2}), 0);
+        CHECK_INT(write_buffer_flush(&fixture.stream), 0);
     }
 
-    if (!seam_is_real()) {
+    if (!backend_is_real()) {
         struct sim *sim = sim_of(fixture.io);
         CHECK_INT(sim_count(sim, SIM_WRITE_BACK), 3);
         sim_fault_add(sim, &(struct sim_fault){.kind = SIM_WRITE_BACK, .error = ENOSPC});
-        CHECK_INT(segment_stream_put(&fixture.stream, (struct bytes){data, sizeof data}), EIO);
+        CHECK_INT(write_buffer_put(&fixture.stream, (struct bytes){data, sizeof data}), EIO);
     }
-    end(&fixture);
+    teardown(&fixture);
 }
 
 /* Large batches use direct I/O, or buffered I/O if the file system lacks it. */
-TEST(segment_stream, carries_large_batches)
+TEST(write_buffer, writes_large_batches)
 {
     for (int without = 0; without < 2; without++) {
         struct log_case log;
-        struct io *io = seam_create(&(struct seam_options){.without_direct = without == 1});
-        char *folder = strdup(seam_path(seam_folder(io), "topic-0"));
-        log_case_init(&log, io, folder, 1 << 20);
+        struct io *io = backend_create(&(struct backend_options){.without_direct = without == 1});
+        char *dir = strdup(backend_path(backend_dir(io), "topic-0"));
+        log_case_init(&log, io, dir, 1 << 20);
         CHECK_INT(log_case_open(&log), PYR_OK);
         log.value_bytes = 100 << 10;
 
@@ -162,7 +162,7 @@ TEST(segment_stream, carries_large_batches)
         CHECK_INT(log_case_open(&log), PYR_OK);
         CHECK_INT(log_case_read(&log, 0, 1 << 20), 24);
         log_case_close(&log);
-        free(folder);
+        free(dir);
         io_destroy(io);
     }
 }

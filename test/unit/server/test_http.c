@@ -13,21 +13,21 @@
 #include "lib/case.h"
 #include "server/http.h"
 
-enum { ANSWER_BYTES = 1 << 20 };
+enum { RESPONSE_BYTES = 1 << 20 };
 
 struct http_case {
     struct io *io;
-    struct board *board;
+    struct stats *stats;
     struct http *http;
     bool is_stopping;
     const char *problem;
-    char *answer;
+    char *response;
 };
 
-static void give_facts(void *ctx, struct pages_facts *ret_facts)
+static void get_info(void *ctx, struct server_info *ret_facts)
 {
     const struct http_case *c = ctx;
-    *ret_facts = (struct pages_facts){
+    *ret_facts = (struct server_info){
         .node = 2,
         .cluster = "west \"1\"",
         .version = "9.9",
@@ -39,28 +39,30 @@ static void give_facts(void *ctx, struct pages_facts *ret_facts)
     };
 }
 
-static const char *give_health(void *ctx)
+static const char *get_health(void *ctx)
 {
     return ((const struct http_case *)ctx)->problem;
 }
 
 /* Publish one partition that this node leads, with one lagging follower. */
-static void publish(struct board *board)
+static void publish(struct stats *stats)
 {
-    struct board_slot *slot = board_slot(board, 0);
-    struct board_numbers *numbers = board_numbers(slot);
+    struct stats_slot *slot = stats_slot(stats, 0);
+    struct stats_counters *numbers = stats_counters(slot);
     for (uint64_t number = 1; number <= 100; number++) {
-        struct board_answer answer = {.records = 10, .bytes = 1000, .latency_ns = number * 100000};
-        board_count(numbers, BOARD_REQUEST_PRODUCE, &answer);
+        struct stats_response response = {.records = 10,
+                                          .bytes = 1000,
+                                          .latency_ns = number * 100000};
+        stats_count(numbers, STATS_REQUEST_PRODUCE, &response);
     }
-    numbers->journal.append_count = 100;
-    histogram_record(&numbers->journal.flush_ns, 2000000, 3);
-    board_begin(slot, 1);
-    struct board_partition *row = board_add_partition(slot);
+    numbers->wal.append_count = 100;
+    histogram_record(&numbers->wal.flush_ns, 2000000, 3);
+    stats_begin(slot, 1);
+    struct stats_partition *row = stats_add_partition(slot);
     assert_non_null(row);
     (void)snprintf(row->topic, sizeof row->topic, "orders");
     row->number = 7;
-    row->role = BOARD_ROLE_LEADER;
+    row->role = STATS_ROLE_LEADER;
     row->epoch = 3 * EPOCH_NODES + 2;
     row->leader = 2;
     row->commit = 990;
@@ -69,35 +71,35 @@ static void publish(struct board *board)
     row->digest = 0xab;
     row->follower_count = 2;
     row->followers[0] =
-        (struct board_follower){.node = 3, .is_live = true, .end = 990, .lag_ns = 1500000};
-    row->followers[1] = (struct board_follower){.node = 4, .is_live = true, .end = 1000};
-    struct board_link *link = board_add_link(slot);
+        (struct stats_follower){.node = 3, .is_live = true, .end = 990, .lag_ns = 1500000};
+    row->followers[1] = (struct stats_follower){.node = 4, .is_live = true, .end = 1000};
+    struct stats_peer *link = stats_add_peer(slot);
     assert_non_null(link);
-    *link = (struct board_link){.node = 3, .is_live = true, .round_trip_ns = 250000};
-    board_publish(slot);
+    *link = (struct stats_peer){.node = 3, .is_live = true, .round_trip_ns = 250000};
+    stats_publish(slot);
 }
 
 static void begin(struct http_case *c)
 {
-    *c = (struct http_case){.answer = calloc(1, ANSWER_BYTES)};
+    *c = (struct http_case){.response = calloc(1, RESPONSE_BYTES)};
     assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, NULL),
                      PYR_OK);
-    assert_int_equal(board_create(c->io, 2, &c->board, NULL), PYR_OK);
+    assert_int_equal(stats_create(c->io, 2, &c->stats, NULL), PYR_OK);
     struct http_options options = {.io = c->io,
                                    .address = "127.0.0.1:0",
-                                   .board = c->board,
+                                   .stats = c->stats,
                                    .ctx = c,
-                                   .facts = give_facts,
-                                   .health = give_health};
+                                   .get_info = get_info,
+                                   .health = get_health};
     assert_int_equal(http_open(&options, &c->http, NULL), PYR_OK);
 }
 
 static void end(struct http_case *c)
 {
     http_close(c->http);
-    board_destroy(c->board);
+    stats_destroy(c->stats);
     io_destroy(c->io);
-    free(c->answer);
+    free(c->response);
 }
 
 static int connect_to(const struct http_case *c)
@@ -112,7 +114,10 @@ static int connect_to(const struct http_case *c)
 }
 
 /* Send a request, check that the status is @status, and return the body. */
-static const char *ask(struct http_case *c, const char *method, const char *path, int status)
+static const char *http_request(struct http_case *c,
+                                const char *method,
+                                const char *path,
+                                int status)
 {
     char request[256];
     int file = connect_to(c);
@@ -121,14 +126,14 @@ static const char *ask(struct http_case *c, const char *method, const char *path
     assert_int_equal(write(file, request, (size_t)bytes), bytes);
     size_t count = 0;
     for (ssize_t more = 1; more > 0; count += more > 0 ? (size_t)more : 0) {
-        more = read(file, c->answer + count, ANSWER_BYTES - 1 - count);
+        more = read(file, c->response + count, RESPONSE_BYTES - 1 - count);
     }
-    c->answer[count] = '\0';
+    c->response[count] = '\0';
     (void)close(file);
     char expected[16];
     (void)snprintf(expected, sizeof expected, "HTTP/1.1 %d ", status);
-    CHECK(strncmp(c->answer, expected, strlen(expected)) == 0);
-    const char *body = strstr(c->answer, "\r\n\r\n");
+    CHECK(strncmp(c->response, expected, strlen(expected)) == 0);
+    const char *body = strstr(c->response, "\r\n\r\n");
     assert_non_null(body);
     return body + 4;
 }
@@ -140,23 +145,23 @@ static double number_at(const cJSON *object, const char *name)
     return item->valuedouble;
 }
 
-static const char *words_at(const cJSON *object, const char *name)
+static const char *string_at(const cJSON *object, const char *name)
 {
     return cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(object, name));
 }
 
 /* The dashboard and user scripts depend on these fields. */
-TEST(http, tells_the_status_as_json)
+TEST(http, serves_status_as_json)
 {
     struct http_case c;
     begin(&c);
-    publish(c.board);
+    publish(c.stats);
 
-    cJSON *status = cJSON_Parse(ask(&c, "GET", "/status", 200));
+    cJSON *status = cJSON_Parse(http_request(&c, "GET", "/status", 200));
 
     assert_non_null(status);
     CHECK_INT(number_at(status, "node"), 2);
-    CHECK_TEXT(words_at(status, "cluster"), "west \"1\"");
+    CHECK_TEXT(string_at(status, "cluster"), "west \"1\"");
     const cJSON *produce = cJSON_GetObjectItemCaseSensitive(
         cJSON_GetObjectItemCaseSensitive(status, "requests"), "produce");
     CHECK_INT(number_at(produce, "records"), 1000);
@@ -164,10 +169,10 @@ TEST(http, tells_the_status_as_json)
     CHECK(p50 >= 5000 && p50 < 5050);
     const cJSON *row =
         cJSON_GetArrayItem(cJSON_GetObjectItemCaseSensitive(status, "partitions"), 0);
-    CHECK_TEXT(words_at(row, "topic"), "orders");
-    CHECK_TEXT(words_at(row, "role"), "leader");
-    CHECK_TEXT(words_at(row, "epoch"), "3.2");
-    CHECK_TEXT(words_at(row, "digest"), "00000000000000ab");
+    CHECK_TEXT(string_at(row, "topic"), "orders");
+    CHECK_TEXT(string_at(row, "role"), "leader");
+    CHECK_TEXT(string_at(row, "epoch"), "3.2");
+    CHECK_TEXT(string_at(row, "digest"), "00000000000000ab");
     CHECK_INT(number_at(row, "commit"), 990);
     const cJSON *follower =
         cJSON_GetArrayItem(cJSON_GetObjectItemCaseSensitive(row, "followers"), 0);
@@ -199,7 +204,7 @@ static void check_metrics(char *text)
 }
 
 /* Grafana dashboards and alerts depend on these names. */
-TEST(http, tells_the_metrics_to_prometheus)
+TEST(http, serves_prometheus_metrics)
 {
     static const char *const lines[] = {
         "\nwal_append_total{shard=\"0\"} 100\n",
@@ -215,39 +220,39 @@ TEST(http, tells_the_metrics_to_prometheus)
     };
     struct http_case c;
     begin(&c);
-    publish(c.board);
+    publish(c.stats);
 
-    const char *text = ask(&c, "GET", "/metrics", 200);
+    const char *text = http_request(&c, "GET", "/metrics", 200);
 
     for (size_t index = 0; index < sizeof lines / sizeof *lines; index++) {
         CHECK(strstr(text, lines[index]) != NULL);
     }
-    check_metrics(c.answer + (text - c.answer));
+    check_metrics(c.response + (text - c.response));
     end(&c);
 }
 
 /* /ready fails during startup and shutdown; /health fails only if a restart is needed. */
-TEST(http, answers_probes)
+TEST(http, serves_probes)
 {
     struct http_case c;
     begin(&c);
 
-    CHECK_TEXT(ask(&c, "GET", "/health", 200), "ok\n");
-    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node is starting\n");
-    publish(c.board);
-    CHECK_TEXT(ask(&c, "GET", "/ready", 200), "ok\n");
-    struct board_slot *slot = board_slot(c.board, 1);
-    board_begin(slot, 1);
-    board_wait_for(slot, "2 of 3 nodes are missing");
-    board_publish(slot);
-    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "2 of 3 nodes are missing\n");
-    board_begin(slot, 2);
-    board_publish(slot);
+    CHECK_TEXT(http_request(&c, "GET", "/health", 200), "ok\n");
+    CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "the node is starting\n");
+    publish(c.stats);
+    CHECK_TEXT(http_request(&c, "GET", "/ready", 200), "ok\n");
+    struct stats_slot *slot = stats_slot(c.stats, 1);
+    stats_begin(slot, 1);
+    stats_set_unready(slot, "2 of 3 nodes are missing");
+    stats_publish(slot);
+    CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "2 of 3 nodes are missing\n");
+    stats_begin(slot, 2);
+    stats_publish(slot);
     c.is_stopping = true;
-    CHECK_TEXT(ask(&c, "GET", "/ready", 503), "the node is stopping\n");
-    CHECK_TEXT(ask(&c, "GET", "/health", 200), "ok\n");
+    CHECK_TEXT(http_request(&c, "GET", "/ready", 503), "the node is stopping\n");
+    CHECK_TEXT(http_request(&c, "GET", "/health", 200), "ok\n");
     c.problem = "shard 0 is stalled";
-    CHECK_TEXT(ask(&c, "GET", "/health", 503), "shard 0 is stalled\n");
+    CHECK_TEXT(http_request(&c, "GET", "/health", 503), "shard 0 is stalled\n");
     end(&c);
 }
 
@@ -257,29 +262,29 @@ TEST(http, shows_the_dashboard)
     struct http_case c;
     begin(&c);
 
-    const char *page = ask(&c, "GET", "/", 200);
+    const char *page = http_request(&c, "GET", "/", 200);
 
     CHECK(strncmp(page, "<!DOCTYPE html>", 15) == 0);
-    CHECK(strstr(c.answer, "Content-Security-Policy: default-src 'none'") != NULL);
+    CHECK(strstr(c.response, "Content-Security-Policy: default-src 'none'") != NULL);
     CHECK(strstr(page, "src=") == NULL);
     CHECK(strstr(page, "https:") == NULL);
     CHECK_TEXT(page + strlen(page) - 8, "</html>\n");
     end(&c);
 }
 
-TEST(http, refuses_what_it_does_not_offer)
+TEST(http, rejects_unknown_methods_and_paths)
 {
     struct http_case c;
     begin(&c);
 
-    CHECK_TEXT(ask(&c, "POST", "/status", 405), "only GET and HEAD are allowed\n");
-    CHECK_TEXT(ask(&c, "GET", "/../etc/passwd", 404),
+    CHECK_TEXT(http_request(&c, "POST", "/status", 405), "only GET and HEAD are allowed\n");
+    CHECK_TEXT(http_request(&c, "GET", "/../etc/passwd", 404),
                "not found; try /, /status, /metrics, /health or /ready\n");
-    CHECK_TEXT(ask(&c, "HEAD", "/status", 200), "");
+    CHECK_TEXT(http_request(&c, "HEAD", "/status", 200), "");
     end(&c);
 }
 
-TEST(http, serves_on_while_some_connections_idle)
+TEST(http, is_not_blocked_by_idle_connections)
 {
     struct http_case c;
     int idle[HTTP_CONNECTIONS_MAX / 2];
@@ -288,7 +293,7 @@ TEST(http, serves_on_while_some_connections_idle)
         idle[index] = connect_to(&c);
     }
 
-    CHECK_TEXT(ask(&c, "GET", "/health", 200), "ok\n");
+    CHECK_TEXT(http_request(&c, "GET", "/health", 200), "ok\n");
 
     for (size_t index = 0; index < sizeof idle / sizeof *idle; index++) {
         (void)close(idle[index]);
@@ -296,7 +301,7 @@ TEST(http, serves_on_while_some_connections_idle)
     end(&c);
 }
 
-TEST(http, names_an_address_that_it_cannot_have)
+TEST(http, reports_unusable_addresses)
 {
     struct http_case c;
     struct http *other = NULL;
@@ -304,9 +309,9 @@ TEST(http, names_an_address_that_it_cannot_have)
     begin(&c);
     struct http_options options = {.io = c.io,
                                    .address = http_address(c.http),
-                                   .board = c.board,
-                                   .facts = give_facts,
-                                   .health = give_health};
+                                   .stats = c.stats,
+                                   .get_info = get_info,
+                                   .health = get_health};
 
     CHECK_INT(http_open(&options, &other, &error), PYR_ERR_EXISTS);
     CHECK(strstr(error.message, "is in use by another program") != NULL);

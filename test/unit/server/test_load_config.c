@@ -10,7 +10,7 @@
 /* Write @text to a temporary file and return its name. */
 static const char *file_with(const char *text, char name[512])
 {
-    (void)snprintf(name, 512, "%s/node.json", case_folder());
+    (void)snprintf(name, 512, "%s/node.json", case_dir());
     FILE *file = fopen(name, "w");
     assert_non_null(file);
     assert_true(fputs(text, file) >= 0);
@@ -19,7 +19,7 @@ static const char *file_with(const char *text, char name[512])
 }
 
 /* --set overrides the environment, which overrides the file. */
-TEST(settings, are_taken_in_their_order)
+TEST(settings, follow_source_precedence)
 {
     static const char *const environment[] = {"PYRALOG_NODE_RACK=b", "PYRALOG_LOG_LEVEL=debug",
                                               NULL};
@@ -43,7 +43,7 @@ TEST(settings, are_taken_in_their_order)
 }
 
 /* One run reports the errors from all sources. */
-TEST(settings, keep_all_problems)
+TEST(settings, report_all_errors)
 {
     static const char *const assignments[] = {"node.node_id=0"};
     char name[512];

@@ -23,7 +23,7 @@ struct logger_case {
 static void begin(struct logger_case *c, enum logger_format format, enum logger_level level)
 {
     *c = (struct logger_case){.text = calloc(1, TEXT_BYTES)};
-    (void)snprintf(c->file, sizeof c->file, "%s/server.log", case_folder());
+    (void)snprintf(c->file, sizeof c->file, "%s/server.log", case_dir());
     assert_int_equal(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &c->io, NULL),
                      PYR_OK);
     struct logger_options options = {.file = c->file,
@@ -67,13 +67,13 @@ static size_t count_of(const char *text, const char *needle)
     return count;
 }
 
-TEST(logger, writes_lines_for_people)
+TEST(logger, writes_text_lines)
 {
     struct logger_case c;
     begin(&c, LOGGER_TEXT, LOGGER_INFO);
 
-    LOG(c.logger, LOGGER_INFO, "listening", LOGGER_WORDS("address", "127.0.0.1:9192"),
-        LOGGER_WORDS("about", "all \"clients\"\n"), LOGGER_WORDS("none", ""),
+    LOG(c.logger, LOGGER_INFO, "listening", LOGGER_STRING("address", "127.0.0.1:9192"),
+        LOGGER_STRING("about", "all \"clients\"\n"), LOGGER_STRING("none", ""),
         LOGGER_NUMBER("count", -7), LOGGER_FLAG("is_open", true));
 
     const char *text = finish(&c);
@@ -87,12 +87,12 @@ TEST(logger, writes_lines_for_people)
     end(&c);
 }
 
-TEST(logger, writes_lines_for_programs)
+TEST(logger, writes_json_lines)
 {
     struct logger_case c;
     begin(&c, LOGGER_JSON, LOGGER_INFO);
 
-    LOG(c.logger, LOGGER_ERROR, "sync_failed", LOGGER_WORDS("file", "a b"),
+    LOG(c.logger, LOGGER_ERROR, "sync_failed", LOGGER_STRING("file", "a b"),
         LOGGER_NUMBER("shard", 3));
 
     const char *text = finish(&c);
@@ -104,7 +104,7 @@ TEST(logger, writes_lines_for_programs)
 }
 
 /* The level can be changed at run time. */
-TEST(logger, leaves_out_what_is_below_its_level)
+TEST(logger, filters_by_level)
 {
     struct logger_case c;
     begin(&c, LOGGER_TEXT, LOGGER_WARNING);
@@ -131,14 +131,14 @@ TEST(logger, leaves_out_a_value_that_is_too_long)
     words[sizeof words - 1] = '\0';
     begin(&c, LOGGER_JSON, LOGGER_INFO);
 
-    LOG(c.logger, LOGGER_INFO, "long", LOGGER_WORDS("words", words), LOGGER_NUMBER("a", 1));
+    LOG(c.logger, LOGGER_INFO, "long", LOGGER_STRING("words", words), LOGGER_NUMBER("a", 1));
 
     CHECK_TEXT(finish(&c) + 33, "\",\"level\":\"info\",\"node\":7,\"event\":\"long\",\"a\":1}\n");
     end(&c);
 }
 
 /* LOG-2: a flood of one event must neither fill the disk nor hide other events. */
-TEST(logger, cuts_down_an_event_that_comes_too_often)
+TEST(logger, rate_limits_frequent_events)
 {
     struct logger_case c;
 
@@ -153,7 +153,7 @@ TEST(logger, cuts_down_an_event_that_comes_too_often)
 
     const char *text = finish(&c);
     size_t written = count_of(text, "flood number=");
-    CHECK(written >= LOGGER_LINES_A_SECOND);
+    CHECK(written >= LOGGER_LINES_PER_SECOND);
     CHECK(written < COUNT);
     CHECK_INT(count_of(text, "other a=1"), 1);
     uint64_t suppressed = 0;
@@ -172,8 +172,8 @@ static size_t write_many(struct logger *logger)
     size_t count = 0;
     for (size_t name = 0; name < 100; name++) {
         (void)snprintf(names[name], sizeof names[name], "kind%zu", name);
-        for (size_t number = 0; number < LOGGER_LINES_A_SECOND; number++) {
-            LOG(logger, LOGGER_INFO, names[name], LOGGER_WORDS("text", "some words for the pipe"));
+        for (size_t number = 0; number < LOGGER_LINES_PER_SECOND; number++) {
+            LOG(logger, LOGGER_INFO, names[name], LOGGER_STRING("text", "some words for the pipe"));
             count++;
         }
     }
@@ -262,7 +262,7 @@ struct poster {
 static void *post(void *ctx)
 {
     const struct poster *poster = ctx;
-    for (size_t number = 0; number < LOGGER_LINES_A_SECOND; number++) {
+    for (size_t number = 0; number < LOGGER_LINES_PER_SECOND; number++) {
         LOG(poster->logger, LOGGER_INFO, poster->event, LOGGER_NUMBER("number", number));
     }
     return NULL;
@@ -287,10 +287,10 @@ TEST(logger, keeps_lines_of_many_threads_apart)
     }
 
     const char *text = finish(&c);
-    CHECK_INT(count_of(text, "\n"), 4 * LOGGER_LINES_A_SECOND);
+    CHECK_INT(count_of(text, "\n"), 4 * LOGGER_LINES_PER_SECOND);
     for (size_t index = 0; index < 4; index++) {
         const char *at = text;
-        for (size_t number = 0; number < LOGGER_LINES_A_SECOND; number++) {
+        for (size_t number = 0; number < LOGGER_LINES_PER_SECOND; number++) {
             char expected[64];
             (void)snprintf(expected, sizeof expected, " info    %s number=%zu\n",
                            posters[index].event, number);

@@ -21,7 +21,7 @@ static uint64_t pool_bytes(const struct memory_plan *plan, const char *name)
 /* PLN-1: raising a limit raises the total by the same amount. */
 TEST(memory_plan, adds_up_what_is_configured)
 {
-    (void)config_begin(&loaded);
+    (void)config_init(&loaded);
     struct memory_plan before = memory_plan(&loaded.config, 1);
     uint64_t sum = 0;
     for (size_t index = 0; index < before.count; index++) {

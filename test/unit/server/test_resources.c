@@ -27,16 +27,16 @@ static void put(const char *root, const char *name, const char *text)
 }
 
 /* A systemd slice's limit also applies to its services. */
-TEST(host, takes_the_least_bound_of_the_groups_above)
+TEST(host, uses_the_lowest_limit_of_ancestor_cgroups)
 {
-    const char *root = case_folder();
+    const char *root = case_dir();
     put(root, "proc/self/cgroup", "0::/pyralog.slice/node.service\n");
     put(root, "sys/fs/cgroup/pyralog.slice/node.service/memory.max", "67108864\n");
     put(root, "sys/fs/cgroup/pyralog.slice/memory.max", "33554432\n");
     put(root, "sys/fs/cgroup/memory.max", "max\n");
     put(root, "sys/fs/cgroup/pyralog.slice/node.service/cpu.max", "max 100000\n");
 
-    struct host host = host_look(root);
+    struct host host = host_detect(root);
 
     CHECK_INT(host.memory_bytes, 33554432);
     CHECK_INT(host.memory_source, HOST_CGROUP);
@@ -47,37 +47,37 @@ TEST(host, takes_the_least_bound_of_the_groups_above)
  * cgroup. */
 TEST(host, finds_the_bound_of_a_container)
 {
-    const char *root = case_folder();
+    const char *root = case_dir();
     put(root, "proc/self/cgroup",
         "12:cpu,cpuacct:/docker/a1b2\n4:memory:/docker/a1b2\n0::/system.slice\n");
     put(root, "sys/fs/cgroup/memory/memory.limit_in_bytes", "50331648\n");
     put(root, "sys/fs/cgroup/cpu/cpu.cfs_quota_us", "90000\n");
     put(root, "sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n");
 
-    struct host host = host_look(root);
+    struct host host = host_detect(root);
 
     CHECK_INT(host.memory_bytes, 50331648);
     CHECK_INT(host.cores, 1);
 }
 
 /* A fractional CPU quota is rounded up. */
-TEST(host, counts_the_cores_that_the_quota_pays_for)
+TEST(host, derives_cores_from_the_cpu_quota)
 {
-    const char *root = case_folder();
-    uint32_t cores = host_look("/nowhere").cores;
+    const char *root = case_dir();
+    uint32_t cores = host_detect("/nowhere").cores;
     put(root, "proc/self/cgroup", "0::/\n");
     put(root, "sys/fs/cgroup/cpu.max", "150000 100000\n");
-    CHECK_INT(host_look(root).cores, cores < 2 ? cores : 2);
+    CHECK_INT(host_detect(root).cores, cores < 2 ? cores : 2);
 
     put(root, "sys/fs/cgroup/cpu.max", "20000 100000\n");
-    CHECK_INT(host_look(root).cores, 1);
+    CHECK_INT(host_detect(root).cores, 1);
 }
 
 /* Missing or unparsable files impose no limit. */
 TEST(host, falls_back_to_what_the_machine_has)
 {
-    const char *root = case_folder();
-    struct host bare = host_look("/nowhere");
+    const char *root = case_dir();
+    struct host bare = host_detect("/nowhere");
     CHECK(bare.memory_bytes > (uint64_t)16 * MIB);
     CHECK(bare.memory_source != HOST_CGROUP);
     CHECK(bare.cores >= 1);
@@ -86,7 +86,7 @@ TEST(host, falls_back_to_what_the_machine_has)
     put(root, "proc/self/cgroup", "0::/a\n");
     put(root, "sys/fs/cgroup/a/memory.max", "all of it\n");
     put(root, "sys/fs/cgroup/a/cpu.max", "\n");
-    struct host host = host_look(root);
+    struct host host = host_detect(root);
 
     CHECK(host.memory_bytes == bare.memory_bytes);
     CHECK_INT(host.cores, bare.cores);

@@ -23,26 +23,26 @@ static int listen_at(const char *address, size_t count)
     return file;
 }
 
-static void check_heard(int file, const char *expected)
+static void check_received(int file, const char *expected)
 {
-    char heard[256] = {0};
-    CHECK_INT(recv(file, heard, sizeof heard - 1, MSG_DONTWAIT), strlen(expected));
-    CHECK_TEXT(heard, expected);
+    char received[256] = {0};
+    CHECK_INT(recv(file, received, sizeof received - 1, MSG_DONTWAIT), strlen(expected));
+    CHECK_TEXT(received, expected);
     (void)close(file);
 }
 
 TEST(notify, sends_its_lines_as_one_datagram)
 {
     char path[100];
-    (void)snprintf(path, sizeof path, "%.80s/notify", case_folder());
+    (void)snprintf(path, sizeof path, "%.80s/notify", case_dir());
     int file = listen_at(path, strlen(path));
 
     CHECK_INT(notify_send(path, "READY=1\nSTATUS=leads 3", NULL), PYR_OK);
 
-    check_heard(file, "READY=1\nSTATUS=leads 3");
+    check_received(file, "READY=1\nSTATUS=leads 3");
 }
 
-TEST(notify, reaches_a_socket_without_a_file)
+TEST(notify, supports_abstract_sockets)
 {
     char name[100];
     (void)snprintf(name, sizeof name, "@pyralog-test-%d", (int)getpid());
@@ -53,7 +53,7 @@ TEST(notify, reaches_a_socket_without_a_file)
 
     CHECK_INT(notify_send(name, "STOPPING=1", NULL), PYR_OK);
 
-    check_heard(file, "STOPPING=1");
+    check_received(file, "STOPPING=1");
 }
 
 /* Running without systemd is normal; a bad socket is only an error code. */
@@ -67,7 +67,7 @@ TEST(notify, does_nothing_without_a_socket)
     CHECK_TEXT(error.message, "NOTIFY_SOCKET: 'notify' is not a valid socket address");
 }
 
-TEST(notify, knows_how_often_the_watchdog_wants_to_hear)
+TEST(notify, computes_the_watchdog_interval)
 {
     CHECK_INT(notify_watchdog_ms(NULL), 0);
     CHECK_INT(notify_watchdog_ms("30000000"), 15000);

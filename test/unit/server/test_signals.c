@@ -40,12 +40,12 @@ static int stop_and_reload(struct signals *signals)
     return signals_wait(signals, GENEROUS_MS) == SIGNALS_STOP ? 0 : 3;
 }
 
-TEST(signals, are_told_and_end_nothing)
+TEST(signals, are_reported_without_killing_the_process)
 {
     CHECK_INT(in_child(stop_and_reload), 0);
 }
 
-static int write_to_nobody(struct signals *signals)
+static int write_to_closed_pipe(struct signals *signals)
 {
     int ends[2];
     if (pipe(ends) != 0) {
@@ -56,9 +56,9 @@ static int write_to_nobody(struct signals *signals)
 }
 
 /* A client that disconnects during a response must not kill the node. */
-TEST(signals, leave_a_broken_pipe_to_its_writer)
+TEST(signals, ignore_sigpipe)
 {
-    CHECK_INT(in_child(write_to_nobody), 0);
+    CHECK_INT(in_child(write_to_closed_pipe), 0);
 }
 
 static int wake(struct signals *signals)

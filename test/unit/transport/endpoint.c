@@ -8,18 +8,18 @@
 #include "lib/case.h"
 
 /* Generous, because the machine may be heavily loaded. */
-#define PATIENCE_S 60
+#define TIMEOUT_S 60
 
 #define FRAME_BYTES_MIN 16
 
-static void side_news(struct side *side, enum side_news news)
+static void record_event(struct endpoint *endpoint, enum endpoint_event event)
 {
-    side->counts[news]++;
-    (void)pthread_cond_broadcast(&side->changed);
+    endpoint->counts[event]++;
+    (void)pthread_cond_broadcast(&endpoint->changed);
 }
 
-/* Return whether @frame matches the pattern that side_frame writes. */
-static bool frame_is_whole(const struct transport_buffer *frame)
+/* Return whether @frame matches the pattern that endpoint_frame writes. */
+static bool frame_is_intact(const struct transport_buffer *frame)
 {
     uint64_t number = get_le64(frame->data + 4);
 
@@ -35,36 +35,36 @@ static bool frame_is_whole(const struct transport_buffer *frame)
 }
 
 /* Check @frame for corruption and reordering. */
-static void frame_judge(struct side *side, const struct transport_buffer *frame)
+static void frame_check(struct endpoint *endpoint, const struct transport_buffer *frame)
 {
     uint64_t number = get_le64(frame->data + 4);
     uint32_t priority = get_le32(frame->data + 12);
 
-    side->bytes += frame->count;
-    if (!frame_is_whole(frame)) {
-        side->damages++;
+    endpoint->bytes += frame->count;
+    if (!frame_is_intact(frame)) {
+        endpoint->corrupt_frames++;
         return;
     }
-    if (number <= side->last_number[priority]) {
-        side->order_breaks++;
+    if (number <= endpoint->last_number[priority]) {
+        endpoint->out_of_order++;
     }
-    side->last_number[priority] = number;
+    endpoint->last_number[priority] = number;
 }
 
-static enum pyr_err on_greeting(void *ctx,
-                                const struct transport_from *from,
-                                const struct transport_buffer *frame,
-                                struct node_id *ret_node,
-                                struct pyr_error *reterr)
+static enum pyr_err on_handshake(void *ctx,
+                                 const struct transport_from *from,
+                                 const struct transport_buffer *frame,
+                                 struct node_id *ret_node,
+                                 struct pyr_error *reterr)
 {
-    struct side *side = ctx;
+    struct endpoint *endpoint = ctx;
     (void)from;
 
-    (void)pthread_mutex_lock(&side->lock);
-    side->damages += !frame_is_whole(frame);
-    side_news(side, SIDE_GREETINGS);
-    (void)pthread_mutex_unlock(&side->lock);
-    if (side->refuses) {
+    (void)pthread_mutex_lock(&endpoint->lock);
+    endpoint->corrupt_frames += !frame_is_intact(frame);
+    record_event(endpoint, ENDPOINT_HANDSHAKES);
+    (void)pthread_mutex_unlock(&endpoint->lock);
+    if (endpoint->refuses) {
         return err_set(reterr, PYR_ERR_FOREIGN, "you are of another cluster");
     }
     *ret_node = (struct node_id){(int32_t)get_le64(frame->data + 4)};
@@ -73,33 +73,33 @@ static enum pyr_err on_greeting(void *ctx,
 
 static void on_open(void *ctx, const struct transport_from *from)
 {
-    struct side *side = ctx;
+    struct endpoint *endpoint = ctx;
 
-    (void)pthread_mutex_lock(&side->lock);
-    side->last_opened = from->connection;
-    side->last_node = from->node;
-    side->last_kind = from->kind;
-    side_news(side, SIDE_OPENED);
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
+    endpoint->last_opened = from->connection;
+    endpoint->last_node = from->node;
+    endpoint->last_kind = from->kind;
+    record_event(endpoint, ENDPOINT_OPENED);
+    (void)pthread_mutex_unlock(&endpoint->lock);
 }
 
 static void on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
 {
-    struct side *side = ctx;
+    struct endpoint *endpoint = ctx;
 
-    if (side->is_echo) {
+    if (endpoint->is_echo) {
         enum pyr_err err =
-            transport_answer(side->transport, from->connection, TRANSPORT_BULK, frame);
+            transport_send_on(endpoint->transport, from->connection, TRANSPORT_BULK, frame);
         (void)err; /* The other end may be gone. */
     }
-    (void)pthread_mutex_lock(&side->lock);
-    frame_judge(side, frame);
-    bool is_kept = side->is_holding && side->held_count < SIDE_HELD_MAX;
+    (void)pthread_mutex_lock(&endpoint->lock);
+    frame_check(endpoint, frame);
+    bool is_kept = endpoint->is_holding && endpoint->held_count < ENDPOINT_HELD_MAX;
     if (is_kept) {
-        side->held[side->held_count++] = frame;
+        endpoint->held[endpoint->held_count++] = frame;
     }
-    side_news(side, SIDE_FRAMES);
-    (void)pthread_mutex_unlock(&side->lock);
+    record_event(endpoint, ENDPOINT_FRAMES);
+    (void)pthread_mutex_unlock(&endpoint->lock);
     if (!is_kept) {
         transport_buffer_release(frame);
     }
@@ -107,100 +107,101 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
 
 static void on_closed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    struct side *side = ctx;
+    struct endpoint *endpoint = ctx;
     (void)from;
 
-    (void)pthread_mutex_lock(&side->lock);
-    (void)snprintf(side->reason, sizeof side->reason, "%s", reason);
-    side_news(side, SIDE_CLOSED);
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
+    (void)snprintf(endpoint->reason, sizeof endpoint->reason, "%s", reason);
+    record_event(endpoint, ENDPOINT_CLOSED);
+    (void)pthread_mutex_unlock(&endpoint->lock);
 }
 
-static void on_trouble(void *ctx, const struct transport_from *from, const char *reason)
+static void on_connect_failed(void *ctx, const struct transport_from *from, const char *reason)
 {
-    struct side *side = ctx;
+    struct endpoint *endpoint = ctx;
     (void)from;
 
-    (void)pthread_mutex_lock(&side->lock);
-    (void)snprintf(side->reason, sizeof side->reason, "%s", reason);
-    side_news(side, SIDE_TROUBLES);
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
+    (void)snprintf(endpoint->reason, sizeof endpoint->reason, "%s", reason);
+    record_event(endpoint, ENDPOINT_FAILURES);
+    (void)pthread_mutex_unlock(&endpoint->lock);
 }
 
-enum transport_carrier side_carrier(void)
+enum transport_backend endpoint_backend(void)
 {
     static const char *const names[] = {
-        [TRANSPORT_CARRIER_AUTO] = "auto",
-        [TRANSPORT_CARRIER_NNG] = "nng",
-        [TRANSPORT_CARRIER_SOCKET] = "socket",
+        [TRANSPORT_BACKEND_AUTO] = "auto",
+        [TRANSPORT_BACKEND_NNG] = "nng",
+        [TRANSPORT_BACKEND_SOCKET] = "socket",
     };
     const char *name = getenv("PYRALOG_TEST_CARRIER");
-    enum transport_carrier carrier = TRANSPORT_CARRIER_AUTO;
+    enum transport_backend backend = TRANSPORT_BACKEND_AUTO;
 
-    while (name && strcmp(name, names[carrier]) != 0) {
-        CHECK(carrier < TRANSPORT_CARRIER_SOCKET);
-        carrier++;
+    while (name && strcmp(name, names[backend]) != 0) {
+        CHECK(backend < TRANSPORT_BACKEND_SOCKET);
+        backend++;
     }
-    return carrier;
+    return backend;
 }
 
-struct side *side_create(const struct transport_limits *limits)
+struct endpoint *endpoint_create(const struct transport_limits *limits)
 {
-    struct side *side = calloc(1, sizeof *side);
+    struct endpoint *endpoint = calloc(1, sizeof *endpoint);
     struct pyr_error error;
-    CHECK(side);
-    CHECK_INT(
-        io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &side->io, &error),
-        PYR_OK);
-    (void)pthread_mutex_init(&side->lock, NULL);
-    (void)pthread_cond_init(&side->changed, NULL);
+    CHECK(endpoint);
+    CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX, .seed = 1}, &endpoint->io,
+                        &error),
+              PYR_OK);
+    (void)pthread_mutex_init(&endpoint->lock, NULL);
+    (void)pthread_cond_init(&endpoint->changed, NULL);
 
     struct transport_options options = {
-        .io = side->io,
-        .carrier = side_carrier(),
+        .io = endpoint->io,
+        .backend = endpoint_backend(),
         .limits = *limits,
         .callbacks =
             {
-                .ctx = side,
-                .on_greeting = on_greeting,
+                .ctx = endpoint,
+                .on_handshake = on_handshake,
                 .on_open = on_open,
                 .on_frame = on_frame,
                 .on_closed = on_closed,
-                .on_trouble = on_trouble,
+                .on_connect_failed = on_connect_failed,
             },
     };
-    enum pyr_err err = transport_create(&options, &side->transport, &error);
+    enum pyr_err err = transport_create(&options, &endpoint->transport, &error);
     if (err != PYR_OK) {
         (void)fprintf(stderr, "%s\n", error.message);
     }
     CHECK_INT(err, PYR_OK);
-    return side;
+    return endpoint;
 }
 
-void side_destroy(struct side *side)
+void endpoint_destroy(struct endpoint *endpoint)
 {
-    transport_stop(side->transport);
-    (void)side_let_go(side);
-    transport_destroy(side->transport);
-    io_destroy(side->io);
-    (void)pthread_cond_destroy(&side->changed);
-    (void)pthread_mutex_destroy(&side->lock);
-    free(side);
+    transport_stop(endpoint->transport);
+    (void)endpoint_release_held(endpoint);
+    transport_destroy(endpoint->transport);
+    io_destroy(endpoint->io);
+    (void)pthread_cond_destroy(&endpoint->changed);
+    (void)pthread_mutex_destroy(&endpoint->lock);
+    free(endpoint);
 }
 
-const char *side_listen(struct side *side, enum transport_kind kind)
+const char *endpoint_listen(struct endpoint *endpoint, enum transport_kind kind)
 {
     struct pyr_error error;
-    enum pyr_err err = transport_listen(side->transport, kind, "127.0.0.1:0", &error);
+    enum pyr_err err = transport_listen(endpoint->transport, kind, "127.0.0.1:0", &error);
     CHECK_INT(err, PYR_OK);
-    return transport_address(side->transport, kind);
+    return transport_address(endpoint->transport, kind);
 }
 
-struct connection_id side_connect(struct side *side, const char *address)
+struct connection_id endpoint_connect(struct endpoint *endpoint, const char *address)
 {
     struct connection_id id = {0};
     struct pyr_error error;
-    enum pyr_err err = transport_connect(side->transport, address, PATIENCE_S * 1000, &id, &error);
+    enum pyr_err err =
+        transport_connect(endpoint->transport, address, TIMEOUT_S * 1000, &id, &error);
     if (err != PYR_OK) {
         (void)fprintf(stderr, "%s\n", error.message);
     }
@@ -208,53 +209,53 @@ struct connection_id side_connect(struct side *side, const char *address)
     return id;
 }
 
-void side_wait(struct side *side, enum side_news news, uint64_t count)
+void endpoint_wait(struct endpoint *endpoint, enum endpoint_event event, uint64_t count)
 {
     struct timespec until;
     (void)clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += PATIENCE_S;
+    until.tv_sec += TIMEOUT_S;
 
-    (void)pthread_mutex_lock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
     int error = 0;
-    while (side->counts[news] < count && error == 0) {
-        error = pthread_cond_timedwait(&side->changed, &side->lock, &until);
+    while (endpoint->counts[event] < count && error == 0) {
+        error = pthread_cond_timedwait(&endpoint->changed, &endpoint->lock, &until);
     }
-    uint64_t reached = side->counts[news];
+    uint64_t reached = endpoint->counts[event];
     if (reached < count) {
         (void)fprintf(stderr,
                       "%llu opened, %llu closed, %llu frames, %llu troubles; the last reason: %s\n",
-                      (unsigned long long)side->counts[SIDE_OPENED],
-                      (unsigned long long)side->counts[SIDE_CLOSED],
-                      (unsigned long long)side->counts[SIDE_FRAMES],
-                      (unsigned long long)side->counts[SIDE_TROUBLES], side->reason);
+                      (unsigned long long)endpoint->counts[ENDPOINT_OPENED],
+                      (unsigned long long)endpoint->counts[ENDPOINT_CLOSED],
+                      (unsigned long long)endpoint->counts[ENDPOINT_FRAMES],
+                      (unsigned long long)endpoint->counts[ENDPOINT_FAILURES], endpoint->reason);
     }
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_unlock(&endpoint->lock);
     CHECK(reached >= count);
 }
 
-uint64_t side_count(struct side *side, enum side_news news)
+uint64_t endpoint_count(struct endpoint *endpoint, enum endpoint_event event)
 {
-    (void)pthread_mutex_lock(&side->lock);
-    uint64_t count = side->counts[news];
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
+    uint64_t count = endpoint->counts[event];
+    (void)pthread_mutex_unlock(&endpoint->lock);
     return count;
 }
 
-const char *side_reason(struct side *side)
+const char *endpoint_reason(struct endpoint *endpoint)
 {
-    (void)pthread_mutex_lock(&side->lock);
-    memcpy(side->reason_copy, side->reason, sizeof side->reason_copy);
-    (void)pthread_mutex_unlock(&side->lock);
-    return side->reason_copy;
+    (void)pthread_mutex_lock(&endpoint->lock);
+    memcpy(endpoint->reason_copy, endpoint->reason, sizeof endpoint->reason_copy);
+    (void)pthread_mutex_unlock(&endpoint->lock);
+    return endpoint->reason_copy;
 }
 
-struct transport_buffer *side_frame(struct side *side,
-                                    size_t count,
-                                    enum transport_priority priority,
-                                    uint64_t number)
+struct transport_buffer *endpoint_frame(struct endpoint *endpoint,
+                                        size_t count,
+                                        enum transport_priority priority,
+                                        uint64_t number)
 {
     CHECK(count >= FRAME_BYTES_MIN);
-    struct transport_buffer *frame = transport_buffer_acquire(side->transport, count);
+    struct transport_buffer *frame = transport_buffer_acquire(endpoint->transport, count);
     if (!frame) {
         return NULL;
     }
@@ -267,23 +268,23 @@ struct transport_buffer *side_frame(struct side *side,
     return frame;
 }
 
-void side_on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
+void endpoint_on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame)
 {
     (void)ctx;
     (void)from;
     transport_buffer_release(frame);
 }
 
-uint32_t side_let_go(struct side *side)
+uint32_t endpoint_release_held(struct endpoint *endpoint)
 {
-    (void)pthread_mutex_lock(&side->lock);
-    uint32_t count = side->held_count;
-    (void)pthread_mutex_unlock(&side->lock);
+    (void)pthread_mutex_lock(&endpoint->lock);
+    uint32_t count = endpoint->held_count;
+    (void)pthread_mutex_unlock(&endpoint->lock);
 
     for (uint32_t i = 0; i < count; i++) {
-        (void)pthread_mutex_lock(&side->lock);
-        struct transport_buffer *frame = side->held[--side->held_count];
-        (void)pthread_mutex_unlock(&side->lock);
+        (void)pthread_mutex_lock(&endpoint->lock);
+        struct transport_buffer *frame = endpoint->held[--endpoint->held_count];
+        (void)pthread_mutex_unlock(&endpoint->lock);
         transport_buffer_release(frame);
     }
     return count;

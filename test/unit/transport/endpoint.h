@@ -14,78 +14,80 @@
 #include "transport/transport.h"
 
 /* Maximum frames that an endpoint can hold. */
-#define SIDE_HELD_MAX 4096
+#define ENDPOINT_HELD_MAX 4096
 
 /* The counted events. */
-enum side_news {
-    SIDE_OPENED,
-    SIDE_FRAMES,
-    SIDE_CLOSED,
-    SIDE_TROUBLES,
-    SIDE_GREETINGS,
-    SIDE_NEWS,
+enum endpoint_event {
+    ENDPOINT_OPENED,
+    ENDPOINT_FRAMES,
+    ENDPOINT_CLOSED,
+    ENDPOINT_FAILURES,
+    ENDPOINT_HANDSHAKES,
+    ENDPOINT_EVENT_COUNT,
 };
 
-struct side {
+struct endpoint {
     struct io *io;
     struct transport *transport;
 
     /* Set before the first connection. */
     bool is_echo;    /* Send each frame back to its sender. */
-    bool is_holding; /* Keep the frames until side_let_go. */
+    bool is_holding; /* Keep the frames until endpoint_release_held. */
     bool refuses;    /* Reject every handshake. */
 
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    uint64_t counts[SIDE_NEWS];
+    uint64_t counts[ENDPOINT_EVENT_COUNT];
     struct connection_id last_opened;
     struct node_id last_node;
     enum transport_kind last_kind;
     char reason[256];        /* From the last close or failure. */
     uint64_t bytes;          /* Total bytes received. */
-    uint64_t order_breaks;   /* Frames received out of order within their priority. */
-    uint64_t damages;        /* Frames with the wrong contents. */
+    uint64_t out_of_order;   /* Frames received out of order within their priority. */
+    uint64_t corrupt_frames; /* Frames with the wrong contents. */
     uint64_t last_number[3]; /* By priority. */
-    struct transport_buffer *held[SIDE_HELD_MAX];
+    struct transport_buffer *held[ENDPOINT_HELD_MAX];
     uint32_t held_count;
 
-    char reason_copy[256]; /* Returned by side_reason; used by the test's thread only. */
+    char reason_copy[256]; /* Returned by endpoint_reason; used by the test's thread only. */
 };
 
 /** Return the backend selected by PYRALOG_TEST_CARRIER: auto, nng or socket. */
-enum transport_carrier side_carrier(void);
+enum transport_backend endpoint_backend(void);
 
-/** Create an endpoint with @limits. Free it with side_destroy. */
-struct side *side_create(const struct transport_limits *limits);
+/** Create an endpoint with @limits. Free it with endpoint_destroy. */
+struct endpoint *endpoint_create(const struct transport_limits *limits);
 
-/** Stop and free @side, releasing any held frames. */
-void side_destroy(struct side *side);
+/** Stop and free @endpoint, releasing any held frames. */
+void endpoint_destroy(struct endpoint *endpoint);
 
 /** Listen on a free port of 127.0.0.1 for @kind; return the address. */
-const char *side_listen(struct side *side, enum transport_kind kind);
+const char *endpoint_listen(struct endpoint *endpoint, enum transport_kind kind);
 
 /** Connect to @address as a client. */
-struct connection_id side_connect(struct side *side, const char *address);
+struct connection_id endpoint_connect(struct endpoint *endpoint, const char *address);
 
-/** Wait until @news has occurred @count times. */
-void side_wait(struct side *side, enum side_news news, uint64_t count);
+/** Wait until @event has occurred @count times. */
+void endpoint_wait(struct endpoint *endpoint, enum endpoint_event event, uint64_t count);
 
-/** Return how many times @news has occurred. */
-uint64_t side_count(struct side *side, enum side_news news);
+/** Return how many times @event has occurred. */
+uint64_t endpoint_count(struct endpoint *endpoint, enum endpoint_event event);
 
 /** Return a copy of the reason for the last close or error. It is valid until the next call. */
-const char *side_reason(struct side *side);
+const char *endpoint_reason(struct endpoint *endpoint);
 
 /** Return a test frame of @count bytes that carries @number and @priority. */
-struct transport_buffer *side_frame(struct side *side,
-                                    size_t count,
-                                    enum transport_priority priority,
-                                    uint64_t number);
+struct transport_buffer *endpoint_frame(struct endpoint *endpoint,
+                                        size_t count,
+                                        enum transport_priority priority,
+                                        uint64_t number);
 
 /** Release @frame; an on_frame callback that ignores frames. */
-void side_on_frame(void *ctx, const struct transport_from *from, struct transport_buffer *frame);
+void endpoint_on_frame(void *ctx,
+                       const struct transport_from *from,
+                       struct transport_buffer *frame);
 
-/** Release the frames that @side currently holds, and return their count. */
-uint32_t side_let_go(struct side *side);
+/** Release the frames that @endpoint currently holds, and return their count. */
+uint32_t endpoint_release_held(struct endpoint *endpoint);
 
 #endif /* TRANSPORT_ENDPOINT_H */

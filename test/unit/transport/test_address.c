@@ -8,7 +8,7 @@
 #include "transport/address.h"
 
 /* A host name is tried with both address families; a numeric address with only its own. */
-TEST(address, becomes_what_is_to_be_tried)
+TEST(address, parses_into_urls)
 {
     static const struct {
         const char *text;
@@ -23,7 +23,7 @@ TEST(address, becomes_what_is_to_be_tried)
 
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct address address;
-        CHECK_INT(address_read(cases[i].text, &address, NULL), PYR_OK);
+        CHECK_INT(address_parse(cases[i].text, &address, NULL), PYR_OK);
         CHECK_INT(address.url_count, cases[i].urls[1] ? 2 : 1);
         for (uint32_t j = 0; j < address.url_count; j++) {
             CHECK_TEXT(address.urls[j], cases[i].urls[j]);
@@ -31,7 +31,7 @@ TEST(address, becomes_what_is_to_be_tried)
     }
 }
 
-TEST(address, refuses_what_is_none_by_name)
+TEST(address, explains_invalid_addresses)
 {
     static const struct {
         const char *text;
@@ -54,7 +54,7 @@ TEST(address, refuses_what_is_none_by_name)
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct address address;
         struct pyr_error error = {.message = ""};
-        CHECK_INT(address_read(cases[i].text, &address, &error), PYR_ERR_INVALID);
+        CHECK_INT(address_parse(cases[i].text, &address, &error), PYR_ERR_INVALID);
         if (!strstr(error.message, cases[i].part)) {
             (void)fprintf(stderr, "'%s': %s\n", cases[i].text, error.message);
         }
@@ -62,23 +62,23 @@ TEST(address, refuses_what_is_none_by_name)
     }
 }
 
-TEST(address, refuses_what_is_too_long)
+TEST(address, rejects_overlong_address)
 {
     char text[TRANSPORT_ADDRESS_BYTES_MAX + 8];
     struct address address;
 
     memset(text, 'a', sizeof text);
     memcpy(text + TRANSPORT_ADDRESS_BYTES_MAX - 3, ":1", 3);
-    CHECK_INT(address_read(text, &address, NULL), PYR_OK);
+    CHECK_INT(address_parse(text, &address, NULL), PYR_OK);
     memcpy(text + TRANSPORT_ADDRESS_BYTES_MAX - 3, "a:1", 4);
-    CHECK_INT(address_read(text, &address, NULL), PYR_ERR_INVALID);
+    CHECK_INT(address_parse(text, &address, NULL), PYR_ERR_INVALID);
 }
 
-TEST(address, takes_the_port_that_a_listener_got)
+TEST(address, replaces_port_zero_with_bound_port)
 {
     struct address address;
 
-    CHECK_INT(address_read("[::1]:0", &address, NULL), PYR_OK);
+    CHECK_INT(address_parse("[::1]:0", &address, NULL), PYR_OK);
     address_set_port(&address, 4711);
     CHECK_TEXT(address.text, "[::1]:4711");
 }

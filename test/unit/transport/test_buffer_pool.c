@@ -7,7 +7,7 @@
 #include "raw_socket.h"
 
 /* The hot path must not allocate. */
-TEST(pool, gives_the_same_buffer_again)
+TEST(pool, reuses_released_buffer)
 {
     struct transport *transport = bare_create(1 << 20);
 
@@ -24,21 +24,21 @@ TEST(pool, gives_the_same_buffer_again)
     bare_destroy(transport);
 }
 
-TEST(pool, keeps_a_buffer_until_its_last_holder_lets_go)
+TEST(pool, frees_buffer_on_last_release)
 {
     struct transport *transport = bare_create(1 << 20);
     struct transport_buffer *buffer = transport_buffer_acquire(transport, 100);
 
     CHECK(transport_buffer_retain(buffer) == buffer);
     transport_buffer_release(buffer);
-    CHECK_INT(transport->pool.held, 1);
+    CHECK_INT(transport->pool.in_use_count, 1);
     transport_buffer_release(buffer); /* POOL-2 */
-    CHECK_INT(transport->pool.held, 0);
+    CHECK_INT(transport->pool.in_use_count, 0);
     bare_destroy(transport);
 }
 
 /* Allocations beyond the limit fail, and cached buffers are evicted to make space. */
-TEST(pool, never_holds_more_than_its_most)
+TEST(pool, enforces_memory_limit)
 {
     struct transport *transport = bare_create(1 << 20);
     struct transport_buffer *held[64] = {NULL};
@@ -62,7 +62,7 @@ TEST(pool, never_holds_more_than_its_most)
     bare_destroy(transport);
 }
 
-TEST(pool, keeps_little_for_reuse)
+TEST(pool, limits_cached_memory)
 {
     struct transport *transport = bare_create(64 << 20);
     struct transport_buffer *held[32];
@@ -80,7 +80,7 @@ TEST(pool, keeps_little_for_reuse)
 }
 
 /* A failed allocation must not be counted. */
-TEST(pool, refuses_when_the_heap_does)
+TEST(pool, handles_allocation_failure)
 {
     struct transport *transport = bare_create(1 << 20);
 

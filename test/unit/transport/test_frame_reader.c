@@ -10,19 +10,19 @@
 #define LONGEST_BYTES    (256 << 10)
 
 /* Append a frame of @count bytes to the stream, which ends at @end; return its new end. */
-static size_t stream_put(uint8_t *stream, size_t end, uint32_t count, uint8_t letter)
+static size_t stream_put(uint8_t *stream, size_t end, uint32_t count, uint8_t msg)
 {
     CHECK(end + count <= STREAM_BYTES_MAX);
-    put_le32(stream + end, count - INBOX_LENGTH_BYTES);
-    memset(stream + end + INBOX_LENGTH_BYTES, letter, count - INBOX_LENGTH_BYTES);
+    put_le32(stream + end, count - FRAME_READER_PREFIX_BYTES);
+    memset(stream + end + FRAME_READER_PREFIX_BYTES, msg, count - FRAME_READER_PREFIX_BYTES);
     return end + count;
 }
 
 /* Simulate a read of up to @count bytes of @stream, and return the bytes read. */
-static size_t stream_read_into(struct inbox *inbox, const uint8_t *stream, size_t count)
+static size_t stream_read_into(struct frame_reader *reader, const uint8_t *stream, size_t count)
 {
-    struct bytes_mut spans[INBOX_SPANS_MAX];
-    uint32_t span_count = inbox_spans(inbox, spans);
+    struct bytes_mut spans[FRAME_READER_SPANS_MAX];
+    uint32_t span_count = frame_reader_spans(reader, spans);
     size_t done = 0;
 
     for (uint32_t i = 0; i < span_count && done < count; i++) {
@@ -30,7 +30,7 @@ static size_t stream_read_into(struct inbox *inbox, const uint8_t *stream, size_
         memcpy(spans[i].data, stream + done, taken);
         done += taken;
     }
-    inbox_arrived(inbox, done);
+    frame_reader_advance(reader, done);
     return done;
 }
 
@@ -41,9 +41,9 @@ static size_t stream_make(struct prng *prng, uint8_t *stream)
     uint32_t frame_count = (uint32_t)prng_below(prng, 100);
 
     for (uint32_t i = 0; i < frame_count; i++) {
-        bool is_beat = prng_chance(prng, 1, 10);
+        bool is_heartbeat = prng_chance(prng, 1, 10);
         uint64_t more = prng_below(prng, prng_chance(prng, 1, 10) ? 100000 : 300);
-        end = stream_put(stream, end, is_beat ? 4 : 5 + (uint32_t)more, (uint8_t)i);
+        end = stream_put(stream, end, is_heartbeat ? 4 : 5 + (uint32_t)more, (uint8_t)i);
     }
     return end;
 }
@@ -52,18 +52,21 @@ static size_t stream_make(struct prng *prng, uint8_t *stream)
 static size_t stream_skip(const uint8_t *stream, size_t position, size_t end)
 {
     while (position < end && get_le32(stream + position) == 0) {
-        position += INBOX_LENGTH_BYTES;
+        position += FRAME_READER_PREFIX_BYTES;
     }
     return position;
 }
 
-/* Drain @inbox, comparing its frames with @stream from @position. Return the new position. */
-static size_t inbox_empty(struct inbox *inbox, const uint8_t *stream, size_t position, size_t end)
+/* Drain @frame_reader, comparing its frames with @stream from @position. Return the new position. */
+static size_t reader_drain(struct frame_reader *reader,
+                           const uint8_t *stream,
+                           size_t position,
+                           size_t end)
 {
     struct transport_buffer *frame = NULL;
     uint64_t bytes = 0;
 
-    while (inbox_next(inbox, LONGEST_BYTES, &frame, &bytes) == INBOX_FRAME) {
+    while (frame_reader_next(reader, LONGEST_BYTES, &frame, &bytes) == FRAME_READER_FRAME) {
         position = stream_skip(stream, position, end);
         CHECK_BYTES(frame->data, stream + position, frame->count); /* INB-1 */
         position += frame->count;
@@ -73,12 +76,12 @@ static size_t inbox_empty(struct inbox *inbox, const uint8_t *stream, size_t pos
 }
 
 /* Reads may end inside a length prefix or a frame, or span many frames. */
-TEST(frame_reader, gives_the_frames_that_were_sent_however_the_stream_is_cut)
+TEST(frame_reader, reassembles_frames_from_any_split)
 {
     struct transport *transport = bare_create(64 << 20);
     struct prng prng = prng_of(11, 0);
     static uint8_t stream[STREAM_BYTES_MAX];
-    static struct inbox inbox;
+    static struct frame_reader reader;
 
     for (uint64_t round = 0; round < case_scale(200); round++) {
         size_t end = stream_make(&prng, stream);
@@ -86,46 +89,47 @@ TEST(frame_reader, gives_the_frames_that_were_sent_however_the_stream_is_cut)
         size_t position = 0;
         size_t handed_out = 0;
 
-        inbox_init(&inbox, &transport->pool);
+        frame_reader_init(&reader, &transport->pool);
         while (position < end) {
             uint64_t count = 1 + prng_below(&prng, step);
             count = count < end - position ? count : end - position;
-            position += stream_read_into(&inbox, stream + position, count);
-            handed_out = inbox_empty(&inbox, stream, handed_out, end);
+            position += stream_read_into(&reader, stream + position, count);
+            handed_out = reader_drain(&reader, stream, handed_out, end);
         }
         CHECK_INT(stream_skip(stream, handed_out, end), end);
-        inbox_deinit(&inbox);
+        frame_reader_deinit(&reader);
     }
     bare_destroy(transport);
 }
 
 /* A few bytes of input must not cause a huge allocation. */
-TEST(frame_reader, judges_a_length_before_it_takes_memory)
+TEST(frame_reader, validates_prefix_before_allocating)
 {
     struct transport *transport = bare_create(1 << 20);
     static const uint32_t lengths[] = {LONGEST_BYTES - 3, 1U << 31, UINT32_MAX};
-    static struct inbox inbox;
+    static struct frame_reader reader;
 
     for (size_t i = 0; i < sizeof lengths / sizeof lengths[0]; i++) {
         uint8_t stream[4];
         struct transport_buffer *frame = NULL;
         uint64_t bytes = 0;
         put_le32(stream, lengths[i]);
-        inbox_init(&inbox, &transport->pool);
-        CHECK_INT(stream_read_into(&inbox, stream, sizeof stream), 4);
-        CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_BAD); /* INB-2 TRP-2 */
+        frame_reader_init(&reader, &transport->pool);
+        CHECK_INT(stream_read_into(&reader, stream, sizeof stream), 4);
+        CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes),
+                  FRAME_READER_TOO_LONG); /* INB-2 TRP-2 */
         CHECK_INT(bytes, (uint64_t)lengths[i] + 4);
         CHECK_INT(transport->pool.bytes, 0);
-        inbox_deinit(&inbox);
+        frame_reader_deinit(&reader);
     }
     bare_destroy(transport);
 }
 
-TEST(frame_reader, goes_on_where_memory_was_missing)
+TEST(frame_reader, resumes_after_out_of_memory)
 {
     struct transport *transport = bare_create(8 << 10);
     static uint8_t stream[STREAM_BYTES_MAX];
-    static struct inbox inbox;
+    static struct frame_reader reader;
     struct transport_buffer *frame = NULL;
     uint64_t bytes = 0;
     size_t end = stream_put(stream, 0, 2000, 'a');
@@ -133,29 +137,29 @@ TEST(frame_reader, goes_on_where_memory_was_missing)
     struct transport_buffer *other = transport_buffer_acquire(transport, 4200);
     struct transport_buffer *another = transport_buffer_acquire(transport, 2200);
 
-    inbox_init(&inbox, &transport->pool);
-    CHECK_INT(stream_read_into(&inbox, stream, end), end);
-    CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_NO_MEMORY);
+    frame_reader_init(&reader, &transport->pool);
+    CHECK_INT(stream_read_into(&reader, stream, end), end);
+    CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_NO_MEMORY);
     transport_buffer_release(other);
     transport_buffer_release(another);
 
-    CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_FRAME);
+    CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_FRAME);
     CHECK_INT(frame->count, 2000);
     CHECK_BYTES(frame->data, stream, 2000);
     transport_buffer_release(frame);
-    CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_FRAME);
+    CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_FRAME);
     CHECK_INT(frame->data[50], 'b');
     transport_buffer_release(frame);
-    CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_EMPTY);
-    inbox_deinit(&inbox);
+    CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_EMPTY);
+    frame_reader_deinit(&reader);
     bare_destroy(transport);
 }
 
-TEST(frame_reader, has_a_large_basin_only_while_reads_are_large)
+TEST(frame_reader, keeps_large_buffer_only_while_reads_are_large)
 {
     struct transport *transport = bare_create(1 << 20);
     static uint8_t stream[STREAM_BYTES_MAX];
-    static struct inbox inbox;
+    static struct frame_reader reader;
     struct transport_buffer *frame = NULL;
     uint64_t bytes = 0;
     size_t end = stream_put(stream, 0, 4, 0);
@@ -163,17 +167,17 @@ TEST(frame_reader, has_a_large_basin_only_while_reads_are_large)
         end = stream_put(stream, end, 4, 0);
     }
 
-    inbox_init(&inbox, &transport->pool);
-    size_t position = stream_read_into(&inbox, stream, end);
+    frame_reader_init(&reader, &transport->pool);
+    size_t position = stream_read_into(&reader, stream, end);
     CHECK_INT(position, TRANSPORT_READ_BYTES_QUIET);
-    CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_EMPTY);
-    CHECK_INT(stream_read_into(&inbox, stream + position, end - position), end - position);
-    CHECK(inbox.large);
+    CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_EMPTY);
+    CHECK_INT(stream_read_into(&reader, stream + position, end - position), end - position);
+    CHECK(reader.large);
     for (uint32_t i = 0; i < 100; i++) {
-        CHECK_INT(inbox_next(&inbox, LONGEST_BYTES, &frame, &bytes), INBOX_EMPTY);
-        CHECK_INT(stream_read_into(&inbox, stream, 4), 4);
+        CHECK_INT(frame_reader_next(&reader, LONGEST_BYTES, &frame, &bytes), FRAME_READER_EMPTY);
+        CHECK_INT(stream_read_into(&reader, stream, 4), 4);
     }
-    CHECK(!inbox.large);
-    inbox_deinit(&inbox);
+    CHECK(!reader.large);
+    frame_reader_deinit(&reader);
     bare_destroy(transport);
 }

@@ -12,18 +12,18 @@
 #include "transport/poller.h"
 
 /* One end of a socket pair, which reads one byte at a time. */
-struct taker {
+struct receiver {
     struct watch watch;
     _Atomic uint64_t taken;
     _Atomic uint32_t inside; /* Threads in `ready`. */
     _Atomic uint32_t overlaps;
 };
 
-static void taker_ready(struct watch *watch, enum watch_what what)
+static void receiver_ready(struct watch *watch, enum watch_direction what)
 {
-    struct taker *taker = container_of(watch, struct taker, watch);
+    struct receiver *receiver = container_of(watch, struct receiver, watch);
     char byte = 0;
-    taker->overlaps += taker->inside++ > 0;
+    receiver->overlaps += receiver->inside++ > 0;
     CHECK_INT(what, WATCH_IN);
 
     uint32_t word = watch_try(watch, WATCH_IN);
@@ -31,16 +31,16 @@ static void taker_ready(struct watch *watch, enum watch_what what)
     if (count == 1) {
         watch_tried(watch, WATCH_IN, word, true);
     }
-    taker->inside--;
+    receiver->inside--;
     if (count == 1) {
-        taker->taken++; /* Another thread may now request the next byte. */
+        receiver->taken++; /* Another thread may now request the next byte. */
     } else {
         watch_want(watch, WATCH_IN);
     }
 }
 
 /* Send bytes in groups of one to three. */
-static void *giver_run(void *arg)
+static void *sender_run(void *arg)
 {
     const int *fd = arg;
 
@@ -55,30 +55,30 @@ static void *giver_run(void *arg)
 TEST(poller, loses_no_edge)
 {
     struct io *io = NULL;
-    struct taker taker = {.watch.ready = taker_ready};
+    struct receiver receiver = {.watch.ready = receiver_ready};
     int fds[2];
-    pthread_t giver;
+    pthread_t sender;
     uint64_t total = 0;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    CHECK_INT(poller_start(io, &taker.watch.poller, NULL), PYR_OK);
+    CHECK_INT(poller_start(io, &receiver.watch.poller, NULL), PYR_OK);
     CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
-    CHECK_INT(watch_open(&taker.watch, fds[0]), 0);
+    CHECK_INT(watch_open(&receiver.watch, fds[0]), 0);
     for (uint64_t i = 0; i < case_scale(20000); i++) {
         total += 1 + i % 3;
     }
 
-    CHECK_INT(pthread_create(&giver, NULL, giver_run, &fds[1]), 0);
+    CHECK_INT(pthread_create(&sender, NULL, sender_run, &fds[1]), 0);
     for (uint64_t i = 1; i <= total; i++) {
-        watch_want(&taker.watch, WATCH_IN);
-        while (taker.taken < i) { /* POLL-2 */
+        watch_want(&receiver.watch, WATCH_IN);
+        while (receiver.taken < i) { /* POLL-2 */
             (void)sched_yield();
         }
     }
-    CHECK_INT(pthread_join(giver, NULL), 0);
-    CHECK_INT(taker.overlaps, 0); /* POLL-1 */
-    watch_stop(&taker.watch);
-    poller_stop(taker.watch.poller);
-    poller_destroy(taker.watch.poller);
+    CHECK_INT(pthread_join(sender, NULL), 0);
+    CHECK_INT(receiver.overlaps, 0); /* POLL-1 */
+    watch_stop(&receiver.watch);
+    poller_stop(receiver.watch.poller);
+    poller_destroy(receiver.watch.poller);
     poller_stop(NULL);
     poller_destroy(NULL);
     io_destroy(io);
@@ -87,27 +87,27 @@ TEST(poller, loses_no_edge)
 }
 
 /* No callback runs after watch_stop, even if a requested read is ready. */
-TEST(poller, leaves_a_stopped_watch_alone)
+TEST(poller, ignores_stopped_watch)
 {
     struct io *io = NULL;
-    struct taker taker = {.watch.ready = taker_ready};
+    struct receiver receiver = {.watch.ready = receiver_ready};
     int fds[2];
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    CHECK_INT(poller_start(io, &taker.watch.poller, NULL), PYR_OK);
+    CHECK_INT(poller_start(io, &receiver.watch.poller, NULL), PYR_OK);
 
     for (uint64_t i = 0; i < case_scale(500); i++) {
         CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
-        CHECK_INT(watch_open(&taker.watch, fds[0]), 0);
-        watch_want(&taker.watch, WATCH_IN);
+        CHECK_INT(watch_open(&receiver.watch, fds[0]), 0);
+        watch_want(&receiver.watch, WATCH_IN);
         CHECK_INT(send(fds[1], "a", 1, 0), 1);
-        watch_stop(&taker.watch);
-        uint64_t taken = taker.taken;
+        watch_stop(&receiver.watch);
+        uint64_t taken = receiver.taken;
         (void)close(fds[0]);
         (void)close(fds[1]);
-        CHECK_INT(taker.taken, taken);
-        CHECK_INT(taker.inside, 0);
+        CHECK_INT(receiver.taken, taken);
+        CHECK_INT(receiver.inside, 0);
     }
-    poller_stop(taker.watch.poller);
-    poller_destroy(taker.watch.poller);
+    poller_stop(receiver.watch.poller);
+    poller_destroy(receiver.watch.poller);
     io_destroy(io);
 }

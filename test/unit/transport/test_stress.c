@@ -65,11 +65,11 @@ static void plain_send_length(int fd, uint32_t count)
 }
 
 /* With nng's SP sockets, one badly timed disconnect can kill a listener permanently. */
-TEST(stress, of_connections_that_break_off_does_not_end_a_listener)
+TEST(stress, listener_survives_aborted_connections)
 {
-    struct side *node = side_create(&defaults);
-    struct side *client = side_create(&defaults);
-    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    struct endpoint *node = endpoint_create(&defaults);
+    struct endpoint *client = endpoint_create(&defaults);
+    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
     node->is_echo = true;
 
     for (uint64_t i = 0; i < case_scale(1000); i++) {
@@ -86,98 +86,99 @@ TEST(stress, of_connections_that_break_off_does_not_end_a_listener)
             plain_reset(fd);
         }
     }
-    struct connection_id id = side_connect(client, address);
-    struct transport_buffer *frame = side_frame(client, 100, TRANSPORT_BULK, 1);
-    CHECK_INT(transport_answer(client->transport, id, TRANSPORT_BULK, frame), PYR_OK);
+    struct connection_id id = endpoint_connect(client, address);
+    struct transport_buffer *frame = endpoint_frame(client, 100, TRANSPORT_BULK, 1);
+    CHECK_INT(transport_send_on(client->transport, id, TRANSPORT_BULK, frame), PYR_OK);
     transport_buffer_release(frame);
-    side_wait(client, SIDE_FRAMES, 1);
-    side_wait(node, SIDE_FRAMES, 1); /* The node counts a frame after echoing it. */
-    CHECK_INT(side_count(node, SIDE_FRAMES), 1);
-    side_destroy(client);
-    side_destroy(node);
+    endpoint_wait(client, ENDPOINT_FRAMES, 1);
+    endpoint_wait(node, ENDPOINT_FRAMES, 1); /* The node counts a frame after echoing it. */
+    CHECK_INT(endpoint_count(node, ENDPOINT_FRAMES), 1);
+    endpoint_destroy(client);
+    endpoint_destroy(node);
 }
 
 /* Accepting resumes by itself once file descriptors are available again. */
-TEST(stress, of_open_files_does_not_end_a_listener)
+TEST(stress, listener_survives_descriptor_exhaustion)
 {
     const struct transport_limits quick = {.idle_ms = 400};
-    struct side *node = side_create(&quick);
-    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    struct endpoint *node = endpoint_create(&quick);
+    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
     struct rlimit before;
     CHECK_INT(getrlimit(RLIMIT_NOFILE, &before), 0);
     int early = plain_connect(address);
-    side_wait(node, SIDE_OPENED, 1);
+    endpoint_wait(node, ENDPOINT_OPENED, 1);
     int late = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
     struct rlimit none = {.rlim_cur = 0, .rlim_max = before.rlim_max};
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &none), 0);
     plain_connect_by(late, address);
-    side_wait(node, SIDE_CLOSED, 1); /* Use the first connection's idle timeout as a delay. */
-    uint64_t opened = side_count(node, SIDE_OPENED);
+    endpoint_wait(node, ENDPOINT_CLOSED,
+                  1); /* Use the first connection's idle timeout as a delay. */
+    uint64_t opened = endpoint_count(node, ENDPOINT_OPENED);
     CHECK_INT(setrlimit(RLIMIT_NOFILE, &before), 0);
 
     CHECK_INT(opened, 1);
-    side_wait(node, SIDE_OPENED, 2);
+    endpoint_wait(node, ENDPOINT_OPENED, 2);
     (void)close(early);
     (void)close(late);
-    side_destroy(node);
+    endpoint_destroy(node);
 }
 
-TEST(stress, of_bad_lengths_takes_no_memory)
+TEST(stress, oversized_frame_allocates_nothing)
 {
-    struct side *node = side_create(&defaults);
-    const char *address = side_listen(node, TRANSPORT_CLIENT);
-    uint64_t before = transport_count(node->transport).buffer_bytes;
+    struct endpoint *node = endpoint_create(&defaults);
+    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
+    uint64_t before = transport_read_counters(node->transport).buffer_bytes;
 
     int fd = plain_connect(address);
     plain_send_length(fd, UINT32_MAX);
-    side_wait(node, SIDE_CLOSED, 1);
-    CHECK(strstr(side_reason(node), "announced a frame of 4294967299 bytes"));
-    CHECK_INT(transport_count(node->transport).buffer_bytes, before); /* TRP-2 */
-    char letter;
-    CHECK(recv(fd, &letter, 1, 0) <= 0);
+    endpoint_wait(node, ENDPOINT_CLOSED, 1);
+    CHECK(strstr(endpoint_reason(node), "announced a frame of 4294967299 bytes"));
+    CHECK_INT(transport_read_counters(node->transport).buffer_bytes, before); /* TRP-2 */
+    char msg;
+    CHECK(recv(fd, &msg, 1, 0) <= 0);
     (void)close(fd);
-    side_destroy(node);
+    endpoint_destroy(node);
 }
 
 /* Before the handshake, a connection can neither allocate much memory nor stay open silently. */
-TEST(stress, of_strangers_at_the_port_of_peers)
+TEST(stress, peer_port_drops_clients_without_handshake)
 {
-    const struct transport_limits impatient = {.idle_ms = 200};
-    struct side *node = side_create(&impatient);
-    const char *address = side_listen(node, TRANSPORT_PEER_IN);
+    const struct transport_limits short_idle = {.idle_ms = 200};
+    struct endpoint *node = endpoint_create(&short_idle);
+    const char *address = endpoint_listen(node, TRANSPORT_PEER_IN);
 
     int greedy = plain_connect(address);
     plain_send_length(greedy, 1 << 20);
-    side_wait(node, SIDE_TROUBLES, 1);
-    CHECK(strstr(side_reason(node), "too long"));
+    endpoint_wait(node, ENDPOINT_FAILURES, 1);
+    CHECK(strstr(endpoint_reason(node), "too long"));
     int silent = plain_connect(address);
-    side_wait(node, SIDE_TROUBLES, 2);
-    CHECK_INT(side_count(node, SIDE_OPENED), 0);
-    CHECK_INT(side_count(node, SIDE_CLOSED), 0);
+    endpoint_wait(node, ENDPOINT_FAILURES, 2);
+    CHECK_INT(endpoint_count(node, ENDPOINT_OPENED), 0);
+    CHECK_INT(endpoint_count(node, ENDPOINT_CLOSED), 0);
     (void)close(greedy);
     (void)close(silent);
-    side_destroy(node);
+    endpoint_destroy(node);
 }
 
 /* A partial frame is never delivered, and a stalled sender is disconnected. */
-TEST(stress, of_half_frames_hands_out_none)
+TEST(stress, partial_frames_are_not_delivered)
 {
-    const struct transport_limits impatient = {.idle_ms = 200};
-    struct side *node = side_create(&impatient);
-    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    const struct transport_limits short_idle = {.idle_ms = 200};
+    struct endpoint *node = endpoint_create(&short_idle);
+    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
 
     int broken = plain_connect(address);
     plain_send_length(broken, 1000);
     (void)close(broken);
-    side_wait(node, SIDE_CLOSED, 1);
+    endpoint_wait(node, ENDPOINT_CLOSED, 1);
     int silent = plain_connect(address);
     plain_send_length(silent, 1000);
-    side_wait(node, SIDE_CLOSED, 2);
-    CHECK(strstr(side_reason(node), "idle timeout"));
-    CHECK_INT(side_count(node, SIDE_FRAMES), 0);
+    endpoint_wait(node, ENDPOINT_CLOSED, 2);
+    CHECK(strstr(endpoint_reason(node), "idle timeout"));
+    CHECK_INT(endpoint_count(node, ENDPOINT_FRAMES), 0);
     (void)close(silent);
-    side_destroy(node);
+    endpoint_destroy(node);
 }
 
 /* A proxy that cuts each connection after a random number of bytes. */
@@ -195,8 +196,8 @@ static void relay_forward(int first, int second, uint64_t bytes)
 
     while (bytes > 0 && poll(ends, 2, -1) > 0) {
         uint32_t from = ends[0].revents != 0 ? 0 : 1;
-        size_t room = from == 0 && bytes < sizeof data ? bytes : sizeof data;
-        ssize_t count = recv(ends[from].fd, data, room, 0);
+        size_t space = from == 0 && bytes < sizeof data ? bytes : sizeof data;
+        ssize_t count = recv(ends[from].fd, data, space, 0);
         if (count <= 0 || send(ends[1 - from].fd, data, (size_t)count, MSG_NOSIGNAL) != count) {
             return;
         }
@@ -239,18 +240,18 @@ static int plain_listen(char *address, size_t address_bytes)
 
 /* Check that connecting to the unresponsive @address times out. nng may instead report a pending
  * connection as established. */
-static void connect_in_vain(struct side *side, const char *address)
+static void check_connect_times_out(struct endpoint *endpoint, const char *address)
 {
     struct connection_id id;
-    enum pyr_err err = transport_connect(side->transport, address, 100, &id, NULL);
-    CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && side_carrier() == TRANSPORT_CARRIER_NNG));
+    enum pyr_err err = transport_connect(endpoint->transport, address, 100, &id, NULL);
+    CHECK(err == PYR_ERR_TIMEOUT || (err == PYR_OK && endpoint_backend() == TRANSPORT_BACKEND_NNG));
 }
 
 /* Connections to a listener with a full backlog neither succeed nor fail. A timeout, removing the
  * peer, or shutdown must each end the attempt. */
-TEST(stress, of_silence_at_a_port_holds_nobody_up)
+TEST(stress, unresponsive_port_does_not_block)
 {
-    struct side *side = side_create(&defaults);
+    struct endpoint *endpoint = endpoint_create(&defaults);
     char address[64];
     int waiting[3];
     int listener = plain_listen(address, sizeof address);
@@ -259,18 +260,18 @@ TEST(stress, of_silence_at_a_port_holds_nobody_up)
         waiting[i] = plain_try(address);
     }
 
-    connect_in_vain(side, address);
-    struct transport_buffer *greeting = side_frame(side, 64, TRANSPORT_URGENT, 1);
+    check_connect_times_out(endpoint, address);
+    struct transport_buffer *handshake = endpoint_frame(endpoint, 64, TRANSPORT_URGENT, 1);
     for (int32_t node = 2; node <= 3; node++) {
-        CHECK_INT(
-            transport_peer_add(side->transport, (struct node_id){node}, address, greeting, NULL),
-            PYR_OK);
+        CHECK_INT(transport_peer_add(endpoint->transport, (struct node_id){node}, address,
+                                     handshake, NULL),
+                  PYR_OK);
     }
-    transport_buffer_release(greeting);
-    connect_in_vain(side, address);
-    transport_peer_remove(side->transport, (struct node_id){2});
-    connect_in_vain(side, address);
-    side_destroy(side);
+    transport_buffer_release(handshake);
+    check_connect_times_out(endpoint, address);
+    transport_peer_remove(endpoint->transport, (struct node_id){2});
+    check_connect_times_out(endpoint, address);
+    endpoint_destroy(endpoint);
     (void)close(listener);
     for (uint32_t i = 0; i < 3; i++) {
         (void)close(waiting[i]);
@@ -278,77 +279,78 @@ TEST(stress, of_silence_at_a_port_holds_nobody_up)
 }
 
 /* Send up to @count_max frames to node 2, stopping when the connection is lost. */
-static void send_until_cut(struct side *side, uint64_t count_max)
+static void send_until_cut(struct endpoint *endpoint, uint64_t count_max)
 {
     enum pyr_err err = PYR_OK;
 
     for (uint64_t i = 1; i <= count_max && err != PYR_ERR_CLOSED; i++) {
-        struct transport_buffer *frame = side_frame(side, 16 + i * 7919 % 40000, TRANSPORT_BULK, i);
+        struct transport_buffer *frame =
+            endpoint_frame(endpoint, 16 + i * 7919 % 40000, TRANSPORT_BULK, i);
         do {
-            err = transport_send(side->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
+            err = transport_send(endpoint->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
         } while (err == PYR_ERR_BUSY && sched_yield() == 0);
         transport_buffer_release(frame);
     }
 }
 
 /* A truncated frame is neither delivered nor joined to the next connection's data. */
-TEST(stress, of_cuts_leaves_whole_frames)
+TEST(stress, cut_connections_deliver_only_whole_frames)
 {
     const struct transport_limits quick = {.retry_ms_max = 50};
-    struct side *one = side_create(&quick);
-    struct side *two = side_create(&defaults);
+    struct endpoint *one = endpoint_create(&quick);
+    struct endpoint *two = endpoint_create(&defaults);
     char address[64];
     pthread_t thread;
     struct relay relay = {
         .listener = plain_listen(address, sizeof address),
-        .target = side_listen(two, TRANSPORT_PEER_IN),
+        .target = endpoint_listen(two, TRANSPORT_PEER_IN),
         .cuts = case_scale(30),
     };
     CHECK_INT(pthread_create(&thread, NULL, relay_run, &relay), 0);
-    struct transport_buffer *greeting = side_frame(one, 64, TRANSPORT_URGENT, 1);
-    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, address, greeting, NULL),
+    struct transport_buffer *handshake = endpoint_frame(one, 64, TRANSPORT_URGENT, 1);
+    CHECK_INT(transport_peer_add(one->transport, (struct node_id){2}, address, handshake, NULL),
               PYR_OK);
-    transport_buffer_release(greeting);
+    transport_buffer_release(handshake);
 
     for (uint64_t cut = 1; cut <= relay.cuts; cut++) {
-        side_wait(one, SIDE_OPENED, cut);
+        endpoint_wait(one, ENDPOINT_OPENED, cut);
         send_until_cut(one, UINT64_MAX);
     }
-    side_wait(one, SIDE_OPENED, relay.cuts + 1);
-    uint64_t before = side_count(two, SIDE_FRAMES);
+    endpoint_wait(one, ENDPOINT_OPENED, relay.cuts + 1);
+    uint64_t before = endpoint_count(two, ENDPOINT_FRAMES);
     send_until_cut(one, 100);
-    side_wait(two, SIDE_FRAMES, before + 100);
+    endpoint_wait(two, ENDPOINT_FRAMES, before + 100);
 
-    side_destroy(one);
+    endpoint_destroy(one);
     CHECK_INT(pthread_join(thread, NULL), 0);
     (void)close(relay.listener);
-    CHECK_INT(two->damages, 0); /* INB-1 */
-    side_destroy(two);
+    CHECK_INT(two->corrupt_frames, 0); /* INB-1 */
+    endpoint_destroy(two);
 }
 
-struct crowd {
-    struct side *client;
+struct churner {
+    struct endpoint *client;
     const char *address;
     uint64_t seed;
 };
 
 /* Repeatedly connect, send some frames and disconnect. */
-static void *crowd_run(void *arg)
+static void *churner_run(void *arg)
 {
-    const struct crowd *crowd = arg;
-    struct prng prng = prng_of(crowd->seed, 0);
-    struct transport *transport = crowd->client->transport;
+    const struct churner *churner = arg;
+    struct prng prng = prng_of(churner->seed, 0);
+    struct transport *transport = churner->client->transport;
 
     for (uint64_t i = 0; i < case_scale(200); i++) {
         struct connection_id id;
-        if (transport_connect(transport, crowd->address, 60000, &id, NULL) != PYR_OK) {
+        if (transport_connect(transport, churner->address, 60000, &id, NULL) != PYR_OK) {
             continue; /* Hitting the connection limit is acceptable. */
         }
         uint64_t frame_count = prng_below(&prng, 5);
         for (uint64_t j = 0; j < frame_count; j++) {
-            struct transport_buffer *frame =
-                side_frame(crowd->client, 16 + prng_below(&prng, 50000), TRANSPORT_BULK, j + 1);
-            enum pyr_err err = transport_answer(transport, id, TRANSPORT_BULK, frame);
+            struct transport_buffer *frame = endpoint_frame(
+                churner->client, 16 + prng_below(&prng, 50000), TRANSPORT_BULK, j + 1);
+            enum pyr_err err = transport_send_on(transport, id, TRANSPORT_BULK, frame);
             (void)err; /* It may be closed already. */
             transport_buffer_release(frame);
         }
@@ -358,67 +360,67 @@ static void *crowd_run(void *arg)
 }
 
 /* After concurrent connects and a stop, every on_open has a matching on_closed. */
-TEST(stress, of_clients_ends_with_every_open_closed)
+TEST(stress, connection_churn_closes_every_connection)
 {
-    struct side *node = side_create(&defaults);
-    struct side *client = side_create(&defaults);
-    struct crowd crowds[THREADS];
+    struct endpoint *node = endpoint_create(&defaults);
+    struct endpoint *client = endpoint_create(&defaults);
+    struct churner churners[THREADS];
     pthread_t threads[THREADS];
     node->is_echo = true;
-    const char *address = side_listen(node, TRANSPORT_CLIENT);
+    const char *address = endpoint_listen(node, TRANSPORT_CLIENT);
 
     for (uint32_t i = 0; i < THREADS; i++) {
-        crowds[i] = (struct crowd){.client = client, .address = address, .seed = i};
-        CHECK_INT(pthread_create(&threads[i], NULL, crowd_run, &crowds[i]), 0);
+        churners[i] = (struct churner){.client = client, .address = address, .seed = i};
+        CHECK_INT(pthread_create(&threads[i], NULL, churner_run, &churners[i]), 0);
     }
     for (uint32_t i = 0; i < THREADS; i++) {
         CHECK_INT(pthread_join(threads[i], NULL), 0);
     }
     transport_stop(client->transport);
     transport_stop(node->transport);
-    CHECK_INT(client->counts[SIDE_OPENED], client->counts[SIDE_CLOSED]); /* TRP-1 */
-    CHECK_INT(node->counts[SIDE_OPENED], node->counts[SIDE_CLOSED]);
-    CHECK_INT(node->damages + client->damages, 0);
-    side_destroy(client);
-    side_destroy(node);
+    CHECK_INT(client->counts[ENDPOINT_OPENED], client->counts[ENDPOINT_CLOSED]); /* TRP-1 */
+    CHECK_INT(node->counts[ENDPOINT_OPENED], node->counts[ENDPOINT_CLOSED]);
+    CHECK_INT(node->corrupt_frames + client->corrupt_frames, 0);
+    endpoint_destroy(client);
+    endpoint_destroy(node);
 }
 
 /* Send to node 2 until the transport stops. */
 static void *sender_run(void *arg)
 {
-    struct side *side = arg;
-    struct transport_buffer *frame = side_frame(side, 1000, TRANSPORT_BULK, 1);
+    struct endpoint *endpoint = arg;
+    struct transport_buffer *frame = endpoint_frame(endpoint, 1000, TRANSPORT_BULK, 1);
     enum pyr_err err = PYR_OK;
 
-    side_wait(side, SIDE_OPENED, 1);
+    endpoint_wait(endpoint, ENDPOINT_OPENED, 1);
     while (err == PYR_OK || err == PYR_ERR_BUSY) {
-        err = transport_send(side->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
+        err = transport_send(endpoint->transport, (struct node_id){2}, TRANSPORT_BULK, frame);
     }
     transport_buffer_release(frame);
     return NULL;
 }
 
-TEST(stress, of_senders_does_not_hold_up_a_stop)
+TEST(stress, stop_does_not_wait_for_senders)
 {
-    struct side *one = side_create(&defaults);
-    struct side *two = side_create(&defaults);
+    struct endpoint *one = endpoint_create(&defaults);
+    struct endpoint *two = endpoint_create(&defaults);
     pthread_t threads[THREADS];
-    struct transport_buffer *greeting = side_frame(one, 64, TRANSPORT_URGENT, 1);
+    struct transport_buffer *handshake = endpoint_frame(one, 64, TRANSPORT_URGENT, 1);
     CHECK_INT(transport_peer_add(one->transport, (struct node_id){2},
-                                 side_listen(two, TRANSPORT_PEER_IN), greeting, NULL),
+                                 endpoint_listen(two, TRANSPORT_PEER_IN), handshake, NULL),
               PYR_OK);
-    transport_buffer_release(greeting);
+    transport_buffer_release(handshake);
 
     for (uint32_t i = 0; i < THREADS; i++) {
         CHECK_INT(pthread_create(&threads[i], NULL, sender_run, one), 0);
     }
-    side_wait(two, SIDE_FRAMES, case_scale(10000));
+    endpoint_wait(two, ENDPOINT_FRAMES, case_scale(10000));
     transport_stop(one->transport); /* TRP-3 */
     for (uint32_t i = 0; i < THREADS; i++) {
         CHECK_INT(pthread_join(threads[i], NULL), 0);
     }
-    side_wait(two, SIDE_CLOSED, 1);
-    CHECK_INT(two->damages, 0);
-    side_destroy(one);
-    side_destroy(two);
+    endpoint_wait(two, ENDPOINT_CLOSED, 1);
+    CHECK_INT(two->corrupt_frames, 0);
+    endpoint_destroy(one);
+    endpoint_destroy(two);
 }

@@ -10,7 +10,7 @@
 #include "wal/inspect.h"
 
 /* Append @text with @need; return its end position. */
-static uint64_t append_need(struct journal_case *c, const char *text, struct wal_need need)
+static uint64_t append_need(struct wal_case *c, const char *text, struct wal_need need)
 {
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND, .number = c->number++};
     entry.parts[0] = bytes_of_text(text);
@@ -20,7 +20,7 @@ static uint64_t append_need(struct journal_case *c, const char *text, struct wal
     return position;
 }
 
-static uint64_t flush_count(const struct journal_case *c)
+static uint64_t flush_count(const struct wal_case *c)
 {
     struct wal_counters counters;
     wal_counters(c->wal, &counters);
@@ -30,10 +30,10 @@ static uint64_t flush_count(const struct journal_case *c)
 /* Entries appended before a kick, or while flushes are in flight, share one flush. */
 TEST(flush, gathers_while_others_are_in_flight)
 {
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.depth = 1;
-    journal_case_start(&c);
+    wal_case_start(&c);
     struct wal_need now = {WAL_NEED_DURABLE_NOW, 0};
 
     (void)append_need(&c, "a", now);
@@ -45,21 +45,21 @@ TEST(flush, gathers_while_others_are_in_flight)
     uint64_t position = append_need(&c, "d", now);
     wal_kick(c.wal);
     uint64_t second = flush_count(&c);
-    journal_case_wait(&c, position);
+    wal_case_wait(&c, position);
 
     CHECK_INT(first, 1);  /* "a" and "b" went together, */
     CHECK_INT(second, 1); /* "c" and "d" wait for them, */
     CHECK_INT(flush_count(&c), 2);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The second flush is submitted before the first completes. */
 TEST(flush, keeps_as_many_in_flight_as_it_may)
 {
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.depth = 2;
-    journal_case_start(&c);
+    wal_case_start(&c);
     struct wal_need now = {WAL_NEED_DURABLE_NOW, 0};
 
     for (int index = 0; index < 3; index++) {
@@ -68,16 +68,16 @@ TEST(flush, keeps_as_many_in_flight_as_it_may)
     }
 
     CHECK_INT(flush_count(&c), 2);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Policy `batch`: nothing is written before the deadline, and everything is durable after it. */
 TEST(flush, waits_for_the_deadline_of_a_batch)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    seam_drain(c.loop);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    backend_drain(c.loop);
     uint64_t deadline = io_now_mono_ns(c.io) + 5 * NS_PER_MS;
     struct wal_need by = {WAL_NEED_DURABLE_BY, deadline};
 
@@ -91,58 +91,58 @@ TEST(flush, waits_for_the_deadline_of_a_batch)
 
     CHECK_INT(early, 0);
     CHECK(io_now_mono_ns(c.io) >= deadline);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* An urgent entry flushes the waiting ones with it. */
-TEST(flush, goes_at_once_when_one_entry_needs_it)
+TEST(flush, is_submitted_at_once_for_an_urgent_entry)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t later = io_now_mono_ns(c.io) + 3600000 * NS_PER_MS;
 
     (void)append_need(&c, "a", (struct wal_need){WAL_NEED_DURABLE_BY, later});
     uint64_t position = append_need(&c, "b", (struct wal_need){WAL_NEED_DURABLE_NOW, 0});
-    journal_case_wait(&c, position);
+    wal_case_wait(&c, position);
 
     CHECK_INT(flush_count(&c), 1);
     CHECK(wal_durable_position(c.wal) >= position);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Policy `os`: entries are written at the deadline but not reported as durable. */
 TEST(flush, writes_os_entries_without_calling_them_durable)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t before = wal_durable_position(c.wal);
 
     uint64_t position = append_need(
         &c, "a", (struct wal_need){WAL_NEED_WRITTEN_BY, io_now_mono_ns(c.io) + NS_PER_MS});
     while (wal_written_position(c.wal) < position) {
-        journal_case_turn(&c, NS_PER_MS);
+        wal_case_poll(&c, NS_PER_MS);
     }
     CHECK(wal_durable_position(c.wal) == before);
 
     /* A later durable entry forces a sync of the earlier ones. */
     uint64_t durable = append_need(&c, "b", (struct wal_need){WAL_NEED_DURABLE_NOW, 0});
-    journal_case_wait(&c, durable);
+    wal_case_wait(&c, durable);
     struct wal_counters counters;
     wal_counters(c.wal, &counters);
     CHECK_INT(counters.syncs, 1);
     CHECK(wal_durable_position(c.wal) >= durable);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Above 256 KiB, `os` entries are written before their deadline. */
-TEST(flush, hands_over_much_os_data_before_its_deadline)
+TEST(flush, writes_large_os_flushes_before_the_deadline)
 {
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.file_bytes = 4 << 20;
-    journal_case_start(&c);
+    wal_case_start(&c);
     static char text[100 << 10];
     memset(text, 'x', sizeof text - 1);
     struct wal_need by = {WAL_NEED_WRITTEN_BY, io_now_mono_ns(c.io) + 3600000 * NS_PER_MS};
@@ -157,45 +157,45 @@ TEST(flush, hands_over_much_os_data_before_its_deadline)
 
     CHECK_INT(before, 0);
     CHECK_INT(flush_count(&c), 1);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(wal_sync, makes_everything_durable_whatever_it_needed)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t later = io_now_mono_ns(c.io) + 3600000 * NS_PER_MS;
     uint64_t position = append_need(&c, "a", (struct wal_need){WAL_NEED_WRITTEN_BY, later});
 
     uint64_t target = wal_sync(c.wal);
-    journal_case_wait(&c, target);
+    wal_case_wait(&c, target);
 
     CHECK(target >= position);
     CHECK(wal_durable_position(c.wal) >= position);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(wal_sync, has_nothing_to_do_when_all_is_durable)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    journal_case_durable(&c, "a");
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_durable(&c, "a");
 
     CHECK(wal_sync(c.wal) <= wal_durable_position(c.wal));
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* A buffered append is in the page cache on return, so it survives a process kill without a
  * dispatch. */
 TEST(handover, survives_a_kill_right_after_the_append)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    seam_drain(c.loop);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    backend_drain(c.loop);
     struct wal_need now = {WAL_NEED_WRITTEN_NOW, 0};
     uint64_t position = 0;
     for (int index = 0; index < 300; index++) {
@@ -206,21 +206,21 @@ TEST(handover, survives_a_kill_right_after_the_append)
     }
     CHECK(wal_durable_position(c.wal) < position);
 
-    journal_case_kill(&c);
-    journal_case_start(&c);
+    wal_case_kill(&c);
+    wal_case_start(&c);
 
     CHECK_INT(c.replayed_count, 300);
     CHECK_TEXT(c.replayed[299].text, "299");
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Open and ordinary flushes share one order. */
-TEST(handover, keeps_the_order_among_other_needs)
+TEST(handover, keeps_order_across_sync_policies)
 {
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.file_bytes = 1 << 20;
-    journal_case_start(&c);
+    wal_case_start(&c);
     char expected[1024] = "";
     for (int index = 0; index < 40; index++) {
         struct wal_need need = {index % 3 == 2 ? WAL_NEED_DURABLE_NOW : WAL_NEED_WRITTEN_NOW, 0};
@@ -228,31 +228,31 @@ TEST(handover, keeps_the_order_among_other_needs)
         (void)snprintf(text, sizeof text, "%d", index);
         uint64_t position = append_need(&c, text, need);
         if (index % 3 == 2) {
-            journal_case_wait(&c, position);
+            wal_case_wait(&c, position);
             CHECK(wal_durable_position(c.wal) >= position);
         }
         size_t used = strlen(expected);
         (void)snprintf(expected + used, sizeof expected - used, used ? " %s" : "%s", text);
     }
-    journal_case_kill(&c);
+    wal_case_kill(&c);
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), expected);
-    journal_case_deinit(&c);
+    CHECK_TEXT(wal_case_texts(&c), expected);
+    wal_case_deinit(&c);
 }
 
 /* Regression test: a flush queued after an open flush was never submitted, which stalled the
  * WAL. */
-TEST(handover, goes_on_with_what_is_queued_behind_an_open_flush)
+TEST(handover, submits_flushes_queued_after_an_open_flush)
 {
     const struct wal_need durable = {WAL_NEED_DURABLE_NOW, 0};
     const struct wal_need at_once = {WAL_NEED_WRITTEN_NOW, 0};
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.depth = 1;
     c.options.gather_count = 8;
-    journal_case_start(&c);
+    wal_case_start(&c);
     (void)append_need(&c, "flying", durable);
     wal_kick(c.wal);
     (void)append_need(&c, "queued", durable);
@@ -261,65 +261,65 @@ TEST(handover, goes_on_with_what_is_queued_behind_an_open_flush)
     (void)append_need(&c, "last", at_once);
 
     for (int turn = 0; turn < 1000 && wal_durable_position(c.wal) < position; turn++) {
-        journal_case_turn(&c, NS_PER_MS);
+        wal_case_poll(&c, NS_PER_MS);
     }
 
     CHECK(wal_durable_position(c.wal) >= position);
-    journal_case_stop(&c);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "flying queued handed behind last");
-    journal_case_deinit(&c);
+    wal_case_stop(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "flying queued handed behind last");
+    wal_case_deinit(&c);
 }
 
 /* Damage in the synced part of an open flush is corruption; after that part it is a torn tail. */
-TEST(handover, tells_damage_below_a_sync_from_a_torn_tail)
+TEST(handover, distinguishes_synced_damage_from_a_torn_tail)
 {
     for (int damaged = 0; damaged < 3; damaged++) {
-        struct journal_case c;
-        journal_case_init(&c);
-        journal_case_start(&c);
-        seam_drain(c.loop);
+        struct wal_case c;
+        wal_case_init(&c);
+        wal_case_start(&c);
+        backend_drain(c.loop);
         struct wal_need now = {WAL_NEED_WRITTEN_NOW, 0};
         (void)append_need(&c, "a", now);
         (void)append_need(&c, "b", now);
         (void)append_need(&c, "c", now);
         if (damaged < 2) {
-            journal_case_wait(&c, wal_sync(c.wal));
-            journal_case_durable(&c, "d");
+            wal_case_wait(&c, wal_sync(c.wal));
+            wal_case_durable(&c, "d");
         }
-        journal_case_kill(&c);
+        wal_case_kill(&c);
         int64_t entry = WAL_ENTRY_HEADER_BYTES + WAL_ENTRY_ALIGNMENT;
         int64_t position = WAL_FILE_DATA_POSITION + WAL_FLUSH_HEADER_BYTES + entry * damaged;
-        journal_case_flip(&c, "00000000.wal", position + WAL_ENTRY_HEADER_BYTES, 1);
+        wal_case_flip(&c, "00000000.wal", position + WAL_ENTRY_HEADER_BYTES, 1);
 
-        enum pyr_err err = journal_case_replay(&c);
+        enum pyr_err err = wal_case_replay(&c);
 
         CHECK_INT(err, damaged < 2 ? PYR_ERR_CORRUPT : PYR_OK);
         CHECK_INT(c.replayed_count, damaged);
-        journal_case_deinit(&c);
+        wal_case_deinit(&c);
     }
 }
 
 TEST(handover, is_durable_after_a_clean_stop)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     (void)append_need(&c, "a", (struct wal_need){WAL_NEED_WRITTEN_NOW, 0});
 
-    journal_case_stop(&c);
-    journal_case_start(&c);
+    wal_case_stop(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "a");
+    CHECK_TEXT(wal_case_texts(&c), "a");
     CHECK(c.report.was_clean);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(flush, carries_a_reference_to_segment_bytes)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND_INDIRECT,
         .offset = 77,
@@ -328,8 +328,8 @@ TEST(flush, carries_a_reference_to_segment_bytes)
     };
     uint64_t position = 0;
     CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, &c.error), PYR_OK);
-    journal_case_wait(&c, position);
-    journal_case_kill(&c);
+    wal_case_wait(&c, position);
+    wal_case_kill(&c);
 
     struct wal *wal = NULL;
     const struct wal_replay_entry *got = NULL;
@@ -344,5 +344,5 @@ TEST(flush, carries_a_reference_to_segment_bytes)
     CHECK_INT(got->entry.parts[0].count, 4);
     CHECK_BYTES(got->entry.parts[0].data, "tail", 4);
     wal_destroy(wal);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }

@@ -94,7 +94,7 @@ TEST(format, binds_a_flush_header_to_its_place)
 TEST(format, binds_an_entry_to_its_place)
 {
     static uint8_t flush[4096];
-    struct wal_place place = {3 * (64 << 10) + 8192, 4, 5};
+    struct wal_flush_location place = {3 * (64 << 10) + 8192, 4, 5};
     uint64_t seed = wal_entry_seed(&identity, &place);
     struct wal_entry entry = {
         .kind = WAL_ENTRY_APPEND,
@@ -128,10 +128,10 @@ TEST(format, binds_an_entry_to_its_place)
 }
 
 /* Decoding never reads outside its input (WALF-1). */
-TEST(format, decodes_any_bytes_without_leaving_them)
+TEST(format, decodes_any_input_within_bounds)
 {
     struct prng prng = prng_of(7, 0);
-    struct wal_place place = {3 * (64 << 10) + 8192, 4, 5};
+    struct wal_flush_location place = {3 * (64 << 10) + 8192, 4, 5};
     uint64_t seed = wal_entry_seed(&identity, &place);
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND, .parts[0] = bytes_of_text("payload")};
     for (int round = 0; round < 20000; round++) {
@@ -153,7 +153,7 @@ TEST(format, decodes_any_bytes_without_leaving_them)
     }
 }
 
-TEST(checkpoint, refuses_a_place_that_cannot_be)
+TEST(checkpoint, rejects_an_invalid_resume_position)
 {
     uint8_t data[WAL_CHECKPOINT_HEADER_BYTES];
     struct wal_checkpoint good = {.number = 1,

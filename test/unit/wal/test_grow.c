@@ -9,19 +9,19 @@
 #define INITIAL_BYTES (128 * KIB)
 #define FIRST_FILE    "00000000.wal"
 
-static void start_small(struct journal_case *c)
+static void start_small(struct wal_case *c)
 {
-    journal_case_init(c);
+    wal_case_init(c);
     c->options.file_bytes = FILE_BYTES;
     c->options.file_bytes_initial = INITIAL_BYTES;
-    journal_case_start(c);
-    journal_case_settle(c);
+    wal_case_start(c);
+    wal_case_wait_for_spares(c);
 }
 
 /* Check that the WAL has at least four files and that each is @bytes long on disk. */
-static void check_file_lengths(struct journal_case *c, int64_t bytes)
+static void check_file_lengths(struct wal_case *c, int64_t bytes)
 {
-    seam_drain(c->loop);
+    backend_drain(c->loop);
     CHECK(c->wal->files.count >= 4);
     for (uint32_t index = 0; index < c->wal->files.count; index++) {
         int64_t actual = 0;
@@ -30,96 +30,96 @@ static void check_file_lengths(struct journal_case *c, int64_t bytes)
     }
 }
 
-static void set_first_file_length(struct journal_case *c, int64_t bytes)
+static void set_first_file_length(struct wal_case *c, int64_t bytes)
 {
     struct io_file *file = NULL;
-    CHECK_INT(io_open(c->io, seam_path(c->options.folder, FIRST_FILE), IO_OPEN_WRITE, &file), 0);
+    CHECK_INT(io_open(c->io, backend_path(c->options.dir, FIRST_FILE), IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_truncate(c->io, file, bytes), 0);
     io_close(c->io, file);
 }
 
 TEST(growth, does_not_start_for_small_writes_and_restarts)
 {
-    struct journal_case c;
+    struct wal_case c;
     start_small(&c);
 
     for (int start = 0; start < 4; start++) {
-        journal_case_durable(&c, "x");
-        journal_case_stop(&c);
-        journal_case_start(&c);
+        wal_case_durable(&c, "x");
+        wal_case_stop(&c);
+        wal_case_start(&c);
     }
 
-    CHECK_TEXT(journal_case_texts(&c), "x x x x");
+    CHECK_TEXT(wal_case_texts(&c), "x x x x");
     check_file_lengths(&c, INITIAL_BYTES);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(growth, ends_with_full_size_recycled_files_under_load)
 {
-    struct journal_case c;
+    struct wal_case c;
     start_small(&c);
 
     for (int round = 0; round < 8; round++) {
         uint64_t position = 0;
         for (int count = 0; count < 20; count++) {
-            position = journal_case_append(&c, "load", FILE_BYTES / 20);
+            position = wal_case_append(&c, "load", FILE_BYTES / 20);
         }
-        journal_case_wait(&c, position);
-        journal_case_checkpoint(&c, "all", position);
+        wal_case_wait(&c, position);
+        wal_case_checkpoint(&c, "all", position);
     }
 
     check_file_lengths(&c, FILE_BYTES);
     CHECK_INT(c.wal->files.short_count, 0);
     CHECK(c.wal->counters.files_recycled >= 4);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The first entry fits in the active file once that has grown; the second needs the next file. */
 TEST(growth, makes_space_for_the_largest_entry)
 {
-    struct journal_case c;
+    struct wal_case c;
     start_small(&c);
 
-    journal_case_wait(&c, journal_case_append(&c, "one", wal_entry_bytes_max(c.wal)));
-    journal_case_wait(&c, journal_case_append(&c, "two", wal_entry_bytes_max(c.wal)));
-    journal_case_kill(&c);
+    wal_case_wait(&c, wal_case_append(&c, "one", wal_entry_bytes_max(c.wal)));
+    wal_case_wait(&c, wal_case_append(&c, "two", wal_entry_bytes_max(c.wal)));
+    wal_case_kill(&c);
 
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "one two");
-    journal_case_deinit(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "one two");
+    wal_case_deinit(&c);
 }
 
 /* Truncation also removes the later flushes that would prove the loss, so only the length in the
  * header can reveal it. */
 TEST(growth, does_not_hide_a_truncated_file)
 {
-    struct journal_case c;
+    struct wal_case c;
     start_small(&c);
-    journal_case_wait(&c, journal_case_append(&c, "large", 2 * INITIAL_BYTES));
-    journal_case_stop(&c);
+    wal_case_wait(&c, wal_case_append(&c, "large", 2 * INITIAL_BYTES));
+    wal_case_stop(&c);
 
     set_first_file_length(&c, INITIAL_BYTES);
 
-    CHECK_INT(journal_case_replay(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, FIRST_FILE) != NULL);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(growth, loses_nothing_if_the_header_update_is_lost)
 {
     static uint8_t headers[WAL_FILE_DATA_POSITION];
-    struct journal_case c;
+    struct wal_case c;
     start_small(&c);
-    journal_case_read(&c, FIRST_FILE, 0, (struct bytes_mut){headers, sizeof headers});
-    journal_case_wait(&c, journal_case_append(&c, "large", 2 * INITIAL_BYTES));
-    journal_case_stop(&c);
+    wal_case_read(&c, FIRST_FILE, 0, (struct bytes_mut){headers, sizeof headers});
+    wal_case_wait(&c, wal_case_append(&c, "large", 2 * INITIAL_BYTES));
+    wal_case_stop(&c);
 
-    journal_case_damage(&c, FIRST_FILE, 0, (struct bytes){headers, sizeof headers});
+    wal_case_damage(&c, FIRST_FILE, 0, (struct bytes){headers, sizeof headers});
 
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "large");
-    journal_case_stop(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "large");
+    wal_case_stop(&c);
     set_first_file_length(&c, INITIAL_BYTES); /* The start has repaired the headers. */
-    CHECK_INT(journal_case_replay(&c), PYR_ERR_CORRUPT);
-    journal_case_deinit(&c);
+    CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
+    wal_case_deinit(&c);
 }

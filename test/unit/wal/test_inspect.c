@@ -14,16 +14,16 @@ static int64_t place(int number)
     return WAL_FILE_DATA_POSITION + (int64_t)number * BLOCK_BYTES;
 }
 
-static void killed_with(struct journal_case *c, int count)
+static void killed_with(struct wal_case *c, int count)
 {
-    journal_case_init(c);
-    journal_case_start(c);
+    wal_case_init(c);
+    wal_case_start(c);
     for (int index = 0; index < count; index++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", index);
-        journal_case_durable(c, text);
+        wal_case_durable(c, text);
     }
-    journal_case_kill(c);
+    wal_case_kill(c);
 }
 
 /* What an inspection found. */
@@ -38,11 +38,11 @@ struct findings {
 };
 
 /* Inspect the WAL of @c, and repair it if @is_repair. */
-static struct findings look(struct journal_case *c, bool is_repair)
+static struct findings look(struct wal_case *c, bool is_repair)
 {
     struct findings found = {.lost_first = -1};
     struct wal_inspect *inspect = NULL;
-    found.err = wal_inspect_open(c->io, c->options.folder, NULL, NULL, &inspect, &c->error);
+    found.err = wal_inspect_open(c->io, c->options.dir, NULL, NULL, &inspect, &c->error);
     if (found.err != PYR_OK) {
         return found;
     }
@@ -57,7 +57,7 @@ static struct findings look(struct journal_case *c, bool is_repair)
     } while (header);
     wal_inspect_end(inspect, &found.end);
     do {
-        CHECK_INT(wal_inspect_rest(inspect, &header, &c->error), PYR_OK);
+        CHECK_INT(wal_inspect_next_lost(inspect, &header, &c->error), PYR_OK);
         found.lost_flushes += header ? 1 : 0;
         while (header && wal_inspect_entry(inspect, &entry)) {
             found.lost_first = found.lost_first < 0 ? entry.entry.offset : found.lost_first;
@@ -71,9 +71,9 @@ static struct findings look(struct journal_case *c, bool is_repair)
     return found;
 }
 
-TEST(inspect, reads_a_sound_journal_and_repairs_nothing)
+TEST(inspect, leaves_an_intact_wal_unchanged)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
 
     struct findings found = look(&c, true);
@@ -83,18 +83,18 @@ TEST(inspect, reads_a_sound_journal_and_repairs_nothing)
     CHECK_INT(found.lost_flushes, 0);
     CHECK(!found.end.is_corrupt);
     CHECK_INT(found.end.in_file, place(3));
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1 2");
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2");
     CHECK_INT(c.report.flushes, 3);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
-TEST(inspect, describes_journal_and_files)
+TEST(inspect, describes_wal_and_files)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 1);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.folder, NULL, NULL, &inspect, &c.error), PYR_OK);
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, &c.error), PYR_OK);
 
     struct wal_inspect_info info;
     wal_inspect_info(inspect, &info);
@@ -109,20 +109,20 @@ TEST(inspect, describes_journal_and_files)
     CHECK(file.is_needed);
     CHECK(!wal_inspect_file(inspect, info.files, &file));
     wal_inspect_close(inspect);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Inspection lists the intact entries past the damage. The repair truncates exactly there (INSP-2),
  * and the discarded entries never reappear. */
-TEST(inspect, shows_what_a_repair_loses_and_cuts_there)
+TEST(inspect, lists_lost_entries_and_truncates)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 5);
-    journal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
+    wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
     struct findings before = look(&c, false);
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT); /* INSP-1 */
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT); /* INSP-1 */
     struct findings found = look(&c, true);
 
     CHECK_INT(before.err, PYR_ERR_CORRUPT);
@@ -133,100 +133,100 @@ TEST(inspect, shows_what_a_repair_loses_and_cuts_there)
     CHECK_INT(found.lost_flushes, 3);
     CHECK_INT(found.lost_entries, 2); /* Flush 2 is unreadable, so the first entry found is 3. */
     CHECK_INT(found.lost_first, 3);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
-    journal_case_durable(&c, "new");
-    journal_case_kill(&c);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1 new");
-    journal_case_deinit(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
+    wal_case_durable(&c, "new");
+    wal_case_kill(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 new");
+    wal_case_deinit(&c);
 }
 
 /* Discarded flushes must not make a later torn write look like corruption. */
-TEST(inspect, leaves_no_proof_behind_the_cut)
+TEST(inspect, ignores_discarded_flushes_after_a_repair)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 5);
-    journal_case_flip(&c, first_file, place(1) + 80, 0);
+    wal_case_flip(&c, first_file, place(1) + 80, 0);
     (void)look(&c, true);
-    journal_case_start(&c);
-    journal_case_durable(&c, "new"); /* Flush 2, since the repair wrote flush 1. */
-    journal_case_kill(&c);
-    journal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
+    wal_case_start(&c);
+    wal_case_durable(&c, "new"); /* Flush 2, since the repair wrote flush 1. */
+    wal_case_kill(&c);
+    wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0");
+    CHECK_TEXT(wal_case_texts(&c), "0");
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(inspect, repairs_a_tail_that_the_checkpoint_covers)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t positions[12];
     for (int index = 0; index < 12; index++) {
-        positions[index] = journal_case_append(&c, "x", 3000);
-        journal_case_wait(&c, positions[index]);
+        positions[index] = wal_case_append(&c, "x", 3000);
+        wal_case_wait(&c, positions[index]);
     }
-    journal_case_checkpoint(&c, "body", positions[4]);
-    journal_case_kill(&c);
+    wal_case_checkpoint(&c, "body", positions[4]);
+    wal_case_kill(&c);
     for (int number = 9; number < 13; number++) {
-        journal_case_flip(&c, first_file, place(number) + 20, 0);
+        wal_case_flip(&c, first_file, place(number) + 20, 0);
     }
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "checkpoint") != NULL);
     struct findings found = look(&c, true);
 
     CHECK(found.end.is_corrupt);
     CHECK_INT(found.lost_flushes, 0); /* No later flush is readable. */
     CHECK(found.end.durable_upto > found.end.position);
-    journal_case_start(&c);
+    wal_case_start(&c);
     CHECK_TEXT(c.body, "body");
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* A file with two bad headers is renamed, and earlier files are kept. */
-TEST(inspect, puts_a_file_without_headers_aside)
+TEST(inspect, renames_a_file_with_bad_headers)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    journal_case_settle(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
     for (int index = 0; index < 8; index++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", index);
-        journal_case_wait(&c, journal_case_append(&c, text, 14000));
+        wal_case_wait(&c, wal_case_append(&c, text, 14000));
     }
-    journal_case_kill(&c);
-    journal_case_flip(&c, "00000001.wal", 10, 0);
-    journal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
+    wal_case_kill(&c);
+    wal_case_flip(&c, "00000001.wal", 10, 0);
+    wal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
     struct findings found = look(&c, true);
 
     CHECK(found.lost_entries > 0);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1 2");
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2");
     struct io_stat stat;
-    CHECK_INT(io_stat(c.io, seam_path(c.options.folder, "00000001.damaged"), &stat), 0);
-    journal_case_deinit(&c);
+    CHECK_INT(io_stat(c.io, backend_path(c.options.dir, "00000001.damaged"), &stat), 0);
+    wal_case_deinit(&c);
 }
 
 /* If replay's first file is damaged, its entries are lost but the WAL becomes usable again. */
-TEST(inspect, repairs_a_journal_whose_first_file_is_gone)
+TEST(inspect, repairs_a_wal_whose_first_file_is_gone)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 2);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, first_file)), 0);
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     (void)look(&c, false);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.folder, NULL, NULL, &inspect, &c.error), PYR_OK);
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, &c.error), PYR_OK);
     const struct wal_flush_header *header = NULL;
     enum pyr_err err = wal_inspect_flush(inspect, &header, &c.error);
     CHECK(!header);
@@ -234,112 +234,112 @@ TEST(inspect, repairs_a_journal_whose_first_file_is_gone)
     CHECK_INT(wal_inspect_repair(inspect, &c.error), PYR_OK);
     wal_inspect_close(inspect);
 
-    journal_case_start(&c);
+    wal_case_start(&c);
     CHECK_INT(c.replayed_count, 0);
-    journal_case_durable(&c, "new");
-    journal_case_deinit(&c);
+    wal_case_durable(&c, "new");
+    wal_case_deinit(&c);
 }
 
 /* The run number is recovered from the flush headers. */
 TEST(inspect, repairs_a_lost_run_number)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 2);
-    journal_case_flip(&c, "run", 50, 0);
-    journal_case_flip(&c, "run", BLOCK_BYTES + 50, 0);
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    wal_case_flip(&c, "run", 50, 0);
+    wal_case_flip(&c, "run", BLOCK_BYTES + 50, 0);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     (void)look(&c, true);
 
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
-    journal_case_deinit(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
+    wal_case_deinit(&c);
 }
 
-TEST(inspect, says_that_the_run_is_missing_and_repairs_it)
+TEST(inspect, reports_and_repairs_a_missing_run_file)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 2);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, "run")), 0);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run")), 0);
     c.options.may_create = false;
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     struct findings found = look(&c, true);
 
     CHECK(found.end.is_corrupt);
     CHECK(strstr(found.end.reason, "/run'") != NULL);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
-    journal_case_deinit(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
+    wal_case_deinit(&c);
 }
 
 /* Startup rejects a spare with bad headers even though no data is lost, so inspection must report
  * it too. */
-TEST(inspect, says_that_a_spare_is_damaged_and_puts_it_aside)
+TEST(inspect, reports_and_renames_a_damaged_spare)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 2);
-    journal_case_flip(&c, "00000001.wal", 10, 0);
-    journal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    wal_case_flip(&c, "00000001.wal", 10, 0);
+    wal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     struct findings found = look(&c, true);
 
     CHECK(found.end.is_corrupt);
     CHECK(strstr(found.end.reason, "00000001.wal'") != NULL);
     CHECK_INT(found.lost_entries, 0);
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
-    journal_case_deinit(&c);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
+    wal_case_deinit(&c);
 }
 
 TEST(inspect, refuses_without_a_checkpoint)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 2);
-    journal_case_flip(&c, "checkpoint", 50, 0);
-    journal_case_flip(&c, "checkpoint", BLOCK_BYTES + 50, 0);
+    wal_case_flip(&c, "checkpoint", 50, 0);
+    wal_case_flip(&c, "checkpoint", BLOCK_BYTES + 50, 0);
 
     struct findings found = look(&c, false);
 
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "checkpoint") != NULL);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, "checkpoint")), 0);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "checkpoint")), 0);
     found = look(&c, false);
     CHECK_INT(found.err, PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, "/checkpoint' is missing") != NULL);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The next flush repeats promised epochs and truncations, so that a repair can recover them. Replay
  * returns each only once. */
 TEST(inspect, finds_promises_and_truncations_repeated)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t position = 0;
     struct wal_entry promise = {.kind = WAL_ENTRY_PROMISE, .epoch = 8, .number = 100};
     struct wal_entry cut = {.kind = WAL_ENTRY_TRUNCATE, .offset = 55, .number = 101};
     cut.parts[0] = bytes_of_text("why");
     CHECK_INT(wal_append(c.wal, &promise, (struct wal_need){0}, &position, &c.error), PYR_OK);
     CHECK_INT(wal_append(c.wal, &cut, (struct wal_need){0}, &position, &c.error), PYR_OK);
-    journal_case_wait(&c, position);
-    journal_case_durable(&c, "next");
-    journal_case_durable(&c, "later");
-    journal_case_kill(&c);
+    wal_case_wait(&c, position);
+    wal_case_durable(&c, "next");
+    wal_case_durable(&c, "later");
+    wal_case_kill(&c);
 
-    CHECK_INT(journal_case_replay(&c), PYR_OK);
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
     CHECK_INT(c.replayed_count, 4);
-    journal_case_flip(&c, first_file, place(0) + 80, 0);
+    wal_case_flip(&c, first_file, place(0) + 80, 0);
     struct wal_inspect *inspect = NULL;
-    CHECK_INT(wal_inspect_open(c.io, c.options.folder, NULL, NULL, &inspect, &c.error), PYR_OK);
+    CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, &c.error), PYR_OK);
     const struct wal_flush_header *header = NULL;
     CHECK_INT(wal_inspect_flush(inspect, &header, &c.error), PYR_ERR_CORRUPT);
     struct wal_inspect_entry entries[4];
     int count = 0;
     do {
-        CHECK_INT(wal_inspect_rest(inspect, &header, &c.error), PYR_OK);
+        CHECK_INT(wal_inspect_next_lost(inspect, &header, &c.error), PYR_OK);
         while (header && count < 4 && wal_inspect_entry(inspect, &entries[count])) {
             count++;
         }
@@ -356,5 +356,5 @@ TEST(inspect, finds_promises_and_truncations_repeated)
     CHECK(!entries[2].is_repeat);
     CHECK(!entries[3].is_repeat);
     wal_inspect_close(inspect);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }

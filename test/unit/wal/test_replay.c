@@ -19,64 +19,64 @@ static int64_t place(int number)
 }
 
 /* Set up a killed WAL with @count flushes of one entry each, named "0", "1" and so on. */
-static void killed_with(struct journal_case *c, int count)
+static void killed_with(struct wal_case *c, int count)
 {
-    journal_case_init(c);
-    journal_case_start(c);
+    wal_case_init(c);
+    wal_case_start(c);
     for (int index = 0; index < count; index++) {
         char text[16];
         (void)snprintf(text, sizeof text, "%d", index);
-        journal_case_durable(c, text);
+        wal_case_durable(c, text);
     }
-    journal_case_kill(c);
+    wal_case_kill(c);
 }
 
 /* A zeroed last flush that nothing records as durable counts as never written. */
 TEST(replay, ends_quietly_where_nothing_follows)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
     static const uint8_t zeros[BLOCK_BYTES];
-    journal_case_damage(&c, first_file, place(2), (struct bytes){zeros, sizeof zeros});
+    wal_case_damage(&c, first_file, place(2), (struct bytes){zeros, sizeof zeros});
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
     CHECK_INT(c.report.cut, WAL_CUT_NONE);
     CHECK(!c.report.was_clean);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* A torn last flush is discarded, and the report gives its position and size. */
-TEST(replay, cuts_a_torn_tail_and_says_so)
+TEST(replay, discards_and_reports_a_torn_tail)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
-    journal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 20, 3);
+    wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 20, 3);
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
     CHECK_INT(c.report.bytes_cut, BLOCK_BYTES);
     CHECK(strstr(c.report.cut_reason, "00000000.wal' at position 16384") != NULL);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Appends continue at the torn flush, which never reappears. */
-TEST(replay, goes_on_where_it_cut)
+TEST(replay, appends_over_a_torn_tail)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
-    journal_case_flip(&c, first_file, place(2) + 100, 3);
-    journal_case_start(&c);
+    wal_case_flip(&c, first_file, place(2) + 100, 3);
+    wal_case_start(&c);
 
-    journal_case_durable(&c, "new");
-    journal_case_kill(&c);
-    journal_case_start(&c);
+    wal_case_durable(&c, "new");
+    wal_case_kill(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0 1 new");
-    journal_case_deinit(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 new");
+    wal_case_deinit(&c);
 }
 
 /* A later flush records that the damaged one was durable, so replay reports corruption with file
@@ -84,170 +84,169 @@ TEST(replay, goes_on_where_it_cut)
 TEST(replay, reports_damage_that_a_later_flush_covers)
 {
     for (int number = 0; number < 3; number++) {
-        struct journal_case c;
+        struct wal_case c;
         killed_with(&c, 4);
-        journal_case_flip(&c, first_file, place(number) + WAL_FLUSH_HEADER_BYTES + 64, 0);
+        wal_case_flip(&c, first_file, place(number) + WAL_FLUSH_HEADER_BYTES + 64, 0);
         char expected[64];
         (void)snprintf(expected, sizeof expected, "00000000.wal' at position %lld",
                        (long long)place(number));
 
-        CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+        CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
         CHECK(strstr(c.error.message, expected) != NULL);
         CHECK_INT(c.replayed_count, number);
-        journal_case_deinit(&c);
+        wal_case_deinit(&c);
     }
 }
 
 TEST(replay, reports_a_damaged_header_that_a_later_flush_covers)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 4);
-    journal_case_flip(&c, first_file, place(1) + 30, 7);
+    wal_case_flip(&c, first_file, place(1) + 30, 7);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The empty flush written when idle proves that the last entries were durable. */
 TEST(replay, reports_damage_to_an_idle_tail)
 {
-    struct journal_case c;
-    journal_case_init(&c);
+    struct wal_case c;
+    wal_case_init(&c);
     c.options.idle_ns = NS_PER_MS;
-    journal_case_start(&c);
-    journal_case_durable(&c, "0");
+    wal_case_start(&c);
+    wal_case_durable(&c, "0");
     struct wal_counters counters = {0};
     while (counters.flushes_empty == 0 || wal_durable_position(c.wal) < wal_sync(c.wal)) {
-        journal_case_turn(&c, NS_PER_MS);
+        wal_case_poll(&c, NS_PER_MS);
         wal_counters(c.wal, &counters);
     }
-    journal_case_kill(&c);
-    journal_case_flip(&c, first_file, place(0) + 80, 0);
+    wal_case_kill(&c);
+    wal_case_flip(&c, first_file, place(0) + 80, 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 TEST(replay, reports_damage_to_the_tail_of_a_clean_stop)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    journal_case_durable(&c, "0");
-    journal_case_stop(&c);
-    journal_case_flip(&c, first_file, place(0) + 80, 0);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_durable(&c, "0");
+    wal_case_stop(&c);
+    wal_case_flip(&c, first_file, place(0) + 80, 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The checkpoint's durable position is proof too, even if no flush follows. */
 TEST(replay, reports_damage_that_the_checkpoint_covers)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    uint64_t first = journal_case_append(&c, "0", 0);
-    journal_case_wait(&c, first);
-    journal_case_durable(&c, "1");
-    journal_case_durable(&c, "2");
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    uint64_t first = wal_case_append(&c, "0", 0);
+    wal_case_wait(&c, first);
+    wal_case_durable(&c, "1");
+    wal_case_durable(&c, "2");
     /* Kill after the checkpoint is durable but before its mark is written. */
     CHECK_INT(wal_checkpoint_begin(c.wal, (struct bytes){0}, first, &c.error), PYR_OK);
     while (io_loop_pending(c.loop) > 0) {
         io_loop_wait(c.loop, IO_TIME_NEVER);
         struct io_stat stat;
-        if (io_stat(c.io, seam_path(c.options.folder, "checkpoint"), &stat) == 0) {
+        if (io_stat(c.io, backend_path(c.options.dir, "checkpoint"), &stat) == 0) {
             break;
         }
     }
-    journal_case_kill(&c);
+    wal_case_kill(&c);
     static const uint8_t zeros[INT64_C(16) * BLOCK_BYTES - WAL_FILE_DATA_POSITION];
-    journal_case_damage(&c, first_file, place(1),
-                        (struct bytes){zeros, sizeof zeros - BLOCK_BYTES});
+    wal_case_damage(&c, first_file, place(1), (struct bytes){zeros, sizeof zeros - BLOCK_BYTES});
 
-    enum pyr_err err = journal_case_open(&c);
+    enum pyr_err err = wal_case_open(&c);
 
     /* If the copy preceded the rename, nothing proves the flush durable. */
     CHECK(err == PYR_ERR_CORRUPT || err == PYR_OK);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Run 1 loses flush A but keeps its successor B. Run 2 writes A' in place of A and crashes. B must
  * neither be replayed nor count as proof of lost data, and run 2's entries must be recovered. */
 TEST(replay, ignores_flushes_of_lower_runs)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 4);
     /* A is torn and B is intact, but B records. */
-    journal_case_flip(&c, first_file, place(2) + 90, 1);
+    wal_case_flip(&c, first_file, place(2) + 90, 1);
     uint8_t header[WAL_FLUSH_HEADER_BYTES]; /* that A was durable. Remove that proof. */
-    journal_case_read(&c, first_file, place(3), (struct bytes_mut){header, sizeof header});
+    wal_case_read(&c, first_file, place(3), (struct bytes_mut){header, sizeof header});
     struct wal_identity identity = {.shard = 7, .file_bytes = CASE_FILE_BYTES};
     memcpy(identity.storage_id, c.options.storage_id, sizeof identity.storage_id);
     struct wal_flush_header b;
     CHECK(wal_flush_header_decode(&identity, CASE_FILE_BYTES + (uint64_t)place(3), header, &b));
     b.durable_upto = CASE_FILE_BYTES + (uint64_t)place(2);
     wal_flush_header_encode(&identity, &b, header);
-    journal_case_damage(&c, first_file, place(3), (struct bytes){header, sizeof header});
+    wal_case_damage(&c, first_file, place(3), (struct bytes){header, sizeof header});
 
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1");
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1");
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    journal_case_durable(&c, "new");
-    journal_case_kill(&c);
-    journal_case_start(&c);
+    wal_case_durable(&c, "new");
+    wal_case_kill(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0 1 new");
+    CHECK_TEXT(wal_case_texts(&c), "0 1 new");
     CHECK_INT(c.report.cut, WAL_CUT_LEFTOVER);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* A flush copied to another position is invalid there (WALF-2). */
 TEST(replay, does_not_take_a_flush_from_another_place)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
     uint8_t block[BLOCK_BYTES];
-    journal_case_read(&c, first_file, place(2), (struct bytes_mut){block, sizeof block});
-    journal_case_damage(&c, first_file, place(3), (struct bytes){block, sizeof block});
+    wal_case_read(&c, first_file, place(2), (struct bytes_mut){block, sizeof block});
+    wal_case_damage(&c, first_file, place(3), (struct bytes){block, sizeof block});
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
-    CHECK_TEXT(journal_case_texts(&c), "0 1 2");
-    journal_case_deinit(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2");
+    wal_case_deinit(&c);
 }
 
 /* Swap two entries of equal length in one flush (WALF-3). */
 TEST(replay, does_not_take_an_entry_from_another_place)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    (void)journal_case_append(&c, "0", 0);
-    (void)journal_case_append(&c, "1", 0);
-    journal_case_wait(&c, journal_case_append(&c, "2", 0));
-    journal_case_kill(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    (void)wal_case_append(&c, "0", 0);
+    (void)wal_case_append(&c, "1", 0);
+    wal_case_wait(&c, wal_case_append(&c, "2", 0));
+    wal_case_kill(&c);
     uint8_t entries[2][WAL_ENTRY_HEADER_BYTES + 8];
     int64_t position = place(0) + WAL_FLUSH_HEADER_BYTES;
     int64_t step = sizeof entries[0];
     for (int64_t index = 0; index < 2; index++) {
-        journal_case_read(&c, first_file, position + (1 + index) * step,
-                          (struct bytes_mut){entries[index], sizeof entries[0]});
+        wal_case_read(&c, first_file, position + (1 + index) * step,
+                      (struct bytes_mut){entries[index], sizeof entries[0]});
     }
     for (int64_t index = 0; index < 2; index++) {
-        journal_case_damage(&c, first_file, position + (1 + index) * step,
-                            (struct bytes){entries[1 - index], sizeof entries[0]});
+        wal_case_damage(&c, first_file, position + (1 + index) * step,
+                        (struct bytes){entries[1 - index], sizeof entries[0]});
     }
 
-    CHECK_INT(journal_case_replay(&c), PYR_OK);
+    CHECK_INT(wal_case_replay(&c), PYR_OK);
 
     CHECK_INT(c.replayed_count, 0); /* The whole flush is discarded. */
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* A payload that fails the caller's check invalidates its flush. */
@@ -257,11 +256,11 @@ static bool refuse_two(void *ctx, const struct wal_replay_entry *entry)
     return entry->entry.parts[0].data[0] != '2';
 }
 
-TEST(replay, asks_the_caller_about_what_the_entry_does_not_check)
+TEST(replay, verifies_payloads_with_the_callback)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
     uint64_t position = 0;
     const char *texts[] = {"1.", "2.", "3."};
     for (size_t index = 0; index < 3; index++) {
@@ -270,22 +269,22 @@ TEST(replay, asks_the_caller_about_what_the_entry_does_not_check)
                                   .checked_bytes = 1};
         CHECK_INT(wal_append(c.wal, &entry, (struct wal_need){0}, &position, &c.error), PYR_OK);
     }
-    journal_case_wait(&c, position);
-    journal_case_kill(&c);
+    wal_case_wait(&c, position);
+    wal_case_kill(&c);
     c.options.verify = refuse_two;
 
-    journal_case_start(&c);
+    wal_case_start(&c);
 
     CHECK_INT(c.replayed_count, 0); /* All three are in one flush. */
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Flip each bit of a small WAL in turn. Replay must return the same entries, lose only the unproven
  * tail, or fail. It never returns a wrong record (WAL-9) or changes the files (REPL-3). */
 TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 4);
     size_t refused = 0;
     size_t same = 0;
@@ -293,14 +292,14 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
     for (int64_t number = 0; number < place(4) * 8; number++) {
         int64_t position = number / 8;
         bool is_in = position % BLOCK_BYTES < 144;
-        if ((!is_in && number % 1021 != 0) || (seam_is_real() && number % 97 != 0)) {
+        if ((!is_in && number % 1021 != 0) || (backend_is_real() && number % 97 != 0)) {
             continue; /* Only sample the padding, to save time on real disks. */
         }
         unsigned bit = (unsigned)(number % 8);
-        journal_case_flip(&c, first_file, position, bit);
-        enum pyr_err err = journal_case_replay(&c);
+        wal_case_flip(&c, first_file, position, bit);
+        enum pyr_err err = wal_case_replay(&c);
         if (err == PYR_OK) {
-            const char *texts = journal_case_texts(&c);
+            const char *texts = wal_case_texts(&c);
             bool is_same = strcmp(texts, "0 1 2 3") == 0;
             bool is_cut = strcmp(texts, "0 1 2") == 0 && position >= place(3);
             CHECK(is_same || is_cut);
@@ -310,59 +309,59 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
             CHECK_INT(err, PYR_ERR_CORRUPT);
             refused++;
         }
-        journal_case_flip(&c, first_file, position, bit);
+        wal_case_flip(&c, first_file, position, bit);
     }
 
-    CHECK(refused > (seam_is_real() ? 20 : 3000));
-    CHECK(cut > (seam_is_real() ? 5 : 500));
-    CHECK(same > (seam_is_real() ? 5 : 500));
-    journal_case_deinit(&c);
+    CHECK(refused > (backend_is_real() ? 20 : 3000));
+    CHECK(cut > (backend_is_real() ? 5 : 500));
+    CHECK(same > (backend_is_real() ? 5 : 500));
+    wal_case_deinit(&c);
 }
 
 TEST(replay, refuses_a_shortened_file)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
     struct io_file *file = NULL;
-    CHECK_INT(io_open(c.io, seam_path(c.options.folder, first_file), IO_OPEN_WRITE, &file), 0);
+    CHECK_INT(io_open(c.io, backend_path(c.options.dir, first_file), IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_truncate(c.io, file, place(2)), 0);
     io_close(c.io, file);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
     CHECK(strstr(c.error.message, first_file) != NULL);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* One bad header copy is repaired; two are corruption. */
-TEST(replay, heals_one_file_header_and_reports_two)
+TEST(replay, repairs_one_bad_header_and_reports_two)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 3);
-    journal_case_flip(&c, first_file, 10, 0);
+    wal_case_flip(&c, first_file, 10, 0);
 
-    journal_case_start(&c);
-    CHECK_TEXT(journal_case_texts(&c), "0 1 2");
-    journal_case_kill(&c);
-    journal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
-    journal_case_start(&c); /* The first copy was repaired, so damage to the second is tolerated. */
-    journal_case_kill(&c);
-    journal_case_flip(&c, first_file, 10, 0);
-    journal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
+    wal_case_start(&c);
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2");
+    wal_case_kill(&c);
+    wal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
+    wal_case_start(&c); /* The first copy was repaired, so damage to the second is tolerated. */
+    wal_case_kill(&c);
+    wal_case_flip(&c, first_file, 10, 0);
+    wal_case_flip(&c, first_file, BLOCK_BYTES + 10, 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
     CHECK(strstr(c.error.message, first_file) != NULL);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* Append until one flush is in the file of @generation, and return its end position. */
-static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
+static uint64_t fill_up_to(struct wal_case *c, uint64_t generation)
 {
     uint64_t position = 0;
     while (position < generation * CASE_FILE_BYTES) {
-        journal_case_settle(c);
-        position = journal_case_append(c, "x", 14000);
-        journal_case_wait(c, position);
+        wal_case_wait_for_spares(c);
+        position = wal_case_append(c, "x", 14000);
+        wal_case_wait(c, position);
     }
     return position;
 }
@@ -371,106 +370,106 @@ static uint64_t fill_up_to(struct journal_case *c, uint64_t generation)
 #define SPARE_NAME "00000004.wal"
 
 /* Kill a WAL that has three free files. */
-static void spare_leave(struct journal_case *c)
+static void spare_leave(struct wal_case *c)
 {
-    journal_case_init(c);
+    wal_case_init(c);
     c->options.files_max = 8;
-    journal_case_start(c);
+    wal_case_start(c);
     uint64_t position = fill_up_to(c, 4);
-    journal_case_settle(c);
-    journal_case_checkpoint(c, "three files are free", position);
-    journal_case_kill(c);
+    wal_case_wait_for_spares(c);
+    wal_case_checkpoint(c, "three files are free", position);
+    wal_case_kill(c);
 }
 
 /* Start, append into the next file and kill. Return how many entries replay must find. */
-static uint64_t spare_reach(struct journal_case *c)
+static uint64_t spare_reach(struct wal_case *c)
 {
-    journal_case_start(c);
+    wal_case_start(c);
     size_t before = c->replayed_count;
     uint64_t number = c->number;
     (void)fill_up_to(c, 5);
     uint64_t appended = c->number - number;
-    journal_case_kill(c);
+    wal_case_kill(c);
     return before + appended;
 }
 
 /* A spare with one bad header must keep its place in the file order. If it were skipped, the next
  * replay would stop at it and lose later files. */
-TEST(replay, goes_on_through_a_spare_with_one_bad_header)
+TEST(replay, continues_through_a_spare_with_one_bad_header)
 {
-    struct journal_case c;
+    struct wal_case c;
     spare_leave(&c);
-    journal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
+    wal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
 
     uint64_t count = spare_reach(&c);
-    journal_case_start(&c);
+    wal_case_start(&c);
 
     CHECK_INT(c.replayed_count, count);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The same for a file whose recycling a crash interrupted. */
-TEST(replay, goes_on_through_a_file_that_was_half_recycled)
+TEST(replay, continues_through_a_partly_recycled_file)
 {
-    struct journal_case c;
+    struct wal_case c;
     spare_leave(&c);
     static uint8_t block[BLOCK_BYTES];
     struct wal_file_header header;
-    journal_case_read(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes_mut){block, sizeof block});
+    wal_case_read(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes_mut){block, sizeof block});
     CHECK_INT(wal_file_header_decode(block, &header), WAL_HEADER_GOOD);
     header.generation = 1;
     wal_file_header_encode(&header, block);
-    journal_case_damage(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes){block, sizeof block});
+    wal_case_damage(&c, SPARE_NAME, BLOCK_BYTES, (struct bytes){block, sizeof block});
 
     uint64_t count = spare_reach(&c);
-    journal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
-    journal_case_start(&c);
+    wal_case_flip(&c, SPARE_NAME, BLOCK_BYTES + 10, 0);
+    wal_case_start(&c);
 
     CHECK_INT(c.replayed_count, count);
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
-TEST(replay, misses_a_file_of_the_chain)
+TEST(replay, reports_a_missing_middle_file)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    journal_case_settle(&c);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
     for (int index = 0; index < 8; index++) {
-        journal_case_wait(&c, journal_case_append(&c, "x", 14000));
+        wal_case_wait(&c, wal_case_append(&c, "x", 14000));
     }
-    journal_case_kill(&c);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, "00000001.wal")), 0);
+    wal_case_kill(&c);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "00000001.wal")), 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
-TEST(replay, misses_the_file_that_it_begins_at)
+TEST(replay, reports_a_missing_first_file)
 {
-    struct journal_case c;
+    struct wal_case c;
     killed_with(&c, 1);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, first_file)), 0);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }
 
 /* The chain is intact without the last file, but `run` records the number of files. */
-TEST(replay, misses_a_file_behind_the_chain)
+TEST(replay, reports_a_missing_last_file)
 {
-    struct journal_case c;
-    journal_case_init(&c);
-    journal_case_start(&c);
-    journal_case_settle(&c);
-    journal_case_stop(&c);
-    journal_case_start(&c);
-    journal_case_stop(&c);
-    CHECK_INT(io_remove(c.io, seam_path(c.options.folder, "00000003.wal")), 0);
+    struct wal_case c;
+    wal_case_init(&c);
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
+    wal_case_stop(&c);
+    wal_case_start(&c);
+    wal_case_stop(&c);
+    CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "00000003.wal")), 0);
 
-    CHECK_INT(journal_case_open(&c), PYR_ERR_CORRUPT);
+    CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
-    journal_case_deinit(&c);
+    wal_case_deinit(&c);
 }

@@ -42,7 +42,7 @@ static enum pyr_err reader_begin(struct reader *reader, struct sim_disk *disk, b
     sim_set_stale(reader->sim, is_stale ? ".wal" : NULL);
     CHECK_INT(io_loop_create(reader->io, &(struct io_loop_options){.ops_max = 16}, &reader->loop),
               0);
-    const struct wal_options options = {.folder = "/0",
+    const struct wal_options options = {.dir = "/0",
                                         .may_create = true,
                                         .file_bytes = FILE_BYTES,
                                         .files_max = 8,
@@ -90,7 +90,7 @@ static void reader_end(struct reader *reader)
 {
     if (reader->wal && wal_state(reader->wal, NULL) != WAL_STATE_REPLAYING) {
         wal_stop(reader->wal);
-        while (!wal_is_quiet(reader->wal)) {
+        while (!wal_is_stopped(reader->wal)) {
             reader_turn(reader);
         }
     }
@@ -101,7 +101,7 @@ static void reader_end(struct reader *reader)
 
 /* REPL-4: a stale cached page makes the chain appear to end early. Replay must reread the device
  * and lose nothing. */
-TEST(window, asks_the_device_before_it_ends_the_chain)
+TEST(window, rereads_the_device_before_ending_the_chain)
 {
     struct sim_disk *disk = sim_disk_create();
     struct reader reader;
@@ -128,7 +128,7 @@ TEST(window, asks_the_device_before_it_ends_the_chain)
 
 /* REPL-4: after a failed sync the page cache holds an open flush that the device never received.
  * Trusting it would later lose everything appended after it. */
-TEST(window, does_not_believe_an_open_flush_that_a_failed_sync_forgot)
+TEST(window, ignores_cached_data_after_a_failed_sync)
 {
     struct sim_disk *disk = sim_disk_create();
     struct reader reader;
@@ -179,7 +179,7 @@ TEST(window, reads_the_spares_after_a_kill_only)
 
 /* -- Reading ahead -- */
 
-enum { WALK_PIECE_BYTES = FILE_BYTES / 8, WALK_ROOM_BYTES = WALK_PIECE_BYTES / 2 };
+enum { WALK_PIECE_BYTES = FILE_BYTES / 8, WALK_SPACE_BYTES = WALK_PIECE_BYTES / 2 };
 
 /* A window over a file in which each block is filled with its own number. */
 struct walk {
@@ -205,14 +205,14 @@ static void walk_begin(struct walk *walk)
     walk->io = sim_io(walk->sim);
     CHECK_INT(io_loop_create(walk->io, &(struct io_loop_options){.ops_max = 4}, &walk->loop), 0);
     walk->files = (struct wal_files){.io = walk->io,
-                                     .folder = "/0",
+                                     .dir = "/0",
                                      .identity.file_bytes = FILE_BYTES,
                                      .is_direct = true};
     walk->file.slot = 7;
     walk->file.bytes = FILE_BYTES;
     char path[PATH_BYTES_MAX];
     wal_files_path(&walk->files, walk->file.slot, path);
-    CHECK_INT(io_make_folder(walk->io, "/0"), 0);
+    CHECK_INT(io_create_dir(walk->io, "/0"), 0);
     uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_DIRECT;
     CHECK_INT(io_open(walk->io, path, flags, &walk->file.file), 0);
     struct bytes all = {content, sizeof content};
@@ -234,7 +234,7 @@ static enum pyr_err walk_need(struct walk *walk, size_t first, size_t blocks)
 {
     const uint8_t *data = NULL;
     size_t bytes = blocks * BLOCK_BYTES;
-    enum pyr_err err = wal_window_need(&walk->window, &walk->file, (int64_t)(first * BLOCK_BYTES),
+    enum pyr_err err = wal_window_read(&walk->window, &walk->file, (int64_t)(first * BLOCK_BYTES),
                                        bytes, &data, &walk->error);
     for (size_t at = 0; err == PYR_OK && at < bytes; at++) {
         assert_int_equal(data[at], 1 + first + at / BLOCK_BYTES);
@@ -244,7 +244,7 @@ static enum pyr_err walk_need(struct walk *walk, size_t first, size_t blocks)
 
 /* Read-ahead overlaps with parsing, nothing is read twice, and a flush that spans two pieces is
  * contiguous. */
-TEST(window, reads_the_next_piece_while_this_one_is_looked_at)
+TEST(window, reads_ahead)
 {
     struct walk walk;
     walk_begin(&walk);
@@ -263,7 +263,7 @@ TEST(window, reads_the_next_piece_while_this_one_is_looked_at)
 }
 
 /* Reads that are not sequential or exceed the headroom bypass the read-ahead buffer. */
-TEST(window, reads_by_itself_what_does_not_follow)
+TEST(window, handles_non_sequential_reads)
 {
     struct walk walk;
     walk_begin(&walk);
@@ -280,7 +280,7 @@ TEST(window, reads_by_itself_what_does_not_follow)
 
 /* A read-ahead error is ignored until the data is needed, since it may lie past the end of the
  * WAL. */
-TEST(window, reports_what_cannot_be_read_when_it_is_needed)
+TEST(window, defers_read_ahead_errors)
 {
     struct walk walk;
     walk_begin(&walk);
@@ -308,7 +308,7 @@ TEST(window, reports_what_cannot_be_read_when_it_is_needed)
 }
 
 /* REPL-4, WIN-1: bypassing the page cache also discards data that was read ahead from it. */
-TEST(window, throws_away_what_was_read_ahead_from_a_cache_it_distrusts)
+TEST(window, discards_read_ahead_when_bypassing_the_cache)
 {
     struct walk walk;
     walk_begin(&walk);
@@ -316,7 +316,7 @@ TEST(window, throws_away_what_was_read_ahead_from_a_cache_it_distrusts)
     CHECK(walk.window.ahead.is_running);
     sim_set_stale(walk.sim, "/0/");
 
-    wal_window_distrust(&walk.window);
+    wal_window_bypass_cache(&walk.window);
 
     CHECK(!walk.window.has_ahead);
     for (size_t first = 0; first < 8; first += 2) {
@@ -324,10 +324,10 @@ TEST(window, throws_away_what_was_read_ahead_from_a_cache_it_distrusts)
         CHECK(!walk.window.is_cached);
     }
     CHECK(!walk.window.has_ahead);
-    wal_window_trust(&walk.window);
+    wal_window_allow_cache(&walk.window);
     const uint8_t *data = NULL;
     int64_t position = (int64_t)8 * BLOCK_BYTES;
-    CHECK_INT(wal_window_need(&walk.window, &walk.file, position, 1, &data, NULL), PYR_OK);
+    CHECK_INT(wal_window_read(&walk.window, &walk.file, position, 1, &data, NULL), PYR_OK);
     CHECK(walk.window.is_cached);
     CHECK(walk.window.has_ahead);
     CHECK_INT(data[0], 0); /* The stale page. */

@@ -10,17 +10,17 @@
 #include "base/time_units.h"
 #include "io/full_io.h"
 
-void journal_case_init(struct journal_case *c)
+void wal_case_init(struct wal_case *c)
 {
     memset(c, 0, sizeof *c);
-    c->io = seam_create(&(struct seam_options){0});
-    c->loop = seam_loop(c->io, &(struct seam_options){0});
+    c->io = backend_create(&(struct backend_options){0});
+    c->loop = backend_loop(c->io, &(struct backend_options){0});
     c->replayed = calloc(CASE_REPLAYED_MAX, sizeof c->replayed[0]);
     assert_non_null(c->replayed);
     static char path[PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/0", seam_folder(c->io));
+    (void)snprintf(path, sizeof path, "%s/0", backend_dir(c->io));
     c->options = (struct wal_options){
-        .folder = path,
+        .dir = path,
         .storage_id = {1, 2, 3},
         .shard = 7,
         .may_create = true,
@@ -30,18 +30,18 @@ void journal_case_init(struct journal_case *c)
     };
 }
 
-void journal_case_deinit(struct journal_case *c)
+void wal_case_deinit(struct wal_case *c)
 {
     if (c->wal) {
-        journal_case_stop(c);
+        wal_case_stop(c);
     }
-    seam_drain(c->loop);
+    backend_drain(c->loop);
     io_loop_destroy(c->loop);
     io_destroy(c->io);
     free(c->replayed);
 }
 
-static void replayed_add(struct journal_case *c, const struct wal_replay_entry *got)
+static void replayed_add(struct wal_case *c, const struct wal_replay_entry *got)
 {
     assert_true(c->replayed_count < CASE_REPLAYED_MAX);
     struct case_replayed *row = &c->replayed[c->replayed_count++];
@@ -60,7 +60,7 @@ static void replayed_add(struct journal_case *c, const struct wal_replay_entry *
 }
 
 /* Open the WAL and replay it to the end, leaving it open. */
-static enum pyr_err journal_case_read_all(struct journal_case *c)
+static enum pyr_err wal_case_read_all(struct wal_case *c)
 {
     assert_null(c->wal);
     c->replayed_count = 0;
@@ -85,17 +85,17 @@ static enum pyr_err journal_case_read_all(struct journal_case *c)
     return err;
 }
 
-enum pyr_err journal_case_replay(struct journal_case *c)
+enum pyr_err wal_case_replay(struct wal_case *c)
 {
-    enum pyr_err err = journal_case_read_all(c);
+    enum pyr_err err = wal_case_read_all(c);
     wal_destroy(c->wal);
     c->wal = NULL;
     return err;
 }
 
-enum pyr_err journal_case_open(struct journal_case *c)
+enum pyr_err wal_case_open(struct wal_case *c)
 {
-    enum pyr_err err = journal_case_read_all(c);
+    enum pyr_err err = wal_case_read_all(c);
     if (err == PYR_OK) {
         err = wal_start(c->wal, &c->error);
     }
@@ -106,19 +106,19 @@ enum pyr_err journal_case_open(struct journal_case *c)
     return err;
 }
 
-void journal_case_start(struct journal_case *c)
+void wal_case_start(struct wal_case *c)
 {
-    enum pyr_err err = journal_case_open(c);
+    enum pyr_err err = wal_case_open(c);
     if (err != PYR_OK) {
         print_message("# open: %s\n", c->error.message);
     }
     CHECK_INT(err, PYR_OK);
 }
 
-void journal_case_stop(struct journal_case *c)
+void wal_case_stop(struct wal_case *c)
 {
     wal_stop(c->wal);
-    while (!wal_is_quiet(c->wal)) {
+    while (!wal_is_stopped(c->wal)) {
         io_loop_wait(c->loop, io_now_mono_ns(c->io) + NS_PER_S);
         (void)io_loop_dispatch(c->loop);
     }
@@ -126,10 +126,10 @@ void journal_case_stop(struct journal_case *c)
     c->wal = NULL;
 }
 
-enum pyr_err journal_case_try(struct journal_case *c,
-                              const char *text,
-                              size_t bytes,
-                              uint64_t *ret_position)
+enum pyr_err wal_case_try_append(struct wal_case *c,
+                                 const char *text,
+                                 size_t bytes,
+                                 uint64_t *ret_position)
 {
     static uint8_t dots[12 << 20];
     CHECK(bytes <= sizeof dots);
@@ -150,58 +150,58 @@ enum pyr_err journal_case_try(struct journal_case *c,
     return err;
 }
 
-void journal_case_turn(struct journal_case *c, uint64_t wait_ns)
+void wal_case_poll(struct wal_case *c, uint64_t wait_ns)
 {
     wal_kick(c->wal);
     io_loop_wait(c->loop, io_now_mono_ns(c->io) + wait_ns);
     (void)io_loop_dispatch(c->loop);
 }
 
-uint64_t journal_case_append(struct journal_case *c, const char *text, size_t bytes)
+uint64_t wal_case_append(struct wal_case *c, const char *text, size_t bytes)
 {
     uint64_t position = 0;
-    enum pyr_err err = journal_case_try(c, text, bytes, &position);
+    enum pyr_err err = wal_case_try_append(c, text, bytes, &position);
     while (err == PYR_ERR_BUSY) {
-        journal_case_turn(c, NS_PER_S);
-        err = journal_case_try(c, text, bytes, &position);
+        wal_case_poll(c, NS_PER_S);
+        err = wal_case_try_append(c, text, bytes, &position);
     }
     CHECK_INT(err, PYR_OK);
     return position;
 }
 
-void journal_case_wait(struct journal_case *c, uint64_t position)
+void wal_case_wait(struct wal_case *c, uint64_t position)
 {
     while (wal_durable_position(c->wal) < position && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_S);
+        wal_case_poll(c, NS_PER_S);
     }
 }
 
-void journal_case_durable(struct journal_case *c, const char *text)
+void wal_case_durable(struct wal_case *c, const char *text)
 {
-    journal_case_wait(c, journal_case_append(c, text, 0));
+    wal_case_wait(c, wal_case_append(c, text, 0));
 }
 
-void journal_case_settle(struct journal_case *c)
+void wal_case_wait_for_spares(struct wal_case *c)
 {
     struct wal_usage usage;
     wal_usage(c->wal, &usage);
     while (usage.files_ready < 3 && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_S);
+        wal_case_poll(c, NS_PER_S);
         wal_usage(c->wal, &usage);
     }
 }
 
-void journal_case_checkpoint(struct journal_case *c, const char *body, uint64_t position)
+void wal_case_checkpoint(struct wal_case *c, const char *body, uint64_t position)
 {
     CHECK_INT(wal_checkpoint_begin(c->wal, bytes_of_text(body), position, &c->error), PYR_OK);
     while (wal_checkpoint_is_running(c->wal) && wal_state(c->wal, NULL) == WAL_STATE_OPEN) {
-        journal_case_turn(c, NS_PER_S);
+        wal_case_poll(c, NS_PER_S);
     }
     CHECK_INT(wal_checkpoint_result(c->wal, &c->error), PYR_OK);
 }
 
 /* Copy the file @name from the directory @from to @to. */
-static void file_copy(struct journal_case *c, const char *from, const char *to, const char *name)
+static void file_copy(struct wal_case *c, const char *from, const char *to, const char *name)
 {
     char path[2 * PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", from, name);
@@ -221,10 +221,10 @@ static void file_copy(struct journal_case *c, const char *from, const char *to, 
     free(data);
 }
 
-void journal_case_copy(struct journal_case *c, const char *from, const char *to)
+void wal_case_copy(struct wal_case *c, const char *from, const char *to)
 {
     struct io_entries entries;
-    CHECK_INT(io_make_folder(c->io, to), 0);
+    CHECK_INT(io_create_dir(c->io, to), 0);
     CHECK_INT(io_list(c->io, from, &entries), 0);
     for (size_t index = 0; index < entries.count; index++) {
         file_copy(c, from, to, entries.rows[index].name);
@@ -232,41 +232,35 @@ void journal_case_copy(struct journal_case *c, const char *from, const char *to)
     io_entries_free(c->io, &entries);
 }
 
-void journal_case_kill(struct journal_case *c)
+void wal_case_kill(struct wal_case *c)
 {
     static char paths[8][PATH_BYTES_MAX];
     static unsigned turn;
     char *to = paths[turn++ % 8];
-    (void)snprintf(to, PATH_BYTES_MAX, "%s/killed-%u", seam_folder(c->io), turn);
-    seam_drain(c->loop); /* Do not copy a file that is being created. */
-    journal_case_copy(c, c->options.folder, to);
-    journal_case_stop(c);
-    c->options.folder = to;
+    (void)snprintf(to, PATH_BYTES_MAX, "%s/killed-%u", backend_dir(c->io), turn);
+    backend_drain(c->loop); /* Do not copy a file that is being created. */
+    wal_case_copy(c, c->options.dir, to);
+    wal_case_stop(c);
+    c->options.dir = to;
 }
 
-static struct io_file *case_file(struct journal_case *c, const char *name)
+static struct io_file *case_file(struct wal_case *c, const char *name)
 {
     char path[2 * PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/%s", c->options.folder, name);
+    (void)snprintf(path, sizeof path, "%s/%s", c->options.dir, name);
     struct io_file *file = NULL;
     CHECK_INT(io_open(c->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
     return file;
 }
 
-void journal_case_damage(struct journal_case *c,
-                         const char *name,
-                         int64_t position,
-                         struct bytes bytes)
+void wal_case_damage(struct wal_case *c, const char *name, int64_t position, struct bytes bytes)
 {
     struct io_file *file = case_file(c, name);
     CHECK_INT(io_write_whole(c->io, file, bytes, position, false), 0);
     io_close(c->io, file);
 }
 
-void journal_case_read(struct journal_case *c,
-                       const char *name,
-                       int64_t position,
-                       struct bytes_mut span)
+void wal_case_read(struct wal_case *c, const char *name, int64_t position, struct bytes_mut span)
 {
     struct io_file *file = case_file(c, name);
     size_t count = 0;
@@ -275,15 +269,15 @@ void journal_case_read(struct journal_case *c,
     io_close(c->io, file);
 }
 
-void journal_case_flip(struct journal_case *c, const char *name, int64_t position, unsigned bit)
+void wal_case_flip(struct wal_case *c, const char *name, int64_t position, unsigned bit)
 {
     uint8_t byte = 0;
-    journal_case_read(c, name, position, (struct bytes_mut){&byte, 1});
+    wal_case_read(c, name, position, (struct bytes_mut){&byte, 1});
     byte = (uint8_t)(byte ^ (1u << bit));
-    journal_case_damage(c, name, position, (struct bytes){&byte, 1});
+    wal_case_damage(c, name, position, (struct bytes){&byte, 1});
 }
 
-const char *journal_case_texts(const struct journal_case *c)
+const char *wal_case_texts(const struct wal_case *c)
 {
     static char texts[4][CASE_REPLAYED_MAX];
     static unsigned turn;

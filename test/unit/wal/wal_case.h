@@ -30,7 +30,7 @@ struct case_replayed {
     char text[CASE_TEXT_BYTES_MAX];
 };
 
-struct journal_case {
+struct wal_case {
     struct io *io;
     struct io_loop *loop;
     struct wal_options options;
@@ -44,69 +44,63 @@ struct journal_case {
 };
 
 /** Set up an I/O environment, and options for a WAL with small files and no idle flush. */
-void journal_case_init(struct journal_case *c);
+void wal_case_init(struct wal_case *c);
 
 /** Close the WAL cleanly if it is open, and free everything. */
-void journal_case_deinit(struct journal_case *c);
+void wal_case_deinit(struct wal_case *c);
 
 /** Open, replay and close the WAL without starting or changing it. */
-enum pyr_err journal_case_replay(struct journal_case *c);
+enum pyr_err wal_case_replay(struct wal_case *c);
 
 /** Open, replay and start the WAL, and return the first error. */
-enum pyr_err journal_case_open(struct journal_case *c);
+enum pyr_err wal_case_open(struct wal_case *c);
 
 /** Open and start, and require that it works. */
-void journal_case_start(struct journal_case *c);
+void wal_case_start(struct wal_case *c);
 
 /** Stop cleanly and destroy. */
-void journal_case_stop(struct journal_case *c);
+void wal_case_stop(struct wal_case *c);
 
 /** Append @text, padded with dots to @bytes, and return the result of wal_append(). */
-enum pyr_err journal_case_try(struct journal_case *c,
-                              const char *text,
-                              size_t bytes,
-                              uint64_t *ret_position);
+enum pyr_err wal_case_try_append(struct wal_case *c,
+                                 const char *text,
+                                 size_t bytes,
+                                 uint64_t *ret_position);
 
 /** Append @text with policy `always`, retrying while busy. Return its end position. */
-uint64_t journal_case_append(struct journal_case *c, const char *text, size_t bytes);
+uint64_t wal_case_append(struct wal_case *c, const char *text, size_t bytes);
 
 /** Append @text and wait until it is durable. */
-void journal_case_durable(struct journal_case *c, const char *text);
+void wal_case_durable(struct wal_case *c, const char *text);
 
 /** Kick and dispatch once, waiting at most @wait_ns. */
-void journal_case_turn(struct journal_case *c, uint64_t wait_ns);
+void wal_case_poll(struct wal_case *c, uint64_t wait_ns);
 
 /** Kick and dispatch until @position is durable or the WAL has failed. */
-void journal_case_wait(struct journal_case *c, uint64_t position);
+void wal_case_wait(struct wal_case *c, uint64_t position);
 
 /** Dispatch until the three spare files are ready. */
-void journal_case_settle(struct journal_case *c);
+void wal_case_wait_for_spares(struct wal_case *c);
 
 /** Checkpoint everything up to @position with @body as body, and wait until files are freed. */
-void journal_case_checkpoint(struct journal_case *c, const char *body, uint64_t position);
+void wal_case_checkpoint(struct wal_case *c, const char *body, uint64_t position);
 
 /** Simulate a kill: copy the running WAL's directory, stop the WAL, and continue with the copy. */
-void journal_case_kill(struct journal_case *c);
+void wal_case_kill(struct wal_case *c);
 
 /** Write @bytes at @position of the file @name in the WAL directory. */
-void journal_case_damage(struct journal_case *c,
-                         const char *name,
-                         int64_t position,
-                         struct bytes bytes);
+void wal_case_damage(struct wal_case *c, const char *name, int64_t position, struct bytes bytes);
 
 /** Flip bit @bit of the byte at @position of the file @name. */
-void journal_case_flip(struct journal_case *c, const char *name, int64_t position, unsigned bit);
+void wal_case_flip(struct wal_case *c, const char *name, int64_t position, unsigned bit);
 
 /** Read @span at @position of the file @name. */
-void journal_case_read(struct journal_case *c,
-                       const char *name,
-                       int64_t position,
-                       struct bytes_mut span);
+void wal_case_read(struct wal_case *c, const char *name, int64_t position, struct bytes_mut span);
 
 /** Copy the files of the directory @from into the new directory @to. */
-void journal_case_copy(struct journal_case *c, const char *from, const char *to);
+void wal_case_copy(struct wal_case *c, const char *from, const char *to);
 
 /** Return the texts replayed, joined by spaces; padding is left out. Rotating buffer. */
-const char *journal_case_texts(const struct journal_case *c);
+const char *wal_case_texts(const struct wal_case *c);
 
 #endif /* WAL_WAL_CASE_H */

@@ -14,27 +14,27 @@ enum {
     ROWS_FEW = 4,
     TEXT_FEW = 12,
     PAYLOAD_FEW = 100,
-    ROOM_ALIGNMENT = 8,
+    SPACE_ALIGNMENT = 8,
     AT_CHECKSUM = 8,
     AT_SHARD = 12
 };
 
-static void *room_take(struct wire_room *room, size_t bytes)
+static void *arena_alloc(struct wire_arena *space, size_t bytes)
 {
-    size_t first = (size_t)align_up(room->used, ROOM_ALIGNMENT);
-    ASSERT(first + bytes <= room->bytes);
-    room->used = first + bytes;
-    return memset(room->data + first, 0, bytes);
+    size_t first = (size_t)align_up(space->used, SPACE_ALIGNMENT);
+    ASSERT(first + bytes <= space->bytes);
+    space->used = first + bytes;
+    return memset(space->data + first, 0, bytes);
 }
 
-static struct bytes bytes_draw(struct prng *prng, struct wire_room *room, size_t count)
+static struct bytes random_bytes(struct prng *prng, struct wire_arena *space, size_t count)
 {
-    struct bytes_mut bytes = {room_take(room, count), count};
+    struct bytes_mut bytes = {arena_alloc(space, count), count};
     prng_fill(prng, bytes);
     return (struct bytes){bytes.data, count};
 }
 
-static void number_draw(struct prng *prng, const struct wire_field *field, char *value)
+static void random_number(struct prng *prng, const struct wire_field *field, char *value)
 {
     static const uint64_t edges[] = {0, 1, UINT64_MAX, INT64_MAX, 0x8000000000000000U, 0x80000000U};
     uint8_t bytes[sizeof(struct wire_uuid)];
@@ -49,15 +49,15 @@ static void number_draw(struct prng *prng, const struct wire_field *field, char 
     memcpy(value, bytes, field->bytes);
 }
 
-void draw_message(struct prng *prng,
-                  uint32_t kind,
-                  uint8_t version,
-                  struct wire_room *room,
-                  struct wire_message *ret_message)
+void random_message(struct prng *prng,
+                    uint32_t kind,
+                    uint8_t version,
+                    struct wire_arena *space,
+                    struct wire_message *ret_message)
 {
     const struct wire_kind_row *row = wire_kind_row(kind);
     ASSERT(row);
-    room->used = 0;
+    space->used = 0;
     *ret_message = (struct wire_message){.kind = (enum wire_kind)kind,
                                          .version = version,
                                          .shard = (uint32_t)prng_next(prng),
@@ -67,7 +67,7 @@ void draw_message(struct prng *prng,
         prng_fill(prng, sender);
     }
     if (row->has_payload) {
-        ret_message->payload = bytes_draw(prng, room, prng_below(prng, PAYLOAD_FEW));
+        ret_message->payload = random_bytes(prng, space, prng_below(prng, PAYLOAD_FEW));
     }
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &ret_message->as, version);
@@ -76,17 +76,17 @@ void draw_message(struct prng *prng,
     while ((field = wire_walk_next(&walk, &place)) != NULL) {
         char *value = bytes_unconst(place);
         if (field->type == WIRE_TYPE_TEXT) {
-            bool is_long = prng_chance(prng, 1, 16) && field->most <= WIRE_METADATA_BYTES_MAX;
-            size_t count = is_long ? field->most : prng_below(prng, TEXT_FEW);
-            struct bytes text = bytes_draw(prng, room, count);
+            bool is_long = prng_chance(prng, 1, 16) && field->limit <= WIRE_METADATA_BYTES_MAX;
+            size_t count = is_long ? field->limit : prng_below(prng, TEXT_FEW);
+            struct bytes text = random_bytes(prng, space, count);
             memcpy(value, &text, sizeof text);
         } else if (field->type == WIRE_TYPE_ROWS) {
             uint32_t count = (uint32_t)prng_below(prng, ROWS_FEW);
-            const void *rows = room_take(room, (size_t)count * field->body->bytes);
+            const void *rows = arena_alloc(space, (size_t)count * field->body->bytes);
             wire_rows_set(field, value, rows, count);
             wire_walk_enter(&walk, field, rows, count);
         } else {
-            number_draw(prng, field, value);
+            random_number(prng, field, value);
         }
     }
 }
@@ -96,11 +96,11 @@ static bool field_equal(struct wire_walk walks[2],
                         const struct wire_field *field,
                         const char *const values[2])
 {
-    if (field->most == 0) {
+    if (field->limit == 0) {
         return memcmp(values[0], values[1], field->bytes) == 0;
     }
-    struct wire_more left = wire_more_get(field, values[0]);
-    struct wire_more right = wire_more_get(field, values[1]);
+    struct wire_variable left = wire_variable_get(field, values[0]);
+    struct wire_variable right = wire_variable_get(field, values[1]);
     if (left.count != right.count || !bytes_equal(left.text, right.text)) {
         return false;
     }
@@ -111,7 +111,9 @@ static bool field_equal(struct wire_walk walks[2],
     return true;
 }
 
-bool draw_equal(const struct wire_message *left, const struct wire_message *right, uint8_t version)
+bool messages_equal(const struct wire_message *left,
+                    const struct wire_message *right,
+                    uint8_t version)
 {
     const struct wire_kind_row *row = wire_kind_row(left->kind);
     if (left->kind != right->kind || !row) {
@@ -130,7 +132,7 @@ bool draw_equal(const struct wire_message *left, const struct wire_message *righ
     return wire_walk_next(&walks[1], &values[1]) == NULL;
 }
 
-void draw_seal(struct bytes_mut data)
+void fix_checksum(struct bytes_mut data)
 {
     struct frame_header header;
     struct bytes frame = {data.data, data.count};

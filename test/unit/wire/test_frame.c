@@ -23,7 +23,7 @@ static struct bytes ping_make(void)
     return (struct bytes){data, bytes};
 }
 
-TEST(frame_peek, tells_length_and_shard_from_the_header_alone)
+TEST(frame_peek, needs_only_the_header)
 {
     struct bytes frame = ping_make();
     struct frame_header header;
@@ -40,7 +40,7 @@ TEST(frame_peek, tells_length_and_shard_from_the_header_alone)
 }
 
 /* A forged length must be rejected before memory is allocated. */
-TEST(frame_peek, refuses_what_is_too_long)
+TEST(frame_peek, rejects_frames_above_the_limit)
 {
     struct bytes frame = ping_make();
     struct frame_header header;
@@ -53,7 +53,7 @@ TEST(frame_peek, refuses_what_is_too_long)
 }
 
 /* WIR-1: inconsistent sizes are rejected before they are used. */
-TEST(frame_peek, refuses_numbers_that_do_not_fit)
+TEST(frame_peek, rejects_inconsistent_byte_counts)
 {
     struct frame_header header;
     struct bytes frame = ping_make();
@@ -85,7 +85,7 @@ TEST(frame_peek, refuses_other_protocols)
     struct frame_header header;
 
     for (size_t index = 0; index < sizeof greetings / sizeof greetings[0]; index++) {
-        struct bytes greeting = {(const uint8_t *)greetings[index], FRAME_HEADER_BYTES};
-        CHECK(frame_peek(greeting, FRAME_BYTES_MAX, &header, NULL) != PYR_OK);
+        struct bytes handshake = {(const uint8_t *)greetings[index], FRAME_HEADER_BYTES};
+        CHECK(frame_peek(handshake, FRAME_BYTES_MAX, &header, NULL) != PYR_OK);
     }
 }

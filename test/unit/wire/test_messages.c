@@ -7,7 +7,7 @@
 #include "wire/schema.h"
 
 enum {
-    ROOM_BYTES = 1 << 20,
+    SPACE_BYTES = 1 << 20,
     ROUNDS = 200,
     KINDS_END = 256,
     FLIPS = 100000,
@@ -15,9 +15,9 @@ enum {
     AT_KIND = 6
 };
 
-static uint64_t drawn_room[ROOM_BYTES / sizeof(uint64_t)];
-static uint64_t read_room[ROOM_BYTES / sizeof(uint64_t)];
-static uint8_t frame_data[ROOM_BYTES];
+static uint64_t drawn_space[SPACE_BYTES / sizeof(uint64_t)];
+static uint64_t read_space[SPACE_BYTES / sizeof(uint64_t)];
+static uint8_t frame_data[SPACE_BYTES];
 
 /* Encode @message with its payload into frame_data. */
 static struct bytes encode(const struct wire_message *message)
@@ -34,7 +34,7 @@ static struct bytes encode(const struct wire_message *message)
 }
 
 /* WIR-3: every kind round-trips in every version. */
-TEST(wire_messages, come_back_as_they_went)
+TEST(wire_messages, round_trip)
 {
     uint32_t kinds = 0;
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
@@ -43,56 +43,56 @@ TEST(wire_messages, come_back_as_they_went)
         for (uint32_t round = 0; row && round < ROUNDS; round++) {
             struct prng prng = prng_of(round, kind);
             uint8_t version = (uint8_t)prng_between(&prng, row->since, WIRE_VERSION);
-            struct wire_room room = {(uint8_t *)drawn_room, sizeof drawn_room, 0};
+            struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
             struct wire_message message;
-            draw_message(&prng, kind, version, &room, &message);
+            random_message(&prng, kind, version, &arena, &message);
 
             struct bytes frame = encode(&message);
-            struct wire_room space = {(uint8_t *)read_room, sizeof read_room, 0};
-            struct wire_message heard;
-            enum pyr_err err = wire_decode(frame, &space, &heard, NULL);
+            struct wire_arena space = {(uint8_t *)read_space, sizeof read_space, 0};
+            struct wire_message decoded;
+            enum pyr_err err = wire_decode(frame, &space, &decoded, NULL);
 
             CHECK_INT(err, PYR_OK);
-            CHECK(draw_equal(&message, &heard, version));
-            CHECK_INT(heard.version, version);
-            CHECK_INT(heard.shard, message.shard);
-            CHECK_INT(heard.correlation, message.correlation);
-            CHECK(bytes_equal(heard.payload, message.payload));
-            CHECK_INT(heard.sender.run, message.sender.run);
-            CHECK_INT(heard.sender.incarnation, message.sender.incarnation);
-            CHECK_INT(heard.sender.node.value, message.sender.node.value);
-            CHECK_BYTES(&heard.sender.cluster, &message.sender.cluster, sizeof(struct wire_uuid));
-            CHECK(storage_id_equal(&heard.sender.storage, &message.sender.storage));
-            CHECK(space.used <= frame.count * WIRE_ROOM_FACTOR);
+            CHECK(messages_equal(&message, &decoded, version));
+            CHECK_INT(decoded.version, version);
+            CHECK_INT(decoded.shard, message.shard);
+            CHECK_INT(decoded.correlation, message.correlation);
+            CHECK(bytes_equal(decoded.payload, message.payload));
+            CHECK_INT(decoded.sender.boot_id, message.sender.boot_id);
+            CHECK_INT(decoded.sender.incarnation, message.sender.incarnation);
+            CHECK_INT(decoded.sender.node.value, message.sender.node.value);
+            CHECK_BYTES(&decoded.sender.cluster, &message.sender.cluster, sizeof(struct wire_uuid));
+            CHECK(storage_id_equal(&decoded.sender.storage, &message.sender.storage));
+            CHECK(space.used <= frame.count * WIRE_ARENA_FACTOR);
         }
     }
     CHECK(kinds > 40);
 }
 
-/* Check that re-encoding @heard yields exactly @frame. */
-static void check_same_again(struct bytes frame, const struct wire_message *heard)
+/* Check that re-encoding @decoded yields exactly @frame. */
+static void check_reencoding(struct bytes frame, const struct wire_message *decoded)
 {
-    static uint8_t again[ROOM_BYTES];
+    static uint8_t again[SPACE_BYTES];
     size_t bytes = 0;
-    enum pyr_err err = wire_encode(heard, (struct bytes_mut){again, sizeof again}, &bytes, NULL);
+    enum pyr_err err = wire_encode(decoded, (struct bytes_mut){again, sizeof again}, &bytes, NULL);
     CHECK_INT(err, PYR_OK);
-    CHECK_INT(bytes + heard->payload.count, frame.count);
+    CHECK_INT(bytes + decoded->payload.count, frame.count);
     CHECK_BYTES(again, frame.data, bytes);
 }
 
 /* The payload is excluded, because batches have their own checksums. */
-TEST(wire_decode, refuses_each_flip_and_each_end)
+TEST(wire_decode, rejects_every_bit_flip_and_truncation)
 {
     for (uint32_t kind = 0; kind < KINDS_END; kind++) {
         if (!wire_kind_row(kind)) {
             continue;
         }
         struct prng prng = prng_of(1, kind);
-        struct wire_room room = {(uint8_t *)drawn_room, sizeof drawn_room, 0};
+        struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
         struct wire_message message;
-        draw_message(&prng, kind, WIRE_VERSION, &room, &message);
+        random_message(&prng, kind, WIRE_VERSION, &arena, &message);
         struct bytes frame = encode(&message);
-        struct wire_room space = {(uint8_t *)read_room, sizeof read_room, 0};
+        struct wire_arena space = {(uint8_t *)read_space, sizeof read_space, 0};
         size_t head = frame.count - message.payload.count;
 
         for (size_t bit = 0; bit < head * 8; bit++) {
@@ -110,7 +110,7 @@ TEST(wire_decode, refuses_each_flip_and_each_end)
 
 /* WIR-4: corrupt fields with a valid checksum yield either a valid message or an error that names
  * the kind. */
-TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
+TEST(wire_decode, survives_corrupt_fields_with_a_valid_checksum)
 {
     uint32_t taken = 0;
     uint32_t refused = 0;
@@ -120,14 +120,14 @@ TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
         if (!wire_kind_row(kind)) {
             continue;
         }
-        struct wire_room room = {(uint8_t *)drawn_room, sizeof drawn_room, 0};
+        struct wire_arena arena = {(uint8_t *)drawn_space, sizeof drawn_space, 0};
         struct wire_message message;
-        draw_message(&prng, kind, WIRE_VERSION, &room, &message);
+        random_message(&prng, kind, WIRE_VERSION, &arena, &message);
         struct bytes frame = encode(&message);
         frame_data[FRAME_HEADER_BYTES + prng_below(&prng, frame.count - FRAME_HEADER_BYTES)] ^=
             (uint8_t)(1U << prng_below(&prng, 8));
-        draw_seal((struct bytes_mut){frame_data, frame.count});
-        struct wire_room space = {(uint8_t *)read_room, frame.count * WIRE_ROOM_FACTOR, 0};
+        fix_checksum((struct bytes_mut){frame_data, frame.count});
+        struct wire_arena space = {(uint8_t *)read_space, frame.count * WIRE_ARENA_FACTOR, 0};
         struct pyr_error error = {0};
 
         enum pyr_err err = wire_decode(frame, &space, &message, &error);
@@ -135,7 +135,7 @@ TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
         CHECK(space.used <= space.bytes);
         if (err == PYR_OK) {
             taken++;
-            check_same_again(frame, &message);
+            check_reencoding(frame, &message);
         } else {
             refused++;
             CHECK_INT(err, PYR_ERR_CORRUPT);
@@ -147,57 +147,57 @@ TEST(wire_decode, takes_anything_with_a_good_checksum_as_message_or_error)
 }
 
 /* Distinct errors let a newer peer fall back to a common version. */
-TEST(wire_decode, names_versions_and_kinds_that_it_does_not_know)
+TEST(wire_decode, reports_unknown_versions_and_kinds)
 {
     const struct wire_message message = {.kind = WIRE_PING, .version = 1};
     struct bytes frame = encode(&message);
     struct bytes_mut changed = {frame_data, frame.count};
-    struct wire_room room = {(uint8_t *)read_room, sizeof read_room, 0};
-    struct wire_message heard;
+    struct wire_arena arena = {(uint8_t *)read_space, sizeof read_space, 0};
+    struct wire_message decoded;
     struct pyr_error error;
 
     frame_data[AT_VERSION] = WIRE_VERSION + 1;
-    draw_seal(changed);
-    CHECK_INT(wire_decode(frame, &room, &heard, &error), PYR_ERR_VERSION);
+    fix_checksum(changed);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, &error), PYR_ERR_VERSION);
 
     frame_data[AT_VERSION] = 1;
     frame_data[AT_KIND] = 250;
-    draw_seal(changed);
-    CHECK_INT(wire_decode(frame, &room, &heard, &error), PYR_ERR_UNSUPPORTED);
+    fix_checksum(changed);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, &error), PYR_ERR_UNSUPPORTED);
     CHECK_TEXT(error.message, "unknown message kind 250");
 }
 
 /* Implementations in other languages could interpret a flag of 2 differently. */
 TEST(wire_decode, refuses_flags_that_are_neither_0_nor_1)
 {
-    const struct wire_message message = {.kind = WIRE_VOTE_ANSWER, .version = 1};
+    const struct wire_message message = {.kind = WIRE_VOTE_RESPONSE, .version = 1};
     struct bytes frame = encode(&message);
-    struct wire_room room = {(uint8_t *)read_room, sizeof read_room, 0};
-    struct wire_message heard;
+    struct wire_arena arena = {(uint8_t *)read_space, sizeof read_space, 0};
+    struct wire_message decoded;
     struct pyr_error error;
 
     frame_data[frame.count - 1] = 2;
-    draw_seal((struct bytes_mut){frame_data, frame.count});
+    fix_checksum((struct bytes_mut){frame_data, frame.count});
 
-    CHECK_INT(wire_decode(frame, &room, &heard, &error), PYR_ERR_CORRUPT);
-    CHECK_TEXT(error.message, "VOTE_ANSWER: is_removed: corrupt data at 33 of 34 bytes");
+    CHECK_INT(wire_decode(frame, &arena, &decoded, &error), PYR_ERR_CORRUPT);
+    CHECK_TEXT(error.message, "VOTE_RESPONSE: is_removed: corrupt data at 33 of 34 bytes");
 }
 
 /* A peer message without a sender is invalid. */
-TEST(wire_decode, refuses_a_client_that_says_it_is_a_node)
+TEST(wire_decode, rejects_a_peer_kind_without_sender)
 {
     const struct wire_message ping = {.kind = WIRE_PING, .version = 1};
     struct bytes frame = encode(&ping);
-    struct wire_room room = {(uint8_t *)read_room, sizeof read_room, 0};
-    struct wire_message heard;
+    struct wire_arena arena = {(uint8_t *)read_space, sizeof read_space, 0};
+    struct wire_message decoded;
 
     frame_data[AT_KIND] = WIRE_PEER_PING;
-    draw_seal((struct bytes_mut){frame_data, frame.count});
+    fix_checksum((struct bytes_mut){frame_data, frame.count});
 
-    CHECK_INT(wire_decode(frame, &room, &heard, NULL), PYR_ERR_CORRUPT);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_ERR_CORRUPT);
 }
 
-TEST(wire_encode, refuses_what_nobody_could_read)
+TEST(wire_encode, rejects_invalid_messages)
 {
     static char name[TOPIC_NAME_BYTES_MAX + 2];
     memset(name, 'n', sizeof name - 1);
@@ -225,16 +225,16 @@ TEST(wire_encode, refuses_what_nobody_could_read)
     CHECK_INT(wire_encode(&message, out, &bytes, NULL), PYR_ERR_VERSION);
 }
 
-TEST(wire_decode, says_when_the_room_is_too_small)
+TEST(wire_decode, fails_when_the_arena_is_too_small)
 {
     const struct wire_topic_name topics[3] = {{bytes_of_text("a")}, {bytes_of_text("b")}};
     const struct wire_message message = {.kind = WIRE_METADATA,
                                          .version = 1,
                                          .as.metadata = {.topics = topics, .topic_count = 3}};
     struct bytes frame = encode(&message);
-    struct wire_room room = {(uint8_t *)read_room, sizeof topics, 0};
-    struct wire_message heard;
+    struct wire_arena arena = {(uint8_t *)read_space, sizeof topics, 0};
+    struct wire_message decoded;
 
-    CHECK_INT(wire_decode(frame, &room, &heard, NULL), PYR_OK);
-    CHECK_INT(wire_decode(frame, &room, &heard, NULL), PYR_ERR_TOO_LARGE);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_OK);
+    CHECK_INT(wire_decode(frame, &arena, &decoded, NULL), PYR_ERR_TOO_LARGE);
 }

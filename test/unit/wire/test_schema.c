@@ -25,18 +25,18 @@ static uint32_t bytes_in(const struct wire_body *body, uint8_t version)
     return bytes;
 }
 
-/* The decoder bounds row counts by the minimum row size, and WIRE_ROOM_FACTOR must cover every row
+/* The decoder bounds row counts by the minimum row size, and WIRE_ARENA_FACTOR must cover every row
  * type. The four bytes of an array's count pay for its alignment. */
-TEST(wire_schema, rows_take_bytes_and_bounded_room)
+TEST(wire_schema, rows_take_bytes_and_bounded_space)
 {
     uint32_t rows = 0;
     for (size_t index = 0; wire_entry_at(index); index++) {
         const struct wire_entry *entry = wire_entry_at(index);
         for (uint8_t version = 1; entry->is_row && version <= WIRE_VERSION; version++) {
-            uint32_t least = entry->body->bytes_least;
+            uint32_t least = entry->body->bytes_min;
             CHECK(least > 0);
             CHECK(bytes_in(entry->body, version) >= least);
-            CHECK(entry->body->bytes <= least * WIRE_ROOM_FACTOR);
+            CHECK(entry->body->bytes <= least * WIRE_ARENA_FACTOR);
             rows++;
         }
     }
@@ -55,7 +55,7 @@ TEST(wire_schema, kinds_of_clients_begin_at_64)
     }
     CHECK(!wire_is_peer(0));
     CHECK_TEXT(wire_kind_name(0), "UNKNOWN");
-    CHECK_TEXT(wire_kind_name(WIRE_FETCH_ANSWER), "FETCH_ANSWER");
+    CHECK_TEXT(wire_kind_name(WIRE_FETCH_RESPONSE), "FETCH_RESPONSE");
 }
 
 /* The codec walks only the fields that the negotiated version has. No real message has a field
@@ -70,7 +70,7 @@ TEST(wire_walk, skips_fields_of_newer_versions)
     const struct wire_body body = {.fields = fields,
                                    .field_count = 3,
                                    .bytes = 16,
-                                   .bytes_least = 12};
+                                   .bytes_min = 12};
 
     CHECK_INT(bytes_in(&body, 1), 12);
     CHECK_INT(bytes_in(&body, 2), 13);

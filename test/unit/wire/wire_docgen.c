@@ -16,10 +16,10 @@
 #include "wire/messages.h"
 #include "wire/schema.h"
 
-enum { KINDS_END = 256, ROOM_BYTES = 1 << 16, LINE_BYTES = 1 << 17, HEX = 16 };
+enum { KINDS_END = 256, SPACE_BYTES = 1 << 16, LINE_BYTES = 1 << 17, HEX = 16 };
 
-static uint64_t room_data[ROOM_BYTES / sizeof(uint64_t)];
-static uint8_t frame_data[ROOM_BYTES];
+static uint64_t space_data[SPACE_BYTES / sizeof(uint64_t)];
+static uint8_t frame_data[SPACE_BYTES];
 static char line[LINE_BYTES];
 static char expected[LINE_BYTES];
 
@@ -39,8 +39,8 @@ static void type_print(const struct wire_field *field)
     } else {
         printf("%s", names[field->type]);
     }
-    if (field->most > 0) {
-        printf(", at most %" PRIu32, field->most);
+    if (field->limit > 0) {
+        printf(", at most %" PRIu32, field->limit);
     }
 }
 
@@ -90,7 +90,7 @@ struct counter {
     size_t used; /* Bytes used in the arena. */
 };
 
-static void id_count(struct counter *counter, void *value)
+static void fill_id(struct counter *counter, void *value)
 {
     uint8_t *bytes = value;
     for (size_t index = 0; index < sizeof(struct wire_uuid); index++) {
@@ -98,7 +98,7 @@ static void id_count(struct counter *counter, void *value)
     }
 }
 
-static void value_count(struct counter *counter, const struct wire_field *field, char *value)
+static void fill_value(struct counter *counter, const struct wire_field *field, char *value)
 {
     uint32_t half = (uint32_t)++counter->number;
     switch (field->bytes) {
@@ -113,25 +113,25 @@ static void value_count(struct counter *counter, const struct wire_field *field,
         memcpy(value, &counter->number, sizeof counter->number);
         break;
     default:
-        id_count(counter, value);
+        fill_id(counter, value);
         break;
     }
 }
 
 /* Fill @message, whose kind and version are set. */
-static void sample_make(struct wire_message *message)
+static void make_sample(struct wire_message *message)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);
     struct counter counter = {.number = 1000};
-    memset(room_data, 0, sizeof room_data);
+    memset(space_data, 0, sizeof space_data);
     message->correlation = ++counter.number;
     message->shard = (uint32_t)++counter.number;
     if (row->is_peer) {
-        id_count(&counter, &message->sender.cluster);
-        id_count(&counter, &message->sender.storage);
+        fill_id(&counter, &message->sender.cluster);
+        fill_id(&counter, &message->sender.storage);
         message->sender.node.value = (int32_t)++counter.number;
         message->sender.incarnation = ++counter.number;
-        message->sender.run = ++counter.number;
+        message->sender.boot_id = ++counter.number;
     }
     if (row->has_payload) {
         message->payload = bytes_of_text("batches");
@@ -146,13 +146,13 @@ static void sample_make(struct wire_message *message)
             struct bytes text = bytes_of_text(field->name);
             memcpy(value, &text, sizeof text);
         } else if (field->type == WIRE_TYPE_ROWS) {
-            char *rows = (char *)room_data + counter.used;
+            char *rows = (char *)space_data + counter.used;
             counter.used += (size_t)align_up(2 * (uint64_t)field->body->bytes, sizeof(uint64_t));
-            ASSERT(counter.used <= sizeof room_data);
+            ASSERT(counter.used <= sizeof space_data);
             wire_rows_set(field, value, rows, 2);
             wire_walk_enter(&walk, field, rows, 2);
         } else {
-            value_count(&counter, field, value);
+            fill_value(&counter, field, value);
         }
     }
 }
@@ -161,10 +161,10 @@ static void sample_make(struct wire_message *message)
 static bool message_print(const struct wire_message *message, FILE *file)
 {
     struct text text = text_of(line, sizeof line);
-    wire_put(message, &text);
+    wire_format(message, &text);
     size_t bytes = 0;
     struct bytes_mut out = {frame_data, sizeof frame_data};
-    if (wire_encode(message, out, &bytes, NULL) != PYR_OK || text.is_cut) {
+    if (wire_encode(message, out, &bytes, NULL) != PYR_OK || text.is_truncated) {
         return false;
     }
     if (message->payload.count > 0) {
@@ -175,14 +175,14 @@ static bool message_print(const struct wire_message *message, FILE *file)
         text_format(&text, "%02x", frame_data[index]);
     }
     text_put(&text, "\n");
-    return !text.is_cut && (!file || fputs(line, file) >= 0);
+    return !text.is_truncated && (!file || fputs(line, file) >= 0);
 }
 
 /* Return whether @version added the kind @row or any of its fields. */
 static bool is_new(const struct wire_kind_row *row, uint8_t version)
 {
     struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
-    sample_make(&message);
+    make_sample(&message);
     size_t bytes = wire_head_bytes(&message);
     if (version == row->since) {
         return true;
@@ -197,7 +197,7 @@ static bool kind_print(const struct wire_kind_row *row)
     for (uint8_t version = row->since; version <= WIRE_VERSION; version++) {
         struct wire_message message = {.kind = (enum wire_kind)row->kind, .version = version};
         if (is_new(row, version)) {
-            sample_make(&message);
+            make_sample(&message);
             is_good = is_good && message_print(&message, stdout);
         }
     }
@@ -224,7 +224,7 @@ static uint8_t digit_of(char digit)
 /* Decode the hex line of `expected` and check that it round-trips. */
 static bool sample_check(size_t line_bytes)
 {
-    static uint8_t data[ROOM_BYTES];
+    static uint8_t data[SPACE_BYTES];
     const char *hex = expected + line_bytes;
     size_t count = strcspn(hex, "\n") / 2;
     if (count > sizeof data) {
@@ -233,10 +233,10 @@ static bool sample_check(size_t line_bytes)
     for (size_t index = 0; index < count; index++) {
         data[index] = (uint8_t)(digit_of(hex[2 * index]) * HEX + digit_of(hex[2 * index + 1]));
     }
-    struct wire_room room = {(uint8_t *)room_data, sizeof room_data, 0};
+    struct wire_arena space = {(uint8_t *)space_data, sizeof space_data, 0};
     struct wire_message message;
     struct pyr_error error;
-    if (wire_decode((struct bytes){data, count}, &room, &message, &error) != PYR_OK) {
+    if (wire_decode((struct bytes){data, count}, &space, &message, &error) != PYR_OK) {
         printf("%s", error.message);
         return false;
     }
