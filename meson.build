@@ -11,7 +11,7 @@ project('pyralog', 'c',
 cc = meson.get_compiler('c')
 python = find_program('python3')
 if cc.sizeof('void *') < 8
-  error('Pyralog needs a 64-bit machine: offsets, mappings and journal positions are 64 bits wide.')
+  error('Pyralog needs a 64-bit machine: offsets, mappings and WAL positions are 64 bits wide.')
 endif
 
 add_project_arguments('-D_GNU_SOURCE', '-DPYR_VERSION="@0@"'.format(meson.project_version()), language: 'c')

@@ -46,8 +46,8 @@ void embedded_open(struct embedded *embedded,
                    const struct bench_options *options,
                    const struct embedded_options *wanted);
 
-/** Open like embedded_open(), but keep the existing data. Release with embedded_close_keeping_files() or
- * embedded_close(). */
+/** Open like embedded_open(), but keep the existing data. Release with
+ * embedded_close_keeping_files() or embedded_close(). */
 void embedded_reopen(struct embedded *embedded,
                      const struct bench_options *options,
                      const struct embedded_options *wanted);

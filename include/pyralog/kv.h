@@ -125,8 +125,8 @@ struct pyr_kv_range {
     struct pyr_kv_key prefix; /* Only keys with this prefix. */
     struct pyr_kv_key first;  /* Inclusive lower bound. */
     struct pyr_kv_key end;    /* Exclusive upper bound; unbounded if empty. */
-    /* Resume an earlier scan just past this position, as returned by pyr_kv_scan_position. If `data` is
-     * NULL, the scan starts from the beginning (or from the end, with is_backward). */
+    /* Resume an earlier scan just past this position, as returned by pyr_kv_scan_position. If
+     * `data` is NULL, the scan starts from the beginning (or from the end, with is_backward). */
     struct pyr_kv_key after;
     bool is_backward;
     /* Name of a secondary index to scan, or NULL. With an index, prefix, first and end refer to the

@@ -38,9 +38,9 @@ struct mpsc_cell {
 /* The queue. Fields are private. */
 struct mpsc_queue {
     alignas(MPSC_CACHE_LINE_BYTES) _Atomic uint64_t tail; /* The next position to fill. */
-    alignas(
-        MPSC_CACHE_LINE_BYTES) _Atomic bool is_armed; /* The consumer is asleep or about to sleep. */
-    alignas(MPSC_CACHE_LINE_BYTES) uint64_t head;     /* The next position to pop; consumer only. */
+    /* The consumer is asleep or about to sleep. */
+    alignas(MPSC_CACHE_LINE_BYTES) _Atomic bool is_armed;
+    alignas(MPSC_CACHE_LINE_BYTES) uint64_t head; /* The next position to pop; consumer only. */
     struct mpsc_cell *cells;
     uint64_t cell_mask;
 };

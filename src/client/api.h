@@ -46,7 +46,8 @@ MUST_CHECK enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                            struct client_call *ret_call,
                                            struct pyr_error *reterr);
 
-/** Mark this thread as running callbacks. @callback_thread must stay valid until api_callback_exit. */
+/** Mark this thread as running callbacks. @callback_thread must stay valid until
+ * api_callback_exit. */
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread);
 
 /** Remove the mark that api_callback_enter set. */

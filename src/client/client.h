@@ -216,8 +216,9 @@ MUST_CHECK enum pyr_err client_call_sync(struct client *client,
                                          struct transport_buffer *frame,
                                          struct pyr_error *reterr);
 
-/** Send the METADATA request @message like client_call_sync. If a node other than the controller reports
- * a topic as missing, as can happen after an election, retry for a while: the topic may be new. */
+/** Send the METADATA request @message like client_call_sync. If a node other than the controller
+ * reports a topic as missing, as can happen after an election, retry for a while: the topic may be
+ * new. */
 MUST_CHECK enum pyr_err client_fetch_metadata(struct client *client,
                                               struct client_call *call,
                                               const struct wire_message *message,
@@ -229,8 +230,8 @@ struct client_request {
     struct wire_message message;
 };
 
-/** Send the @count @requests concurrently and wait for all of them, like client_call_sync. Each call
- * holds its own result and must be released. */
+/** Send the @count @requests concurrently and wait for all of them, like client_call_sync. Each
+ * call holds its own result and must be released. */
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count);
 
 /** Allocate a frame for a message of @kind, without strings or arrays, and a payload of

@@ -56,8 +56,8 @@ struct config_scan {
     size_t token_count;
 };
 
-/** Scan @input into @scan. Return false on a syntax error, with its position in *@ret_position and its
- * description in @ret_problem. */
+/** Scan @input into @scan. Return false on a syntax error, with its position in *@ret_position and
+ * its description in @ret_problem. */
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
                  struct config_position *ret_position,

@@ -26,8 +26,8 @@ struct compressor {
     struct adaptive adaptive;
 };
 
-/** Enable compression and allocate its buffers. The caller must free them with compressor_deinit. Can
- * fail with PYR_ERR_NO_MEMORY. */
+/** Enable compression and allocate its buffers. The caller must free them with compressor_deinit.
+ * Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
                                         struct io *io,
                                         struct pyr_error *reterr);

@@ -165,8 +165,8 @@ static void waiters_request_sync(struct pyr_store *store)
     }
 }
 
-/* Wake the waiters returned by waiters_complete_ready (EMB-3). Called without the lock, so that they do
- * not block on it. */
+/* Wake the waiters returned by waiters_complete_ready (EMB-3). Called without the lock, so that
+ * they do not block on it. */
 static void waiters_post(struct waiter *to_wake)
 {
     ASSERT(to_wake->kind <= WAITER_PROGRESS);

@@ -105,8 +105,8 @@ bool coordinator_join(struct coordinator *coordinator,
                       const struct group_join_request *request,
                       struct group_wait *wait);
 
-/** Handle a sync request, which from the group leader carries the @count assignments at @assignments.
- * When it is DONE, get the member's assignment with group_member_find. */
+/** Handle a sync request, which from the group leader carries the @count assignments at
+ * @assignments. When it is DONE, get the member's assignment with group_member_find. */
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
                       const struct wire_group_assignment *assignments,
@@ -123,8 +123,8 @@ bool coordinator_leave(struct coordinator *coordinator,
                        const struct group_caller *caller,
                        struct group_wait *wait);
 
-/** Check whether @caller may commit offsets. It must be a member of the current generation or, if the
- * group has no members, have an empty member id. */
+/** Check whether @caller may commit offsets. It must be a member of the current generation or, if
+ * the group has no members, have an empty member id. */
 bool coordinator_validate_commit(struct coordinator *coordinator,
                                  const struct group_caller *caller,
                                  struct group_wait *wait);

@@ -3,7 +3,8 @@
  * The rebalance, which takes a group from one generation to the next.
  *
  *     1. group_rebalance_start: heartbeat responses tell the members to rejoin.
- *     2. group_rebalance_try_complete: once all have joined or the timeout expires, choose a leader and a protocol.
+ *     2. group_rebalance_try_complete: once all have joined or the timeout expires, choose a leader
+ *        and a protocol.
  *     3. group_save: commit the group's record, then respond to the pending joins.
  *
  * A dynamic member that does not rejoin in time is removed. A static member stays until its session

@@ -264,8 +264,8 @@ static bool is_digit(const struct cursor *cursor)
     return cursor->at < cursor->end && *cursor->at >= '0' && *cursor->at <= '9';
 }
 
-/* Append the digits at the cursor to @number, and return whether there were any. @is_fraction is set
- * for digits after the decimal point. */
+/* Append the digits at the cursor to @number, and return whether there were any. @is_fraction is
+ * set for digits after the decimal point. */
 static bool parse_digits(struct cursor *cursor, struct number *number, bool is_fraction)
 {
     ASSERT(number->count <= DIGITS_MAX);

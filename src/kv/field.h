@@ -46,8 +46,8 @@ struct kv_field {
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out);
 
 /**
- * Encode the scan bound @bound into @out, as kv_field_extract would encode the same field. @bound is
- * plain text, a JSON number or raw bytes, depending on the field's type.
+ * Encode the scan bound @bound into @out, as kv_field_extract would encode the same field. @bound
+ * is plain text, a JSON number or raw bytes, depending on the field's type.
  *
  * With @is_prefix, the result is the common prefix of all fields that start with @bound. For a
  * numeric field, returns PYR_ERR_INVALID if @bound is not a number or @is_prefix is set.

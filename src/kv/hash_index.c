@@ -44,7 +44,8 @@ static uint64_t encode_slot(uint64_t hash, const struct kv_entry *entry, uint64_
     return (hash & KV_HASH_MASK) | address | distance;
 }
 
-/* Insert @entry into the first bucket with a free slot, at most @distance_max buckets past its home. */
+/* Insert @entry into the first bucket with a free slot, at most @distance_max buckets past its
+ * home. */
 static bool subtable_insert(struct kv_bucket *subtable,
                             uint64_t hash,
                             const struct kv_entry *entry,
@@ -211,8 +212,8 @@ static bool copy_slot(const struct kv_bucket *subtable,
                            KV_PROBE_MAX);
 }
 
-/* Distribute the entries of @subtable, whose local depth is @depth, over @halves. Returns false if an
- * entry exceeds the probe limit, which only happens with deliberately colliding keys. */
+/* Distribute the entries of @subtable, whose local depth is @depth, over @halves. Returns false if
+ * an entry exceeds the probe limit, which only happens with deliberately colliding keys. */
 static bool redistribute(const struct kv_bucket *subtable,
                          uint32_t depth,
                          struct kv_bucket *halves[2])
@@ -352,9 +353,9 @@ static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
     return subtable;
 }
 
-/* Collect the entries of @bucket that have probe distance @distance and a hash prefix from @iter->at up
- * to @end. The prefix check is needed because a subtable that has just been split also contains
- * other prefixes. */
+/* Collect the entries of @bucket that have probe distance @distance and a hash prefix from
+ * @iter->at up to @end. The prefix check is needed because a subtable that has just been split also
+ * contains other prefixes. */
 static size_t collect_from_bucket(const struct kv_bucket *bucket,
                                   uint64_t distance,
                                   const struct kv_index_iter *iter,

@@ -70,8 +70,8 @@ void kv_index_replace(struct kv_index *index,
 void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entry *entry);
 
 /**
- * Store the newest entries of the next few keys in @ret_entries (capacity KV_ITER_STEP_MAX), and return
- * how many there are, which may be 0. Sets `is_done` in @iter after the last step.
+ * Store the newest entries of the next few keys in @ret_entries (capacity KV_ITER_STEP_MAX), and
+ * return how many there are, which may be 0. Sets `is_done` in @iter after the last step.
  *
  * Call this from the writer or inside a read section. Concurrent writes are allowed (KV-13). Keys
  * are returned in order of their hash prefix, so inserting them into another index with the same

@@ -14,10 +14,10 @@
  *                                                 slot = 8, so X can be freed
  *
  * A reader keeps references only to what its last call returned. Each call is one read section:
- * load the epoch (kv_epochs_read_begin), do the lookup, and only then publish the epoch (kv_epochs_read_end),
- * which releases the previous result. While the epoch is unchanged, this loads one shared word and
- * stores nothing. Only a reader that was idle needs a seq_cst store, because the writer must see
- * that it is active before it reads anything.
+ * load the epoch (kv_epochs_read_begin), do the lookup, and only then publish the epoch
+ * (kv_epochs_read_end), which releases the previous result. While the epoch is unchanged, this
+ * loads one shared word and stores nothing. Only a reader that was idle needs a seq_cst store,
+ * because the writer must see that it is active before it reads anything.
  *
  * Why this is safe: a reader that loaded epoch E sees everything the writer did before E began
  * (release/acquire), so it cannot reach memory retired before E. Memory retired in E or later is
@@ -69,8 +69,8 @@ struct kv_epochs {
 /** Initialize @epochs, which must be zeroed. @pool and @pages must outlive it. */
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages);
 
-/** Allocate an idle reader slot, or return NULL if all are in use. Free it with kv_epochs_unregister.
- * The caller must hold the writer's lock. */
+/** Allocate an idle reader slot, or return NULL if all are in use. Free it with
+ * kv_epochs_unregister. The caller must hold the writer's lock. */
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs);
 
 /** Free a reader slot, releasing everything that it protects. The caller must hold the writer's
@@ -118,8 +118,8 @@ static inline void kv_epochs_set_idle(struct kv_reader_slot *slot)
 /** Reserve capacity to retire @count allocations. Returns false if out of memory. Writer only. */
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
 
-/** Free the unlinked pool allocation @memory once no reader references it. @bytes is its approximate
- * size. Capacity must have been reserved. Writer only. */
+/** Free the unlinked pool allocation @memory once no reader references it. @bytes is its
+ * approximate size. Capacity must have been reserved. Writer only. */
 void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
 
 /** Retire an entry that was allocated from the cache pages. Otherwise like kv_epochs_retire. */

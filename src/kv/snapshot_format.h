@@ -86,8 +86,8 @@ struct kv_snapshot_reader {
  * Start writing a snapshot of @table to @path. The reader slot @slot must not be used for anything
  * else until the writer is closed.
  *
- * The caller must call kv_snapshot_writer_close, even after an error. Can fail with PYR_ERR_NO_MEMORY or an
- * I/O error.
+ * The caller must call kv_snapshot_writer_close, even after an error. Can fail with
+ * PYR_ERR_NO_MEMORY or an I/O error.
  */
 MUST_CHECK enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
                                                 const struct kv_table *table,
@@ -101,8 +101,8 @@ MUST_CHECK enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *write
                                                 struct pyr_error *reterr);
 
 /** Write the header with @position, sync the file, and rename it over the previous snapshot. The
- * offset in @position must be the writer's offset, and everything visible in the table must already be
- * durable in the log. */
+ * offset in @position must be the writer's offset, and everything visible in the table must already
+ * be durable in the log. */
 MUST_CHECK enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
                                                   const struct kv_snapshot_position *position,
                                                   struct pyr_error *reterr);

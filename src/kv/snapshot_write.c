@@ -139,7 +139,8 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
 
 /* -- Iteration -- */
 
-/* Return the next entries in key order; the counterpart of kv_index_iter_next for ordered tables. */
+/* Return the next entries in key order; the counterpart of kv_index_iter_next for ordered
+ * tables. */
 static size_t next_in_key_order(struct kv_snapshot_writer *writer, struct kv_entry **ret_entries)
 {
     ASSERT(writer->table->is_ordered);

@@ -162,8 +162,8 @@ const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
  * ordered, and a reader must still be pinned at @version. */
 bool kv_table_tracks_changes(const struct kv_table *table, int64_t version);
 
-/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero @cursor
- * before the first call. Writer only; the table must not be modified between calls. */
+/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero
+ * @cursor before the first call. Writer only; the table must not be modified between calls. */
 const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
                                             struct kv_queue_cursor *cursor);
 
@@ -227,7 +227,8 @@ size_t kv_table_get_many(const struct kv_table *table,
                          size_t count,
                          const struct kv_entry **ret_entries);
 
-/** Begin a read section for kv_table_get_group, and return the epoch to pass to kv_table_read_end. */
+/** Begin a read section for kv_table_get_group, and return the epoch to pass to
+ * kv_table_read_end. */
 uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Look up at most KV_GROUP keys like kv_table_get_many, inside the caller's read section. */

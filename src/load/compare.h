@@ -25,8 +25,8 @@ struct saved_result {
     struct cJSON *root;
 };
 
-/** Read the result file at @path, which must outlive the result. The caller must call saved_result_free().
- * Return PYR_ERR_INVALID if the file is not a result of pyralog-load. */
+/** Read the result file at @path, which must outlive the result. The caller must call
+ * saved_result_free(). Return PYR_ERR_INVALID if the file is not a result of pyralog-load. */
 MUST_CHECK enum pyr_err saved_result_read(const char *path,
                                           struct saved_result *ret_result,
                                           struct pyr_error *reterr);

@@ -3,7 +3,8 @@
  * Statistics that the worker threads record and the reporting thread collects.
  *
  *   writer 0 --> lane 0 --\
- *   writer 1 --> lane 1 ----> load_stats_collect, five times a second --> totals and per-second samples
+ *   writer 1 --> lane 1 ----> load_stats_collect, five times a second --> totals and per-second
+ *   samples
  *   reader 0 --> lane 2 --/
  *
  * A lane holds one thread's counters, under a lock that only the reporter competes for. The

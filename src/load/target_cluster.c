@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The cluster target. Each writer has its own idempotent producer per partition and, up to
- * CONNECTIONS_PER_NODE_MAX, its own connection. An append without a response is retried with the same sequence
- * number, so verification still passes if nodes fail during the run.
+ * CONNECTIONS_PER_NODE_MAX, its own connection. An append without a response is retried with the
+ * same sequence number, so verification still passes if nodes fail during the run.
  */
 #include <errno.h>
 #include <inttypes.h>

@@ -88,8 +88,8 @@ MUST_CHECK enum pyr_err cluster_complete_reassignments(
     struct pyr_error *reterr);
 
 /** Return the identity under which node @self hosts @partition, or did until the last reassignment;
- * NULL if neither. The result points into @partition. Sets *@ret_is_obsolete if the node's replica is
- * no longer needed. */
+ * NULL if neither. The result points into @partition. Sets *@ret_is_obsolete if the node's replica
+ * is no longer needed. */
 const struct replica_id *cluster_partition_replica_on(const struct cluster_partition *partition,
                                                       struct node_id self,
                                                       bool *ret_is_obsolete);

@@ -382,7 +382,8 @@ static void put_key(struct writer *writer, const struct metadata_record *record)
     }
 }
 
-/* Decode @key into @ret_record. Returns false if it is malformed; an unknown kind is not an error. */
+/* Decode @key into @ret_record. Returns false if it is malformed; an unknown kind is not an
+ * error. */
 static bool take_key(struct bytes key, struct metadata_record *ret_record)
 {
     struct reader reader = {.rest = key};

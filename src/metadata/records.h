@@ -138,7 +138,8 @@ struct cluster_partition {
 
     /* Reassignment state; see metadata/reassignment.h. */
     uint32_t
-        reassignments; /* The number of reassignments so far, which also identifies the latest one. */
+        /* The number of reassignments so far, which also identifies the latest one. */
+        reassignments;
     /* The log has committed the new configuration, so the removed replicas are no longer needed. */
     bool is_reassignment_done;
     int32_t removed_count;
@@ -213,8 +214,8 @@ void metadata_record_encode(const struct metadata_record *record,
 /**
  * Decode the record with @key and @value. A null @value is a tombstone.
  *
- * An unknown kind is decoded as METADATA_RECORD_UNKNOWN. PYR_ERR_VERSION: the value was written by a
- * newer version. PYR_ERR_CORRUPT: the key or value is malformed.
+ * An unknown kind is decoded as METADATA_RECORD_UNKNOWN. PYR_ERR_VERSION: the value was written by
+ * a newer version. PYR_ERR_CORRUPT: the key or value is malformed.
  */
 MUST_CHECK enum pyr_err metadata_record_decode(struct bytes key,
                                                struct bytes value,

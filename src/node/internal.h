@@ -311,8 +311,8 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     struct hosted_partition **ret_hosted,
                                     struct pyr_error *reterr);
 
-/** Close @hosted_partition and fail its parked requests. On PYR_ERR_BUSY a read is still in progress; call
- * again later. */
+/** Close @hosted_partition and fail its parked requests. On PYR_ERR_BUSY a read is still in
+ * progress; call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
 /** Schedule @hosted_partition to be polled in this step or the next. */
@@ -320,9 +320,9 @@ void hosted_wake(struct hosted_partition *hosted);
 
 typedef void (*hosted_read_fn)(struct hosted_partition *hosted, const struct log_read *read);
 
-/** Start a copy of @wanted on the segments of @hosted_partition, and take over its view, even on failure.
- * @done may be called before this returns. If the segment was removed or rewritten in the meantime,
- * the read fails with PYR_ERR_BUSY: look the offset up again. */
+/** Start a copy of @wanted on the segments of @hosted_partition, and take over its view, even on
+ * failure. @done may be called before this returns. If the segment was removed or rewritten in the
+ * meantime, the read fails with PYR_ERR_BUSY: look the offset up again. */
 MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     const struct log_read *wanted,
                                     hosted_read_fn done,
@@ -345,8 +345,8 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);
 
-/** Return whether @hosted_partition is a sole voter still waiting for metadata to confirm its assignment
- * (NOD-7). */
+/** Return whether @hosted_partition is a sole voter still waiting for metadata to confirm its
+ * assignment (NOD-7). */
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted);
 
 /** Advance the parked work of @hosted_partition. Return whether it must be polled again. */

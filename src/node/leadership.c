@@ -4,8 +4,8 @@
  *
  * A LEADER_MOVE request transfers to the named node, and a shutdown to the most caught-up voter.
  * Every second, logs are also returned to their preferred leader if it is alive and caught up
- * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual transfer
- * lasts at least that long.
+ * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
+ * transfer lasts at least that long.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,8 +3,8 @@
  * Moves a partition to the target replica set that the metadata assigns to it.
  *
  * Every replica receives the target, so the reassignment survives leader changes. The leader calls
- * replica_reconfigure until the configuration matches. If the partition moved to other nodes, the leader
- * then reports completion to the controller until the metadata records it
+ * replica_reconfigure until the configuration matches. If the partition moved to other nodes, the
+ * leader then reports completion to the controller until the metadata records it
  * (metadata/reassignment.h). A leader that is being removed transfers leadership first.
  *
  * Targets are delivered only once the node's metadata is current (controller/metadata_manager.c),

@@ -2,13 +2,13 @@
 /*
  * Opens, closes and deletes the replicas of a shard as instructed by shard 0.
  *
- * SHARD_MSG_START_REPLICA deletes any log with the same name but another id, restores a deleted log with this id,
- * and opens it. A missing log is created on the thread pool, so that disk waits do not delay
- * heartbeats.
+ * SHARD_MSG_START_REPLICA deletes any log with the same name but another id, restores a deleted log
+ * with this id, and opens it. A missing log is created on the thread pool, so that disk waits do
+ * not delay heartbeats.
  *
- * SHARD_MSG_STOP_REPLICA closes the log and moves it to the trash. It stays there until the metadata says that
- * the topic is purged, regardless of the local clock, so a restorable topic always has its
- * replicas.
+ * SHARD_MSG_STOP_REPLICA closes the log and moves it to the trash. It stays there until the
+ * metadata says that the topic is purged, regardless of the local clock, so a restorable topic
+ * always has its replicas.
  *
  * A node that was down during a topic's whole grace period never sees the deletion. Each shard
  * therefore periodically asks shard 0 whether its logs still exist. Deleted, unhosted and

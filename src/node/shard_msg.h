@@ -2,9 +2,9 @@
 /*
  * Messages between the shards of one node.
  *
- * Shard 0 sends SHARD_MSG_START_REPLICA and SHARD_MSG_STOP_REPLICA to the shard that a log's name hashes to. Any shard sends
- * the other kinds to shard 0. Messages are allocated with io_alloc, passed through a mailbox, and
- * freed by the receiver.
+ * Shard 0 sends SHARD_MSG_START_REPLICA and SHARD_MSG_STOP_REPLICA to the shard that a log's name
+ * hashes to. Any shard sends the other kinds to shard 0. Messages are allocated with io_alloc,
+ * passed through a mailbox, and freed by the receiver.
  */
 #ifndef NODE_SHARD_MSG_H
 #define NODE_SHARD_MSG_H

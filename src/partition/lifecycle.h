@@ -114,9 +114,9 @@ void shard_step(struct shard *shard);
  * sync policy if it is replicated. Other options are unchanged. */
 void partition_update_options(struct partition *partition, const struct partition_options *options);
 
-/** Open the WAL of shard options->index in WAL generation @wal_generation, creating it if it is missing
- * and @may_create is set. The caller must free it with wal_destroy(). Blocks. Errors are those of
- * wal_open(). */
+/** Open the WAL of shard options->index in WAL generation @wal_generation, creating it if it is
+ * missing and @may_create is set. The caller must free it with wal_destroy(). Blocks. Errors are
+ * those of wal_open(). */
 MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
                                        const struct shard_options *given,
                                        uint32_t wal_generation,

@@ -69,8 +69,8 @@ int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durab
  * Return the leader's new commit offset.
  *
  * @durable_ends holds, for each voter, the offset up to which its log matches the leader's and is
- * durable, or QUORUM_END_UNKNOWN. @epoch_start_offset is the offset of the leader's epoch-start batch.
- * @commit_offset is the current commit offset (at least 0); the result is never lower.
+ * durable, or QUORUM_END_UNKNOWN. @epoch_start_offset is the offset of the leader's epoch-start
+ * batch. @commit_offset is the current commit offset (at least 0); the result is never lower.
  */
 int64_t quorum_commit_offset(const struct quorum_set *set,
                              const int64_t *durable_ends,

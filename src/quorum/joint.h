@@ -93,9 +93,9 @@ static inline bool quorum_set_may_lose(const struct quorum_set *set)
 }
 
 /**
- * Exclude the voters in the bitmask @excluded from all quorums of @set, and recompute the quorum sizes
- * for the remaining voters, capping W at their number. A configuration is left unchanged if its
- * remaining voters can elect and commit anyway, or if none remain. Returns whether anything
+ * Exclude the voters in the bitmask @excluded from all quorums of @set, and recompute the quorum
+ * sizes for the remaining voters, capping W at their number. A configuration is left unchanged if
+ * its remaining voters can elect and commit anyway, or if none remain. Returns whether anything
  * changed.
  */
 bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded);

@@ -89,8 +89,8 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_response *responses);
 
-/** Return the result of an election. If the candidate is a voter, its own vote is in @responses once
- * its promised epoch is durable. */
+/** Return the result of an election. If the candidate is a voter, its own vote is in @responses
+ * once its promised epoch is durable. */
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_response *responses);
 

@@ -54,8 +54,8 @@ size_t adaptive_output_limit(size_t bytes);
 /**
  * Record the result of a compression attempt, and return whether to keep the compressed batch.
  *
- * @compressed_bytes is 0 if the output exceeded adaptive_output_limit(). @duration_ns is the time that the
- * attempt took.
+ * @compressed_bytes is 0 if the output exceeded adaptive_output_limit(). @duration_ns is the time
+ * that the attempt took.
  */
 bool adaptive_record_attempt(struct adaptive *adaptive,
                              size_t bytes,

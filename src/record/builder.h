@@ -139,8 +139,8 @@ size_t builder_record_bytes_max(const struct record *record);
  * a batch started with builder_init_from may be empty. */
 struct bytes_mut builder_seal(struct builder *builder, const struct batch_identity *identity);
 
-/** Seal a compressed batch by writing the header into the first BATCH_HEADER_BYTES of @compressed. The
- * rest of @compressed must be builder_records() compressed with @codec. */
+/** Seal a compressed batch by writing the header into the first BATCH_HEADER_BYTES of @compressed.
+ * The rest of @compressed must be builder_records() compressed with @codec. */
 void builder_seal_compressed(const struct builder *builder,
                              const struct batch_identity *identity,
                              enum batch_codec codec,

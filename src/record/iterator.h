@@ -6,7 +6,8 @@
  * bounds-checked before use, and a record's fields must add up exactly to its declared length.
  * Record headers are validated too, so iterating over them later cannot fail.
  *
- * record_iter_next returns false both at the end and on an error; record_iter_end says which it was:
+ * record_iter_next returns false both at the end and on an error; record_iter_end says which it
+ * was:
  *
  *     struct record_iter walk;
  *     record_iter_init(&walk, &header, records);

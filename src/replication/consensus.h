@@ -126,7 +126,8 @@ enum consensus_event_kind {
     /* The leader appended up to `offset_end`. `durable` is the durable offset, if it has
      * advanced. */
     CONSENSUS_EVENT_APPENDED,
-    CONSENSUS_EVENT_SENT, /* The leader sent batches up to `offset_end` to each peer in `members`. */
+    /* The leader sent batches up to `offset_end` to each peer in `members`. */
+    CONSENSUS_EVENT_SENT,
     /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
     CONSENSUS_EVENT_DURABLE,
     /* The log up to `offset_end` may be acknowledged before fsync. After a crash, the replica will
@@ -181,9 +182,10 @@ enum consensus_effect_kind {
     /* Empty the log and continue at the position in `message`, an INSTALL_SNAPSHOT. The WAL must
      * record this before the effects that follow. */
     CONSENSUS_EFFECT_RESET_LOG,
-    CONSENSUS_EFFECT_APPEND,      /* Append the message's batches from `offset` on. */
-    CONSENSUS_EFFECT_START_EPOCH, /* Append the epoch-start batch of `epoch`, then report APPENDED. */
-    CONSENSUS_EFFECT_SEND,        /* Send `message` to `member`. */
+    CONSENSUS_EFFECT_APPEND, /* Append the message's batches from `offset` on. */
+    /* Append the epoch-start batch of `epoch`, then report APPENDED. */
+    CONSENSUS_EFFECT_START_EPOCH,
+    CONSENSUS_EFFECT_SEND, /* Send `message` to `member`. */
     /* Send `message`, an APPEND, to each peer in `members`, with batches up to at most its end
      * offset. Then report SENT. */
     CONSENSUS_EFFECT_SEND_BATCHES,
@@ -270,7 +272,8 @@ struct consensus {
 
     uint64_t timeout_ns;
     uint64_t
-        leader_contact_ns; /* When a live leader was last heard from, or when the replica started. */
+        /* When a live leader was last heard from, or when the replica started. */
+        leader_contact_ns;
     /* Start of the election timer: `leader_contact_ns`, or the last step of an election. */
     uint64_t timer_start_ns;
     /* Added to the election timeout so that voters do not all campaign at once. */
@@ -438,9 +441,9 @@ void consensus_move_progress(struct consensus *consensus,
                              struct consensus_progress *progress,
                              int32_t progress_max);
 
-/** Advance the log start to @log_start, which must be committed. Data below it may already be deleted
- * and is never sent. Its epochs stay in the epoch cache, because a client may still ask about the
- * outcome of an append there. */
+/** Advance the log start to @log_start, which must be committed. Data below it may already be
+ * deleted and is never sent. Its epochs stay in the epoch cache, because a client may still ask
+ * about the outcome of an append there. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
 
 /** Return when the next TIME event is due. */

@@ -16,9 +16,9 @@
  * non-voter with a more up-to-date log has asked for its vote, the request is rejected unless it
  * names that node too. Otherwise this replica would lead without records that a live replica has.
  *
- * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each remaining
- * replica. The membership should be changed before the process restarts. An excluded storage id
- * counts in no later configuration.
+ * The exclusion (quorum_set_exclude_voters) is held in memory only, and must be requested on each
+ * remaining replica. The membership should be changed before the process restarts. An excluded
+ * storage id counts in no later configuration.
  */
 #include <inttypes.h>
 

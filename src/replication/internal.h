@@ -200,8 +200,8 @@ void rollback_check_record_report(struct consensus *consensus,
                                   const struct consensus_message *message,
                                   int32_t member);
 
-/** Return the epoch of the batch before @reported.end in the log of the leader of @reported.epoch, or
- * EPOCH_NONE if this replica cannot determine it. */
+/** Return the epoch of the batch before @reported.end in the log of the leader of @reported.epoch,
+ * or EPOCH_NONE if this replica cannot determine it. */
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported);
 

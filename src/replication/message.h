@@ -109,7 +109,8 @@ struct consensus_log_end {
      * epoch, and the durable offset in that epoch. */
     struct quorum_position reported;
     int32_t
-        reported_batch_epoch; /* The epoch of the last batch of `reported`, or EPOCH_NONE if unknown. */
+        /* The epoch of the last batch of `reported`, or EPOCH_NONE if unknown. */
+        reported_batch_epoch;
     /* Upper bound on what the responder has acknowledged before fsync. */
     struct quorum_position upper_bound;
 };

@@ -282,8 +282,8 @@ bool peers_has_same_voters(const struct consensus *consensus, const struct quoru
     return is_same;
 }
 
-/* Return the durable state that @member had reported, from the array @reported, which is indexed like
- * @owners. */
+/* Return the durable state that @member had reported, from the array @reported, which is indexed
+ * like @owners. */
 static struct quorum_position find_reported(const struct row_owners *owners,
                                             const struct quorum_position *reported,
                                             const struct replica_id *member)

@@ -55,8 +55,8 @@ struct quorum_read {
     struct quorum_position responses[QUORUM_MEMBERS_MAX]; /* Indexed by voter. */
 };
 
-/** Start @read on @consensus, whose configuration must allow quorum reads (quorum_set_reads_allowed).
- * @number must not have been used since the replica was opened. */
+/** Start @read on @consensus, whose configuration must allow quorum reads
+ * (quorum_set_reads_allowed). @number must not have been used since the replica was opened. */
 void quorum_read_start(struct quorum_read *read,
                        const struct consensus *consensus,
                        uint64_t number);

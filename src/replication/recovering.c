@@ -8,10 +8,10 @@
  *     C             |==========|
  *     B crashes     |==========|           B and C could now elect a leader without the last 30
  *
- * B therefore assumes that its log may have held all of its last epoch: (5.1, RECOVERING_END_UNKNOWN). It
- * replicates and acknowledges as usual, but it does not campaign, vote for a log below that bound,
- * or respond to quorum reads. Recovery ends when it has a batch of a later epoch, or when its log
- * reaches the position reported by the leader of that epoch.
+ * B therefore assumes that its log may have held all of its last epoch: (5.1,
+ * RECOVERING_END_UNKNOWN). It replicates and acknowledges as usual, but it does not campaign, vote
+ * for a log below that bound, or respond to quorum reads. Recovery ends when it has a batch of a
+ * later epoch, or when its log reaches the position reported by the leader of that epoch.
  *
  * That leader had every batch of its epoch first, so it normally reports its own log end. If it
  * crashed too, it queries all voters and reports the highest log end among them. Only it can do so,

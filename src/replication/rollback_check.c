@@ -26,10 +26,10 @@
  *
  * If all nodes lose power at once and one disk drops its last writes, no peer may remember the
  * pair. But the replicas that counted on that disk have the records themselves. So responses also
- * carry the peer's log end, and for LONGEST_LOG_WAIT_TIMEOUTS timeouts after startup the replica votes for no
- * log that is behind the highest one. That replica then becomes leader and restores the records;
- * after that time it is presumed lost. The same position is reported to quorum reads. Learners and
- * removed replicas cannot become leader, so they report only their commit offset.
+ * carry the peer's log end, and for LONGEST_LOG_WAIT_TIMEOUTS timeouts after startup the replica
+ * votes for no log that is behind the highest one. That replica then becomes leader and restores
+ * the records; after that time it is presumed lost. The same position is reported to quorum reads.
+ * Learners and removed replicas cannot become leader, so they report only their commit offset.
  *
  * During the check, the replica accepts no batches and writes nothing to the WAL. Otherwise another
  * crash could leave a current promised epoch with an old log, which would pass the check. The check
@@ -37,7 +37,8 @@
  *
  *     all voters have responded (the usual case), or
  *     QUORUM_WAIT_TIMEOUTS timeouts have passed and max(E, W) have responded, including itself, or
- *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (it may be needed for W).
+ *     ANY_PEER_WAIT_TIMEOUTS timeouts have passed and any peer has responded (it may be needed for
+ *     W).
  *
  * The replica's configuration may be stale, and all voters in it may be gone. So it also queries
  * any non-voter that sends it batches, or that campaigns with a newer configuration. If a response
@@ -46,16 +47,16 @@
  *
  * A removed leader keeps leading until shortly after the final configuration is committed, and only
  * it receives the acknowledgements of that period. So removed voters are queried as well, until the
- * change is known to be over (`is_ending` in the CONFIG event). After QUORUM_WAIT_TIMEOUTS timeouts, only
- * the remaining voters are needed.
+ * change is known to be over (`is_ending` in the CONFIG event). After QUORUM_WAIT_TIMEOUTS
+ * timeouts, only the remaining voters are needed.
  *
  * A sole voter has no peers to query, but its disk may predate a membership change. If it has ever
- * promised an epoch and the cluster has other nodes, it waits QUORUM_WAIT_TIMEOUTS timeouts for a current
- * leader to contact it.
+ * promised an epoch and the cluster has other nodes, it waits QUORUM_WAIT_TIMEOUTS timeouts for a
+ * current leader to contact it.
  *
  * A replica that dropped a damaged segment at startup is not stopped. It knows its previous log end
- * (`previous_log_end`), and uses that in votes and quorum reads until it has caught up again. It reports its
- * actual log end to the leader, which resends the rest.
+ * (`previous_log_end`), and uses that in votes and quorum reads until it has caught up again. It
+ * reports its actual log end to the leader, which resends the rest.
  *
  * No protocol can detect the loss of data that none of the responding peers knew about.
  */
@@ -314,8 +315,8 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
     return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
-/* Return whether the disk holds less than the state @reported that it once reported, whose last batch
- * had the epoch @batch_epoch. */
+/* Return whether the disk holds less than the state @reported that it once reported, whose last
+ * batch had the epoch @batch_epoch. */
 static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)

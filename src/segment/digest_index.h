@@ -69,8 +69,8 @@ struct digest_visitor {
  * Restore a segment's metadata by reading its digest entries in order.
  *
  * Stops at the first corrupt entry or the first at or past @offset_limit. Adding the next batch
- * with segment_info_add_batch regenerates the last entry. @visit, if not NULL, is called for each entry
- * accepted.
+ * with segment_info_add_batch regenerates the last entry. @visit, if not NULL, is called for each
+ * entry accepted.
  */
 MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
                                              int64_t offset_limit,

@@ -9,7 +9,8 @@
  * collected record was overwritten. Not thread-safe.
  *
  * Invariants:
- *   SEG-14  Unless a batch is marked stale, none of its keys has a newer record below `scanned_end`.
+ *   SEG-14  Unless a batch is marked stale, none of its keys has a newer record below
+ *           `scanned_end`.
  */
 #ifndef SEGMENT_LIVE_RECORDS_H
 #define SEGMENT_LIVE_RECORDS_H

@@ -67,7 +67,8 @@ struct recovery_point {
      * replica. */
     bool may_repair;
     bool
-        quarantines_tail; /* Quarantine segments past the recovery point instead of deleting them. */
+        /* Quarantine segments past the recovery point instead of deleting them. */
+        quarantines_tail;
     /* Keep valid batches past the recovery point. Otherwise they are truncated, and WAL replay
      * restores them. */
     bool may_scan;
@@ -112,9 +113,9 @@ MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
                                              struct pyr_error *reterr);
 
 /**
- * Open and recover a log: finish or undo interrupted operations, verify it against @recovery_point, truncate
- * or keep later data, and rebuild bad indexes. Blocks. @ret_report may be NULL. Close the log with
- * segment_log_close.
+ * Open and recover a log: finish or undo interrupted operations, verify it against @recovery_point,
+ * truncate or keep later data, and rebuild bad indexes. Blocks. @ret_report may be NULL. Close the
+ * log with segment_log_close.
  *
  * Returns PYR_ERR_FOREIGN or PYR_ERR_NOT_FOUND if this is not the log's directory, and
  * PYR_ERR_CORRUPT if data below the recovery point is missing or corrupt. No segment is modified in

@@ -55,8 +55,8 @@ struct segment_bases {
 };
 
 /** Clean up the directory of @log after a crash: finish swaps, delete temporary files and
- * quarantine unknown ones. If @recovery_point allows repair, recreates a missing .log as an empty file.
- * Lists the remaining segments in *@ret_bases. */
+ * quarantine unknown ones. If @recovery_point allows repair, recreates a missing .log as an empty
+ * file. Lists the remaining segments in *@ret_bases. */
 MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
                                             const struct recovery_point *recovery_point,
                                             struct segment_report *report,

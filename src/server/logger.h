@@ -48,7 +48,7 @@ enum logger_kind {
 
 /* A named value in a log line; build it with the macros below. */
 struct logger_field {
-    const char *name; /* Letters and '_' only. */
+    const char *name; /* Only [a-z_]. */
     enum logger_kind kind;
     const char *string;
     int64_t number;

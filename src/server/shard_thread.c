@@ -260,7 +260,8 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
     return broker_open(worker->loop, &options->broker, &worker->broker, &worker->report, reterr);
 }
 
-/* Undo a complete or partial worker_open. Keep the event loop, which worker_request_state may still wake. */
+/* Undo a complete or partial worker_open. Keep the event loop, which worker_request_state may still
+ * wake. */
 static void worker_close(struct worker *worker)
 {
     ASSERT(atomic_load(&worker->state) != WORKER_RUNNING);

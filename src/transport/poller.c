@@ -13,8 +13,8 @@
 #include "io/io.h"
 #include "io/system.h"
 
-/* Bits of watch.state. The ready bits are the values of enum watch_direction; the wanted bits are the
- * same, shifted left. */
+/* Bits of watch.state. The ready bits are the values of enum watch_direction; the wanted bits are
+ * the same, shifted left. */
 #define READY_MASK UINT32_C(0x03)
 #define WANT_SHIFT 2
 #define HUNG_UP    UINT32_C(0x10) /* The peer hung up; a read will report it. */

@@ -14,7 +14,8 @@
  * the watch on a list.
  *
  * Another thread can take over the polling (poller_borrow): it waits for the epoll descriptor to
- * become readable and calls poller_poll_once. The poller's own thread sleeps until the transport stops.
+ * become readable and calls poller_poll_once. The poller's own thread sleeps until the transport
+ * stops.
  *
  * Invariants:
  *   POLL-1  a watch's `ready` callback never runs on two threads at once
@@ -63,16 +64,16 @@ void poller_stop(struct poller *poller);
 /** Free the stopped @poller (NULL does nothing). */
 void poller_destroy(struct poller *poller);
 
-/** Take over polling from the poller's thread. Call poller_poll_once whenever the returned descriptor is
- * readable. */
+/** Take over polling from the poller's thread. Call poller_poll_once whenever the returned
+ * descriptor is readable. */
 int poller_borrow(struct poller *poller);
 
 /** Handle pending events without blocking. Return false if the poller's thread has taken over
  * again. Borrower only. */
 bool poller_poll_once(struct poller *poller);
 
-/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running poller_poll_once,
- * so it must not be called from `ready`. */
+/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running
+ * poller_poll_once, so it must not be called from `ready`. */
 void poller_return(struct poller *poller);
 
 /** Register @fd with @watch, whose poller and ready must be set. Return 0 or an errno value. */
@@ -88,8 +89,8 @@ void watch_stop(struct watch *watch);
 /** Request one call of `ready` when @direction is possible. Thread-safe; does not block. */
 void watch_want(struct watch *watch, enum watch_direction direction);
 
-/** Clear the ready bit before attempting @direction, so that a new edge is not lost. Return the previous
- * state for watch_tried. */
+/** Clear the ready bit before attempting @direction, so that a new edge is not lost. Return the
+ * previous state for watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
 /** Restore the ready bit after an attempt that did not block, if it transferred everything

@@ -38,8 +38,8 @@
  *   TRP-3  no callback runs after transport_stop returns
  *
  * Functions are thread-safe unless noted. Callbacks run on shared backend threads, or on the thread
- * that called transport_enable_inline_poll, and must not block. They may send, close connections and use
- * buffers.
+ * that called transport_enable_inline_poll, and must not block. They may send, close connections
+ * and use buffers.
  */
 #ifndef TRANSPORT_TRANSPORT_H
 #define TRANSPORT_TRANSPORT_H

@@ -93,8 +93,8 @@ MUST_CHECK enum pyr_err wal_run_read(struct io *io,
                                      struct wal_run *ret_run,
                                      struct pyr_error *reterr);
 
-/** Read the `checkpoint` file; errors as for wal_dual_file_read(). The body points into @ret_file, which
- * the caller must free with wal_dual_file_free(). Blocks. */
+/** Read the `checkpoint` file; errors as for wal_dual_file_read(). The body points into @ret_file,
+ * which the caller must free with wal_dual_file_free(). Blocks. */
 MUST_CHECK enum pyr_err wal_checkpoint_read(struct io *io,
                                             const char *dir,
                                             const struct wal_identity *identity,

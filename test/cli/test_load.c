@@ -244,7 +244,7 @@ TEST(load_dir, rejects_invalid_directories)
     CHECK(fd >= 0);
     CHECK_INT(close(fd), 0);
     CHECK_INT(mkdir("foreign", 0700), 0);
-    fd = open("foreign/letter.txt", O_CREAT | O_WRONLY, 0600);
+    fd = open("foreign/notes.txt", O_CREAT | O_WRONLY, 0600);
     CHECK(fd >= 0);
     CHECK_INT(close(fd), 0);
 

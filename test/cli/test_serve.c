@@ -124,7 +124,7 @@ TEST(serve, explains_startup_failures)
     check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address", 2);
     check_refused("--set=log.file=nowhere/node.log", "log.file: open the log file", 1);
     CHECK_INT(mkdir("strange", 0700), 0);
-    FILE *file = fopen("strange/letter", "w");
+    FILE *file = fopen("strange/notes", "w");
     CHECK(file != NULL);
     CHECK_INT(fclose(file), 0);
     check_refused("--set=node.data_dir=strange", "strange", 1);

@@ -354,5 +354,5 @@ TEST(sim_resume, rejects_a_mismatched_resume_file)
     file_write("none", "hello\n");
     check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=none"), 2,
               "'none', line 1: not a valid resume file");
-    check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=no/folder"), 1, "create");
+    check_end(PROGRAM("pyralog-sim", "--seeds=4-5", "--resume=no/dir"), 1, "create");
 }

@@ -3,8 +3,8 @@
  * Fuzzes the decoder of protocol frames.
  *
  * The frame's checksum is corrected first, unless one bit of its correlation id is set. Decoding
- * must return a message or an error, and must fit in the memory that WIRE_ARENA_FACTOR guarantees. A
- * decoded message must be printable and re-encode to the same bytes.
+ * must return a message or an error, and must fit in the memory that WIRE_ARENA_FACTOR guarantees.
+ * A decoded message must be printable and re-encode to the same bytes.
  */
 #include <stdlib.h>
 #include <string.h>

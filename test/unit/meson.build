@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# One runner program per folder of src/. Add a line here when a module gets its tests.
+# One runner program per directory of src/. Add a line here when a module gets its tests.
 foreach module : [
   'base',
   'record',

@@ -20,7 +20,7 @@ ROOT_DIRECTORIES = {
 }
 SCRIPT_SUFFIXES = {".py", ".sh", ".build", ".ini"}
 SCRIPT_DIRECTORIES = (".ci", "bench", "examples", "include", "src", "test", "tools")
-# Folders besides the modules that say in a README.md what they hold, each C or Python file once.
+# Directories outside src/ whose README.md must mention each C or Python file.
 README_DIRECTORIES = ("test/lib", "test/sim", "bench", "examples", "tools")
 
 

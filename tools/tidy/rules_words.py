@@ -31,7 +31,9 @@ REPLACEMENT = {word: better for better, words in RETIRED.items() for word in wor
 # (path pattern, text in which the word has its ordinary meaning)
 EXCEPTIONS = [
     ("*", r"systemd(?:'s)? journal|file system(?:'s)? journal"),
-    ("*", r"(?:ASCII|case|lowercase|uppercase) letters?|letters, digits"),
+    ("*", r"(?:ASCII|case|lowercase|uppercase) letters?|letters, (?:digits|\"$)|letter-spacing"),
+    # A key of the data directory's marker file, which changes only with the format.
+    ("*datadir.*", r"(?:\\n|[\"`]|^ *)journals[ \"`]"),
     # The on-disk name of a replica's snapshot file, which changes only with the format.
     ("src/segment/format.h", r'"fold"'),
     ("test/*", r'[/"]fold(\.new)?"'),
@@ -59,7 +61,7 @@ def retired_words(tree):
         text = path.read_text(errors="replace")
         for pattern, allowed in EXCEPTIONS:
             if fnmatch.fnmatch(name, pattern):
-                text = re.sub(allowed, "", text)
+                text = re.sub(allowed, "", text, flags=re.M)
         if not retired_in(text):
             continue
         for number, line in enumerate(text.split("\n"), 1):

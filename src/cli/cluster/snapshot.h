@@ -125,8 +125,8 @@ struct view {
 /** Return whether @node receives heartbeats from @other. */
 bool node_sees_peer(const struct view_node *node, struct node_id other);
 
-/** Take a snapshot of the topic @name, or of all topics if it is NULL. Fails like connect_get_metadata.
- * The caller must call view_close. */
+/** Take a snapshot of the topic @name, or of all topics if it is NULL. Fails like
+ * connect_get_metadata. The caller must call view_close. */
 MUST_CHECK enum pyr_err view_open(struct cli_session *reach,
                                   const char *name,
                                   struct view **ret_view,

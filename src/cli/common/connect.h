@@ -76,7 +76,8 @@ struct cli_session {
 };
 
 /**
- * Connect to the cluster in @options with @connections per node. The caller must call connect_close.
+ * Connect to the cluster in @options with @connections per node. The caller must call
+ * connect_close.
  *
  * Returns PYR_ERR_INVALID for a malformed address, or the reason why no node could be reached.
  */

@@ -14,8 +14,9 @@
 #include "cli/common/format.h"
 
 #define SHOW_NS           UINT64_C(200000000)
-#define PROGRESS_DELAY_NS NS_PER_S           /* Shorter runs show no progress. */
-#define BURST_NS          UINT64_C(10000000) /* Minimum sleep, so that high rates still form batches. */
+#define PROGRESS_DELAY_NS NS_PER_S /* Shorter runs show no progress. */
+/* Minimum sleep, so that high rates still form batches. */
+#define BURST_NS UINT64_C(10000000)
 
 enum { BAR_COLUMNS = 20 };
 

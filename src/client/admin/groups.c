@@ -24,8 +24,11 @@ static enum wire_verdict verdict_of(const struct wire_message *response)
     return (enum wire_verdict)verdict;
 }
 
-/* Find the coordinator of group @name. The caller must close ret_coordinator->topic. PYR_ERR_NOT_FOUND:
- * the cluster has no groups yet. */
+/*
+ * Find the coordinator of group @name. The caller must close ret_coordinator->topic.
+ * PYR_ERR_NOT_FOUND:
+ * the cluster has no groups yet.
+ */
 static enum pyr_err coordinator_find(struct client *client,
                                      const char *name,
                                      struct client_coordinator *ret_coordinator,

@@ -299,8 +299,8 @@ static const struct pyr_replica *successor_of(const struct pyr_replicas *replica
     return best;
 }
 
-/* Check who leads, and request a transfer to *@node if one is due. *@ret_requested_ns is the time of
- * the last request. PYR_ERR_BUSY: *@node is not the leader yet. */
+/* Check who leads, and request a transfer to *@node if one is due. *@ret_requested_ns is the time
+ * of the last request. PYR_ERR_BUSY: *@node is not the leader yet. */
 static enum pyr_err transfer_step(struct client *client,
                                   const struct wire_partition *row,
                                   uint32_t shard,

@@ -23,7 +23,8 @@ struct client_reader {
     /* First fetch at this position: no long poll, to learn the log's bounds at once. */
     bool is_fresh;
     bool
-        needs_leader_check; /* A local read found the offset past the log end; confirm with the leader. */
+        /* A local read found the offset past the log end; confirm with the leader. */
+        needs_leader_check;
     bool is_resolving; /* The offset of `position` is not resolved yet. */
     enum client_position position;
     int64_t timestamp_ms;
@@ -171,9 +172,9 @@ static void response_release(struct client_reader *reader)
     reader->is_walking = false;
 }
 
-/* Validate the batches in @batches, fetched from *@offset, and advance *@offset past them. Base offsets
- * are not checksummed, so check that the first batch contains the requested offset and the rest are
- * contiguous (RDR-1). */
+/* Validate the batches in @batches, fetched from *@offset, and advance *@offset past them. Base
+ * offsets are not checksummed, so check that the first batch contains the requested offset and the
+ * rest are contiguous (RDR-1). */
 static enum pyr_err batches_validate(struct bytes batches,
                                      struct epoch_history *history,
                                      int64_t *offset,

@@ -48,8 +48,8 @@ enum client_position {
     CLIENT_POSITION_END_LOCAL, /* The high watermark known to any replica; needs no leader. */
 };
 
-/** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME. Blocks;
- * errors are those of a call. */
+/** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME.
+ * Blocks; errors are those of a call. */
 MUST_CHECK enum pyr_err client_find_offset(struct client *client,
                                            struct client_partition *partition,
                                            enum client_position position,
@@ -112,8 +112,8 @@ void client_reader_seek(struct client_reader *reader, int64_t offset);
  * log truncation. */
 bool client_reader_rewind(struct client_reader *reader);
 
-/** Seek to @position (see client_find_offset), or to the log end if all records are older than @timestamp_ms.
- * The next read performs the lookup. */
+/** Seek to @position (see client_find_offset), or to the log end if all records are older than
+ * @timestamp_ms. The next read performs the lookup. */
 void client_reader_seek_position(struct client_reader *reader,
                                  enum client_position position,
                                  int64_t timestamp_ms);

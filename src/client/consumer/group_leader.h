@@ -19,8 +19,8 @@ struct group_assignments {
 };
 
 /** Assign partitions to the members of @response, with the assignor that it names. The caller must
- * free the result with group_assignments_free. PYR_ERR_UNSUPPORTED: unknown assignor. Other errors are those
- * of client_topic_open. */
+ * free the result with group_assignments_free. PYR_ERR_UNSUPPORTED: unknown assignor. Other errors
+ * are those of client_topic_open. */
 MUST_CHECK enum pyr_err group_assignments_compute(struct client *client,
                                                   const struct wire_group_join_response *response,
                                                   struct group_assignments *ret_assignments,

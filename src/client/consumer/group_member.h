@@ -153,8 +153,8 @@ struct client_coordinator {
 };
 
 /** Find the coordinator of group @name, waiting up to @timeout_ms. The caller must close
- * ret_coordinator->topic. If GROUPS_TOPIC does not exist, create it if @should_create, or else return
- * PYR_ERR_NOT_FOUND. */
+ * ret_coordinator->topic. If GROUPS_TOPIC does not exist, create it if @should_create, or else
+ * return PYR_ERR_NOT_FOUND. */
 MUST_CHECK enum pyr_err client_find_coordinator(struct client *client,
                                                 const char *name,
                                                 bool should_create,

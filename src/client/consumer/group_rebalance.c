@@ -242,7 +242,8 @@ static uint32_t topic_named(const struct client_group *group, struct bytes name)
     return index;
 }
 
-/* Decode @assignment into @assignments and @owned, unless they are NULL. Return the partition count. */
+/* Decode @assignment into @assignments and @owned, unless they are NULL. Return the partition
+ * count. */
 static uint32_t assignment_read(struct client_group *group,
                                 struct bytes assignment,
                                 struct client_assignment *assignments,

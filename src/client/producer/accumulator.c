@@ -86,7 +86,8 @@ static void batch_free(struct producer_batch *pending)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Add the partition to the error of @producer_batch and run its callbacks. Call without the lock. */
+/* Add the partition to the error of @producer_batch and run its callbacks. Call without the
+ * lock. */
 static void batch_report(struct producer_batch *pending)
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
@@ -175,8 +176,8 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     return pending;
 }
 
-/* Send the ready batches of @partition_queue. The caller must hold the lock, which is released while
- * sending. */
+/* Send the ready batches of @partition_queue. The caller must hold the lock, which is released
+ * while sending. */
 static void queue_send_ready(struct partition_queue *queue)
 {
     struct pyr_producer *producer = queue->producer;
@@ -369,8 +370,8 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
 
-/* Add a new batch that fits @append_args to the end of @partition_queue, under the lock. PYR_ERR_BUSY: the memory
- * limit is reached. */
+/* Add a new batch that fits @append_args to the end of @partition_queue, under the lock.
+ * PYR_ERR_BUSY: the memory limit is reached. */
 static enum pyr_err batch_create(struct partition_queue *queue,
                                  const struct append_args *args,
                                  struct pyr_error *reterr)
@@ -418,7 +419,8 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     return PYR_OK;
 }
 
-/* Add the records of @append_args to @producer_batch, under the lock. PYR_ERR_TOO_LARGE: they do not fit. */
+/* Add the records of @append_args to @producer_batch, under the lock. PYR_ERR_TOO_LARGE: they do
+ * not fit. */
 static enum pyr_err batch_add_records(struct producer_batch *pending,
                                       const struct append_args *args,
                                       struct pyr_error *reterr)

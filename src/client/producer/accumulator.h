@@ -117,8 +117,8 @@ void producer_unlock(struct pyr_producer *producer);
 void producer_wait(struct pyr_producer *producer, uint64_t until_ns);
 
 /**
- * Copy the records of @append_args into a batch, and send that partition's ready batches. The caller must
- * hold the lock, which is released while sending.
+ * Copy the records of @append_args into a batch, and send that partition's ready batches. The
+ * caller must hold the lock, which is released while sending.
  *
  * PYR_ERR_BUSY: the memory limit is reached, and nothing was added.
  */

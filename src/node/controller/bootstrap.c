@@ -311,8 +311,8 @@ static void on_form(struct broker_shard *broker, const struct wire_message *mess
     send_form_response(broker, message->sender.node, &error);
 }
 
-/* Handle BOOTSTRAP_RESPONSE. Only the proposer and formed nodes react; otherwise two waiting nodes would
- * reply to each other forever. */
+/* Handle BOOTSTRAP_RESPONSE. Only the proposer and formed nodes react; otherwise two waiting nodes
+ * would reply to each other forever. */
 static void on_form_response(struct bootstrap *bootstrap, const struct wire_message *message)
 {
     ASSERT(message->kind == WIRE_BOOTSTRAP_RESPONSE);

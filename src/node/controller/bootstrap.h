@@ -18,11 +18,11 @@
  * proposer's disk is lost, an operator must empty all data directories, because no node can tell
  * whether the cluster was formed.
  *
- * A node with an empty data directory, for example after a disk replacement, sends BOOTSTRAP_RESPONSE to
- * all configured nodes and joins if one replies BOOTSTRAP_DONE. It does not vote until the controller has
- * added its new storage id to the metadata log. A node with a pending proposal may also join this
- * way if the reply comes from a voter of that proposal, which proves that the proposal can never
- * succeed.
+ * A node with an empty data directory, for example after a disk replacement, sends
+ * BOOTSTRAP_RESPONSE to all configured nodes and joins if one replies BOOTSTRAP_DONE. It does not
+ * vote until the controller has added its new storage id to the metadata log. A node with a pending
+ * proposal may also join this way if the reply comes from a voter of that proposal, which proves
+ * that the proposal can never succeed.
  *
  * Invariants:
  *   FRM-1  a cluster is formed only from storages that were empty or held its own proposal
@@ -50,7 +50,8 @@ bool bootstrap_step(struct bootstrap *bootstrap);
 /** Return the PYR_ERR_BUSY error that names the nodes an unformed cluster is waiting for. */
 struct pyr_error bootstrap_pending_error(const struct broker_shard *shard);
 
-/** Handle a BOOTSTRAP, BOOTSTRAP_RESPONSE or BOOTSTRAP_DONE message. Blocks while writing the identity file. */
+/** Handle a BOOTSTRAP, BOOTSTRAP_RESPONSE or BOOTSTRAP_DONE message. Blocks while writing the
+ * identity file. */
 void bootstrap_on_message(struct bootstrap *bootstrap, const struct wire_message *message);
 
 #endif /* CONTROLLER_BOOTSTRAP_H */

@@ -108,7 +108,8 @@ void manager_handle_request(struct metadata_manager *manager,
 /** Record the leader reported in a SHARD_MSG_LEADER_CHANGED message. */
 void manager_on_leader_changed(struct metadata_manager *manager, const struct shard_msg *msg);
 
-/** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove it. */
+/** Handle a SHARD_MSG_CHECK_STRAY message: if the log's topic is gone, tell the shard to remove
+ * it. */
 void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg);
 
 /** Return the last known leader of log @id. */

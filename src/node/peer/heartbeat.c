@@ -9,8 +9,8 @@ enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 /* Replicas poll rarely after this many timeouts without a late heartbeat. */
 enum { STEADY_TIMEOUTS = 4 };
 
-/* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every RTT_SAMPLE_PERIOD-th
- * response is immediate, to measure the round trip. */
+/* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every
+ * RTT_SAMPLE_PERIOD-th response is immediate, to measure the round trip. */
 enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 
 /* Return whether all recent heartbeats were on time. */
@@ -47,7 +47,8 @@ static bool is_at(const struct replica_id *member, const struct replica_id *node
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Map a node to its replica id in @hosted_partition's log, which also includes the assignment epoch. */
+/* Map a node to its replica id in @hosted_partition's log, which also includes the assignment
+ * epoch. */
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
 {

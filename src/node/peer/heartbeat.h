@@ -2,8 +2,8 @@
 /*
  * Heartbeats between the shards of two nodes, and peer liveness.
  *
- * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all logs
- * that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
+ * Every heartbeat_ns, each shard sends one heartbeat to each shard of every peer. It covers all
+ * logs that the sender leads and the receiver replicates (node/peer/heartbeat_list.h). Replicas are
  * notified only of changes; otherwise they query replica_options.heard_ns and confirmed_ns when
  * needed.
  *

@@ -129,8 +129,8 @@ MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
 /** Remove @log, because this shard no longer leads it or the peer no longer replicates it. */
 void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log);
 
-/** Build the next heartbeat. @ret_heartbeat points into @leds and @unleds, which hold @count_max entries
- * each. Rows that do not fit go into the next heartbeat. */
+/** Build the next heartbeat. @ret_heartbeat points into @leds and @unleds, which hold @count_max
+ * entries each. Rows that do not fit go into the next heartbeat. */
 void heartbeats_out_build(struct heartbeats_out *out,
                           uint64_t now_ns,
                           struct heartbeat_led *leds,
@@ -186,9 +186,9 @@ void heartbeats_in_init(struct heartbeats_in *in, struct io *io);
 void heartbeats_in_deinit(struct heartbeats_in *in);
 
 /**
- * Apply @heartbeat, received at @now_ns. *@ret_is_new is false for a late or duplicate heartbeat, which
- * gets no response. Otherwise the caller must notify the replica of each added row and report the
- * result with heartbeats_in_follow.
+ * Apply @heartbeat, received at @now_ns. *@ret_is_new is false for a late or duplicate heartbeat,
+ * which gets no response. Otherwise the caller must notify the replica of each added row and report
+ * the result with heartbeats_in_follow.
  *
  * On PYR_ERR_NO_MEMORY or PYR_ERR_TOO_LARGE the list is dropped, and the peer resends it in full.
  */

@@ -237,9 +237,9 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @hosted_partition cannot serve a request of @kind, or PYR_OK. A sole voter has no peer to tell
- * it that the log was reassigned, so it must wait for current metadata. Meanwhile it still serves
- * offset lookups, which local readers need to start. */
+/* Return why @hosted_partition cannot serve a request of @kind, or PYR_OK. A sole voter has no peer
+ * to tell it that the log was reassigned, so it must wait for current metadata. Meanwhile it still
+ * serves offset lookups, which local readers need to start. */
 static enum pyr_err check_available(const struct hosted_partition *hosted,
                                     enum wire_kind kind,
                                     struct pyr_error *reterr)
@@ -265,8 +265,9 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
     return PYR_OK;
 }
 
-/* Fail @request and return true if @hosted_partition cannot serve it. The error is NOT_LEADER, so that the
- * client tries another replica. Local reads and forced reconfiguration are always allowed. */
+/* Fail @request and return true if @hosted_partition cannot serve it. The error is NOT_LEADER, so
+ * that the client tries another replica. Local reads and forced reconfiguration are always
+ * allowed. */
 static bool reject_if_unavailable(struct hosted_partition *hosted,
                                   struct request *request,
                                   const struct wire_message *message)

@@ -67,8 +67,8 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
 
 /* -- A pass -- */
 
-/* Return the log with the smallest id above @id (or equal to it, if @is_inclusive), or the first log if
- * @id is NULL. Skips logs that never held data. Returns NULL if there is none. */
+/* Return the log with the smallest id above @id (or equal to it, if @is_inclusive), or the first
+ * log if @id is NULL. Skips logs that never held data. Returns NULL if there is none. */
 static struct partition *next_log_by_id(struct shard *shard,
                                         const struct log_id *id,
                                         bool is_inclusive)

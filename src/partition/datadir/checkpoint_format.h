@@ -73,10 +73,12 @@ struct log_state {
     struct bytes tail;        /* From the last block boundary to segment_position. Borrowed. */
     struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
     bool
-        has_relaxed_acks; /* The replica may have acknowledged unsynced writes that a crash loses. */
+        /* The replica may have acknowledged unsynced writes that a crash loses. */
+        has_relaxed_acks;
     bool is_replicated;
     uint32_t
-        assignment_epoch; /* Set only for a log being created; others store it in their directory. */
+        /* Set only for a log being created; others store it in their directory. */
+        assignment_epoch;
     /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
     struct bytes peer_acks;
     struct quorum_position
@@ -95,8 +97,8 @@ size_t checkpoint_header_bytes(void);
 /** Encode the header for @count entries at @data. */
 void checkpoint_header_encode(uint8_t *data, uint32_t count);
 
-/** Encode @state at @data and return its size, checkpoint_entry_bytes(). The caller must fill in the last
- * cached_bytes bytes. */
+/** Encode @state at @data and return its size, checkpoint_entry_bytes(). The caller must fill in
+ * the last cached_bytes bytes. */
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state);
 
 /** Decode the header of @body. Errors: PYR_ERR_CORRUPT, PYR_ERR_VERSION. */

@@ -87,8 +87,8 @@ MUST_CHECK enum pyr_err dir_set_shards(struct dir *dir,
 /** Write the path of @name inside @dir to @ret_path, which has PATH_BYTES_MAX bytes. */
 void dir_path(const struct dir *dir, const char *name, char *ret_path);
 
-/** Write the path of the WAL of shard @index in generation @wal_generation to @ret_path, as dir_path()
- * does. */
+/** Write the path of the WAL of shard @index in generation @wal_generation to @ret_path, as
+ * dir_path() does. */
 void dir_wal_path(const struct dir *dir, uint32_t wal_generation, uint32_t index, char *ret_path);
 
 /** Return the shard key of the log @name. Its shard is the key modulo the shard count. */

@@ -175,8 +175,8 @@ struct partition_view {
  * Acquire a view of @partition starting at @offset. The caller must release it with
  * partition_view_release().
  *
- * @cursor is the reader's cursor, initially zeroed, which makes sequential cache reads fast. Returns
- * PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
+ * @cursor is the reader's cursor, initially zeroed, which makes sequential cache reads fast.
+ * Returns PYR_ERR_OUT_OF_RANGE below the log start or past the commit offset.
  */
 MUST_CHECK enum pyr_err partition_view_acquire(struct partition *partition,
                                                int64_t offset,

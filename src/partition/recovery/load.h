@@ -65,8 +65,8 @@ MUST_CHECK enum pyr_err log_load_now(struct shard *shard,
                                      struct partition **ret_partition,
                                      struct pyr_error *reterr);
 
-/** Start @log_load on the thread pool. Its shard, state and look fields must be set, and it must not
- * move while is_running is true. */
+/** Start @log_load on the thread pool. Its shard, state and look fields must be set, and it must
+ * not move while is_running is true. */
 void log_load_start(struct log_load *load);
 
 /** Free the resources of @log_load, which must not be running. */

@@ -33,8 +33,8 @@
 
 struct copy_forward;
 
-/** Start a compaction if @replica leads and its log has grown enough, or wake a waiting one. Returns
- * whether one is in progress. */
+/** Start a compaction if @replica leads and its log has grown enough, or wake a waiting one.
+ * Returns whether one is in progress. */
 bool copy_forward_poll(struct replica *replica);
 
 /** Advance the compaction of @replica, if any. */

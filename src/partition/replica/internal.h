@@ -67,7 +67,8 @@ struct replica {
     struct io_timer timer;
     struct replica_observed observed; /* The status last reported to the owner. */
     int64_t
-        relaxed_ack_max; /* Leader: the highest offset that it may have acknowledged before fsync. */
+        /* Leader: the highest offset that it may have acknowledged before fsync. */
+        relaxed_ack_max;
     struct pyr_error failure;
     bool is_stopping;
     bool has_reserved; /* A caller is building a batch. */
@@ -119,7 +120,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
 /** Bring the core up to date with the leader's log end and the newest configuration. */
 void replica_sync_core(struct replica *replica);
 
-/** After the core has handled an event, schedule @replica and report status changes to its owner. */
+/** After the core has handled an event, schedule @replica and report status changes to its
+ * owner. */
 void replica_after_event(struct replica *replica);
 
 /** Stop participating permanently because of @error. */
@@ -179,8 +181,8 @@ bool replica_epochs_grow(struct replica *replica);
 
 /* -- reconfigure.c -- */
 
-/** Adopt the configuration found by applying the log. If repairable damage hides it, set is_config_unknown
- * instead. Errors are those of replica_open(). */
+/** Adopt the configuration found by applying the log. If repairable damage hides it, set
+ * is_config_unknown instead. Errors are those of replica_open(). */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Allocate space for the configurations in the received @batches. Returns PYR_ERR_BUSY on
@@ -330,8 +332,8 @@ MUST_CHECK enum pyr_err install_snapshot_check(const struct replica *replica,
                                                const struct peer_msg *msg,
                                                struct pyr_error *reterr);
 
-/** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to @head. Blocks for a
- * write. Errors are those of partition_reset(). */
+/** Save the snapshot @payload, which passed install_snapshot_check(), and reset the log to @head.
+ * Blocks for a write. Errors are those of partition_reset(). */
 MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
                                                const struct consensus_install_snapshot *head,
                                                struct bytes payload,

@@ -11,9 +11,9 @@
  * they complete, the core receives only durability events. At most one step's effects and one
  * message's batches are deferred.
  *
- * Call replica_open(), then shard_replicas_step() after each shard_step(), and replica_close() before
- * closing the shard. A replica fails permanently if an effect does, or if a leader asks it to
- * truncate committed data.
+ * Call replica_open(), then shard_replicas_step() after each shard_step(), and replica_close()
+ * before closing the shard. A replica fails permanently if an effect does, or if a leader asks it
+ * to truncate committed data.
  *
  * Invariants:
  *   MEM-1  the core's epoch table ends at the log end, except while effects are deferred and for a
@@ -81,8 +81,8 @@ struct replica_options {
     /** Return the local send time of the latest heartbeat that @voter confirmed for this log and
      * @epoch, or 0. */
     uint64_t (*confirmed_ns)(void *ctx, const struct replica_id *voter, int32_t epoch);
-    /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset changes,
-     * so that the owner need not poll every replica. */
+    /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset
+     * changes, so that the owner need not poll every replica. */
     void (*changed)(void *ctx);
     /** Optional. Return whether the owner steps the replica as soon as a node that it depends on
      * goes silent. If so, an idle replica uses much longer timers. */
@@ -95,7 +95,8 @@ struct replica_counts {
     uint64_t promises;
     uint64_t truncations;
     uint64_t
-        records_quarantined; /* Records quarantined after an unclean election; see quarantine_tail.c. */
+        /* Records quarantined after an unclean election; see quarantine_tail.c. */
+        records_quarantined;
     uint64_t starts;         /* Advances of the log start. */
     uint64_t snapshots_sent; /* Snapshots sent to followers. */
     uint64_t resets;         /* Resets of this log from a leader's snapshot. */
@@ -165,7 +166,8 @@ void shard_replicas_step(struct shard *shard);
 /** Step @replica, whether or not it is scheduled. */
 void replica_step(struct replica *replica);
 
-/** Force a quorum without the permanently lost voters listed in @order; see consensus_force_reconfigure(). */
+/** Force a quorum without the permanently lost voters listed in @order; see
+ * consensus_force_reconfigure(). */
 MUST_CHECK enum pyr_err replica_force_reconfigure(struct replica *replica,
                                                   const struct consensus_force_request *order,
                                                   int64_t *ret_missing,
@@ -186,8 +188,9 @@ enum replica_commit_status {
     /* W voters have it, but only in memory (relaxed_ack.c) or where an unclean election could lose
      * it (quorum/commit.h). It may be acknowledged to the client, but not relied on. */
     COMMIT_STATUS_ACKNOWLEDGED,
-    COMMIT_STATUS_LOST,    /* Other data was committed at its offset. */
-    COMMIT_STATUS_UNKNOWN, /* Its offset has been deleted from the log, so the outcome is unknown. */
+    COMMIT_STATUS_LOST, /* Other data was committed at its offset. */
+    /* Its offset has been deleted from the log, so the outcome is unknown. */
+    COMMIT_STATUS_UNKNOWN,
 };
 
 /** Reserve space like partition_reserve(). Returns PYR_ERR_NOT_LEADER unless @replica leads. */
@@ -211,8 +214,8 @@ MUST_CHECK enum pyr_err replica_append(struct replica *replica,
 enum replica_commit_status replica_commit_status(const struct replica *replica,
                                                  const struct replica_proposal *proposal);
 
-/** Return the highest offset that the leader @replica may have acknowledged before fsync, or 0 if it
- * does not lead. */
+/** Return the highest offset that the leader @replica may have acknowledged before fsync, or 0 if
+ * it does not lead. */
 int64_t replica_relaxed_ack_end(const struct replica *replica);
 
 /**
@@ -279,7 +282,8 @@ struct replica_response {
      * none. */
     struct replica_proposal proposal;
 
-    /* The remaining fields determine when the response may be sent; see replica_response_status(). */
+    /* The remaining fields determine when the response may be sent; see
+     * replica_response_status(). */
     struct replica_proposal depends_on; /* Must be committed first, unless its offset_end is 0. */
     bool needs_barrier;                 /* Leadership must also be confirmed after validated_ns. */
     int32_t epoch;
@@ -290,8 +294,9 @@ struct replica_response {
  * Append the reserved batch of @bytes if @request and its producer's state allow it. The batch must
  * pass batch_verify().
  *
- * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER is
- * as for replica_append(). After any other error nothing has changed and the reservation remains:
+ * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER
+ * is as for replica_append(). After any other error nothing has changed and the reservation
+ * remains:
  * PYR_ERR_BUSY (no space, or the epoch start batch is not committed yet; retry), PYR_ERR_INVALID
  * (invalid batch or request), PYR_ERR_NO_MEMORY, or the error that prevented loading the producer
  * state.
@@ -313,8 +318,8 @@ MUST_CHECK enum pyr_err replica_raise_token(struct replica *replica,
                                             struct replica_response *ret_response,
                                             struct pyr_error *reterr);
 
-/** Return whether @response may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait (OPEN),
- * or is no longer valid, so that the request must be retried (LOST). */
+/** Return whether @response may be sent to the client (COMMITTED or ACKNOWLEDGED), must wait
+ * (OPEN), or is no longer valid, so that the request must be retried (LOST). */
 enum replica_commit_status replica_response_status(struct replica *replica,
                                                    const struct replica_response *response);
 
@@ -322,18 +327,19 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  * -- Heartbeats --
  *
  * A follower trusts its leader while it receives heartbeats, and a leader keeps its role and lease
- * while enough voters confirm them. With few logs, the owner reports each heartbeat: replica_on_heartbeat()
- * on the follower, and replica_on_heartbeat_confirmed() on the leader when the response arrives.
+ * while enough voters confirm them. With few logs, the owner reports each heartbeat:
+ * replica_on_heartbeat() on the follower, and replica_on_heartbeat_confirmed() on the leader when
+ * the response arrives.
  *
  * With thousands of logs, one heartbeat between two nodes covers them all, and a call per log would
- * be too expensive. Replicas then poll the last_heartbeat_ns and confirmed_ns callbacks on a timeout, before
- * a vote, and for a lease. For each log in a heartbeat, the owner does nothing if replica_follows()
- * is true and the commit offset is unchanged. Otherwise it calls replica_on_heartbeat(), and if that
- * returns false, lists the log as an exception in its response.
+ * be too expensive. Replicas then poll the last_heartbeat_ns and confirmed_ns callbacks on a
+ * timeout, before a vote, and for a lease. For each log in a heartbeat, the owner does nothing if
+ * replica_follows() is true and the commit offset is unchanged. Otherwise it calls
+ * replica_on_heartbeat(), and if that returns false, lists the log as an exception in its response.
  *
  * The `changed` callback runs when replica_follows() may have become false, before any message that
- * depends on it is sent. last_heartbeat_ns must include every confirmed heartbeat (MEM-5), because the
- * leader's lease relies on this replica not voting.
+ * depends on it is sent. last_heartbeat_ns must include every confirmed heartbeat (MEM-5), because
+ * the leader's lease relies on this replica not voting.
  */
 
 /** Return whether @replica is the leader and should send heartbeats. *@ret_epoch receives its
@@ -366,8 +372,8 @@ bool replica_lease_holds(struct replica *replica);
  * -- Reconfiguration --
  *
  * The log itself records its voters, learners and quorum rules (partition/state/config_history.h).
- * To change them, call replica_reconfigure() on the current leader until it succeeds. For example, from
- * {1 2 3} to {1 2 4}:
+ * To change them, call replica_reconfigure() on the current leader until it succeeds. For example,
+ * from {1 2 3} to {1 2 4}:
  *
  *   1. {1 2 3} with learner 4
  *   2. joint consensus of {1 2 3} and {1 2 4}, once 4 has caught up
@@ -432,8 +438,8 @@ MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);
 
-/** Return the state of @read, resending overdue requests. After QUORUM_READ_DONE the log may be read up
- * to its commit offset. */
+/** Return the state of @read, resending overdue requests. After QUORUM_READ_DONE the log may be
+ * read up to its commit offset. */
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read);
 
 /** Finish or cancel @read. */

@@ -177,8 +177,8 @@ static bool send_from_cache(struct replica *replica,
 
 /* -- Reading -- */
 
-/* Estimate, from the record sizes in @view, whether @offset is more than FOLLOWER_FAR_BEHIND_BYTES behind the
- * log end. */
+/* Estimate, from the record sizes in @view, whether @offset is more than FOLLOWER_FAR_BEHIND_BYTES
+ * behind the log end. */
 static bool is_far_behind(const struct replica *replica,
                           const struct segment_view *view,
                           int64_t offset)

@@ -140,7 +140,8 @@ struct shard {
 
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
-        catch_up_log; /* The log whose turn it is to catch up; see partition/shard/backpressure.c. */
+        /* The log whose turn it is to catch up; see partition/shard/backpressure.c. */
+        catch_up_log;
     uint64_t catch_up_ns; /* When it last asked for space; 0 if no log has the turn. */
     bool is_disk_full;    /* Appends are rejected until a flush or checkpoint succeeds. */
     char disk_full_reason[256];

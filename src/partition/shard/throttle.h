@@ -17,8 +17,8 @@
  * throttle_debt).
  *
  * Invariants:
- *   PAC-1  no message is delayed longer than THROTTLE_WAIT_NS_MAX, and none is delayed while nothing is
- *          appended
+ *   PAC-1  no message is delayed longer than THROTTLE_WAIT_NS_MAX, and none is delayed while
+ *          nothing is appended
  *   PAC-2  a throttled follower still gains on its leader
  *
  * Threads: only the thread that owns the shard.

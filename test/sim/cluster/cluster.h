@@ -8,8 +8,8 @@
  * each reconnect starts with a handshake.
  *
  * cluster_sim_run() repeatedly runs the earliest event: an iteration of a node's event loop, or the
- * arrival of a frame. Tests act as a client with cluster_sim_request(), or as many concurrent clients with
- * cluster_sim_post().
+ * arrival of a frame. Tests act as a client with cluster_sim_request(), or as many concurrent
+ * clients with cluster_sim_post().
  *
  * Single-threaded.
  */
@@ -26,7 +26,8 @@ enum { CLUSTER_SIM_NODES_MAX = 7, CLUSTER_SIM_SHARDS_MAX = 4 };
 struct cluster_sim;
 struct cluster_sim_frame;
 
-/* Correlation IDs above this belong to cluster_sim_post(); the lower ones belong to cluster_sim_request(). */
+/* Correlation IDs above this belong to cluster_sim_post(); the lower ones belong to
+ * cluster_sim_request(). */
 #define CLUSTER_SIM_POSTED (UINT64_C(1) << 63)
 
 struct cluster_sim_options {
@@ -43,8 +44,8 @@ struct cluster_sim_options {
     uint32_t requests_max;
     bool is_verbose; /* Print the nodes' log messages. */
 
-    /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not run the
-     * simulation. */
+    /** Receives the response to a cluster_sim_post() request, valid only during the call. Must not
+     * run the simulation. */
     void (*on_response)(void *ctx, const struct wire_message *response);
     /** Receives the nodes' log messages. May be NULL. */
     void (*on_log)(void *ctx, int32_t number, const char *event, const char *text);
@@ -121,8 +122,8 @@ bool cluster_sim_request(struct cluster_sim *cluster,
                          uint64_t wait_ns,
                          struct wire_message *ret_response);
 
-/** Send @request to node @number without waiting. Its correlation ID must be above CLUSTER_SIM_POSTED.
- * The response, if any, goes to the `on_response` callback. */
+/** Send @request to node @number without waiting. Its correlation ID must be above
+ * CLUSTER_SIM_POSTED. The response, if any, goes to the `on_response` callback. */
 void cluster_sim_post(struct cluster_sim *cluster, int32_t number, struct wire_message *request);
 
 /** Return the number of shards of node @number. */

@@ -74,8 +74,8 @@ static bool has_left(struct fuzz *fuzz,
     return !copy || !replica_id_equal(&copy->self, voter);
 }
 
-/* Return whether to declare voter @number of @hosted_partition lost. Like `pyralog cluster elect`, never
- * name a running node that this replica cannot reach. */
+/* Return whether to declare voter @number of @hosted_partition lost. Like `pyralog cluster elect`,
+ * never name a running node that this replica cannot reach. */
 static bool should_declare_lost(struct fuzz *fuzz,
                                 const struct hosted_partition *hosted,
                                 int32_t number)

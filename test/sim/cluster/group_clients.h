@@ -55,7 +55,8 @@ struct readers {
     uint32_t refused_count; /* Rejected commits from old generations. */
 };
 
-/** Create the offsets topic in @cluster_sim, which has @nodes nodes, and set up @readers as @group. */
+/** Create the offsets topic in @cluster_sim, which has @nodes nodes, and set up @readers as
+ * @group. */
 void readers_begin(struct readers *readers,
                    struct cluster_sim *cluster,
                    int32_t nodes,

@@ -3,8 +3,8 @@
  * Checks durability and leader completeness.
  *
  * A promised epoch that a node has sent, and data that it considered durable, must survive any
- * crash (MEM-2). A new leader must have every batch committed in lower epochs, must be the only node to
- * start its epoch, and must not overlap with the lease of an earlier leader.
+ * crash (MEM-2). A new leader must have every batch committed in lower epochs, must be the only
+ * node to start its epoch, and must not overlap with the lease of an earlier leader.
  */
 #include <inttypes.h>
 #include <stdlib.h>

@@ -163,8 +163,8 @@ static bool is_responsive(const struct world *world, int32_t number)
     return node->state == NODE_UP && node->paused_ns <= world->now_ns;
 }
 
-/* Send up to @proposals batches of producer @producer_index to @replica, and return the error if it rejects
- * one. If too many are in flight, return PYR_OK and sometimes set *@is_slow. */
+/* Send up to @proposals batches of producer @producer_index to @replica, and return the error if it
+ * rejects one. If too many are in flight, return PYR_OK and sometimes set *@is_slow. */
 static enum pyr_err propose_some(struct world *world,
                                  struct world_log *log,
                                  struct world_replica *replica,
@@ -193,8 +193,8 @@ static enum pyr_err propose_some(struct world *world,
     return err;
 }
 
-/* Send the batches of producer @producer_index to node @number. If it rejects them, pick another node for next
- * time. */
+/* Send the batches of producer @producer_index to node @number. If it rejects them, pick another
+ * node for next time. */
 static void try_node(struct world *world,
                      uint32_t index,
                      int32_t number,

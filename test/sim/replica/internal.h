@@ -581,8 +581,8 @@ void clients_forget(struct world *world, struct world_replica *replica);
 
 void producers_begin(struct world *world);
 
-/** Choose the next proposal to @log for producer @producer_index (or none). New batches are allowed only if
- * @may_begin. Returns false if there is nothing to send. */
+/** Choose the next proposal to @log for producer @producer_index (or none). New batches are allowed
+ * only if @may_begin. Returns false if there is nothing to send. */
 bool producers_next(struct world *world,
                     struct world_log *log,
                     int32_t producer_index,
@@ -789,8 +789,8 @@ void rollback_on_receive(struct world *world, const struct world_msg *msg);
  * be up. */
 void disjoint_corruption_inject(struct world *world);
 
-/** Return whether the running @replica has repaired the corruption from disjoint_corruption_inject(). If not,
- * report it to the replica as a scrub would. */
+/** Return whether the running @replica has repaired the corruption from
+ * disjoint_corruption_inject(). If not, report it to the replica as a scrub would. */
 bool disjoint_corruption_is_repaired(struct world *world, struct world_replica *replica);
 
 /* -- check_crash_image.c -- */

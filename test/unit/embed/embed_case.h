@@ -64,7 +64,7 @@ void embed_expect(struct pyr_reader *reader, int64_t offset, const char *text);
 /** Check that @log holds "record <n>" at offset n, for n from @first to @end, and nothing after. */
 void embed_expect_numbered(struct pyr_log *log, int64_t first, int64_t end);
 
-/** Return "@folder/@name" in a static buffer. The last eight results stay valid. */
+/** Return "@dir/@name" in a static buffer. The last eight results stay valid. */
 const char *embed_path(const char *dir, const char *name);
 
 /** Return @text as a non-const pointer, for a callback that does not modify it. */

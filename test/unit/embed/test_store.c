@@ -226,8 +226,8 @@ static struct pyr_kv *put_many(struct pyr_store *store, int count)
     return kv;
 }
 
-/* Check that the compacted table can be opened as of @version. If @is_from_disk is set (the log is read
- * from disk, not from the write cache), an earlier version must fail. */
+/* Check that the compacted table can be opened as of @version. If @is_from_disk is set (the log is
+ * read from disk, not from the write cache), an earlier version must fail. */
 static void check_as_of(struct pyr_kv *kv, int64_t version, bool is_from_disk)
 {
     struct pyr_kv *view = NULL;

@@ -98,7 +98,7 @@ TEST(dir_open, leaves_a_foreign_directory_as_it_is)
 {
     struct fixture fixture = fixture_open();
     CHECK_INT(mkdir(fixture.path, 0700), 0);
-    file_write(fixture.path, "letter.txt", "dear diary");
+    file_write(fixture.path, "notes.txt", "dear diary");
     struct dir dir;
     struct pyr_error error;
 

@@ -63,8 +63,8 @@ TEST(quorum_last_contact_ns, needs_a_majority_if_unclean_with_w_1)
     CHECK_INT(quorum_lease_since_ns(&set, (uint64_t[]){9, 7, 5, 0}), 7);
 }
 
-/* Return the latest time confirmed by a quorum of each configuration, by trying every time. @is_quorum
- * marks the quorums. */
+/* Return the latest time confirmed by a quorum of each configuration, by trying every time.
+ * @is_quorum marks the quorums. */
 static uint64_t reference_since(const struct reference *reference,
                                 const uint64_t *by_label,
                                 bool (*is_quorum)[VOTER_MASKS_MAX])

@@ -59,7 +59,8 @@ static struct bytes_mut text_make(size_t count, uint64_t seed, unsigned noise_sh
     return text;
 }
 
-/* Decompress into a buffer of @capacity bytes and, on success, compare the result with @expected. */
+/* Decompress into a buffer of @capacity bytes and, on success, compare the result with
+ * @expected. */
 static enum pyr_err decompress(enum batch_codec codec,
                                struct bytes compressed,
                                size_t capacity,
