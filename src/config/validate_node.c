@@ -83,7 +83,7 @@ static void check_listener(const struct config_target *target,
     }
 }
 
-/* Reject settings that only embedded stores support (docs/decisions/0014). */
+/* Reject settings that only embedded stores support (see decision 0014). */
 static void reject_embedded_keys(const struct config_target *target,
                                  struct config_problems *problems)
 {

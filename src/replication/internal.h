@@ -13,7 +13,7 @@
 #include "quorum/lease.h"
 #include "replication/consensus.h"
 
-/* Voters campaign in staggered slots, each 1/STAGGER_TIMES of the minimum election timeout. */
+/* Voters campaign in staggered slots, each 1/ELECTION_SLOTS of the minimum election timeout. */
 enum { ELECTION_SLOTS = 8 };
 
 /* The leader runs its periodic checks this many times per minimum election timeout. */

@@ -14,7 +14,8 @@ import harness
 
 SECONDS_MAX = 120
 MIB = 1 << 20
-BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8  # FAR_MIB is FEED_FAR_BYTES. AHEAD_MIB allows for kernel read-ahead.
+# FAR_MIB is FOLLOWER_FAR_BEHIND_BYTES. AHEAD_MIB allows for kernel read-ahead.
+BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8
 SHORT_NS = 1000000
 
 
