@@ -32,6 +32,28 @@ static void open_store(struct shard_fixture *life,
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
+static void reopen(struct shard_fixture *life, uint32_t mask, uint64_t rate)
+{
+    shard_case_end(life);
+    open_store(life, life->disk, mask, rate);
+}
+
+/* Crash, replace the disk with what survives, and open the logs in @mask. */
+static void crash_and_reopen(struct shard_fixture *life, enum sim_crash crash, uint32_t mask)
+{
+    struct sim_disk *image = sim_disk_crash(life->disk, crash, 1);
+    shard_case_crash(life);
+    sim_disk_destroy(life->disk);
+    open_store(life, image, mask, 0);
+}
+
+/* Close the store and destroy its disk. */
+static void teardown(struct shard_fixture *life)
+{
+    shard_case_end(life);
+    sim_disk_destroy(life->disk);
+}
+
 /* Run the idle shard for @seconds. */
 static void run_idle(struct shard_fixture *life, uint64_t seconds)
 {
@@ -71,10 +93,10 @@ static void delete_log(struct shard_fixture *life)
     delete_one(life, LOG);
 }
 
-/* Open a store and delete one of its logs. */
-static void deleted_begin(struct shard_fixture *life, struct sim_disk *disk)
+/* Open a store on a new disk and delete one of its logs. */
+static void deleted_begin(struct shard_fixture *life)
 {
-    open_store(life, disk, 1U << LOG | 1U << OTHER, 0);
+    open_store(life, sim_disk_create(), 1U << LOG | 1U << OTHER, 0);
     fill(life, LOG, 4);
     fill(life, OTHER, 2);
     delete_log(life);
@@ -92,56 +114,46 @@ static bool has_hints(struct shard_fixture *life)
  * before. */
 TEST(hints, accumulate_grace_time_across_restarts)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     for (int day = 0; day < 5; day++) {
         run_idle(&life, 10 * MINUTE_S);
         shard_case_end(&life);
         CHECK_INT(life.allocations_live, 0);
-        open_store(&life, disk, 1U << OTHER, 0);
+        open_store(&life, life.disk, 1U << OTHER, 0);
     }
 
     run_idle(&life, 9 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     run_idle(&life, 2 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A crash loses only a minute or two of the elapsed grace period. */
 TEST(hints, survive_a_kill)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     for (int day = 0; day < 6; day++) {
         run_idle(&life, 10 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
-        struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-        shard_case_crash(&life);
-        sim_disk_destroy(disk);
-        disk = image;
-        open_store(&life, disk, 1U << OTHER, 0);
+        crash_and_reopen(&life, SIM_CRASH_NONE, 1U << OTHER);
     }
 
     run_idle(&life, 12 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
 TEST(hints, forget_a_log_that_is_restored)
 {
     for (int round = 0; round < 2; round++) {
-        struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
-        deleted_begin(&life, disk);
+        deleted_begin(&life);
         run_idle(&life, 50 * MINUTE_S);
-        shard_case_end(&life);
-        open_store(&life, disk, 1U << OTHER, 0);
+        reopen(&life, 1U << OTHER, 0);
         enum pyr_err err = PYR_ERR_BUSY;
         for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
             err = shard_partition_restore(life.shard, shard_case_name(LOG), NULL, &life.error);
@@ -150,18 +162,13 @@ TEST(hints, forget_a_log_that_is_restored)
         CHECK_INT(err, PYR_OK);
         delete_log(&life);
 
-        struct sim_disk *image =
-            sim_disk_crash(disk, round == 0 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 1);
-        shard_case_crash(&life);
-        open_store(&life, image, 1U << OTHER, 0);
+        crash_and_reopen(&life, round == 0 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 1U << OTHER);
         run_idle(&life, 55 * MINUTE_S);
 
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
         run_idle(&life, 6 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 0);
-        shard_case_end(&life);
-        sim_disk_destroy(image);
-        sim_disk_destroy(disk);
+        teardown(&life);
     }
 }
 
@@ -169,9 +176,8 @@ TEST(hints, forget_a_log_that_is_restored)
  * logs' elapsed time. */
 TEST(hints, of_other_logs_are_written_soon_after_a_restore)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    shard_case_init(&life, disk, 5);
+    shard_case_init(&life, sim_disk_create(), 5);
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = 128 * HOUR_S * SECOND_NS;
     CHECK_INT(shard_case_open(&life), PYR_OK);
@@ -188,29 +194,25 @@ TEST(hints, of_other_logs_are_written_soon_after_a_restore)
     run_idle(&life, 2 * MINUTE_S);
 
     CHECK(has_hints(&life));
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    shard_case_crash(&life);
-    open_store(&life, image, 1U << LOG, 0);
+    crash_and_reopen(&life, SIM_CRASH_NONE, 1U << LOG);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     CHECK(life.shard->deleted->waited_ns >= 2 * HOUR_S * SECOND_NS);
     shard_case_crash(&life);
-    sim_disk_destroy(image);
-    sim_disk_destroy(disk);
+    sim_disk_destroy(life.disk);
 }
 
 /* NTE-1: the same holds for a directory that was renamed back while the store was closed. */
 TEST(hints, forget_a_log_that_is_restored_by_hand)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
     char name[DELETED_NAME_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     deleted_name_format(shard_case_name(LOG), &life.shard->deleted->id, name);
     dir_path(&life.dir, name, path);
     run_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
-    shard_case_init(&life, disk, 5);
+    shard_case_init(&life, life.disk, 5);
     CHECK_INT(io_rename(life.io, path, "/data/orders-0"), 0);
     CHECK_INT(io_sync_dir(life.io, "/data"), 0);
     life.mask = 1U << LOG | 1U << OTHER;
@@ -219,25 +221,20 @@ TEST(hints, forget_a_log_that_is_restored_by_hand)
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     delete_log(&life);
 
-    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    shard_case_crash(&life);
-    open_store(&life, image, 1U << OTHER, 0);
+    crash_and_reopen(&life, SIM_CRASH_NONE, 1U << OTHER);
     run_idle(&life, 55 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     run_idle(&life, 6 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    shard_case_end(&life);
-    sim_disk_destroy(image);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* Otherwise the running write would bring back the log's old entry. */
 TEST(hints, block_a_restore_while_being_written)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     for (int turn = 0; !life.shard->hints.is_running; turn++) {
         CHECK(turn < TURNS_MAX);
         io_loop_wait(life.loop, IO_TIME_NEVER);
@@ -251,19 +248,17 @@ TEST(hints, block_a_restore_while_being_written)
     CHECK(has_hints(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
     CHECK(!has_hints(&life));
-    shard_case_end(&life);
+    teardown(&life);
     CHECK_INT(life.allocations_live, 0);
-    sim_disk_destroy(disk);
 }
 
 /* Setting the wall clock ten years ahead while the store is closed ends no grace period. */
 TEST(hints, ignore_the_wall_clock)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     shard_case_end(&life);
-    shard_case_init(&life, disk, 5);
+    shard_case_init(&life, life.disk, 5);
     life.mask = 1U << OTHER;
     sim_step_wall(life.sim, 10 * YEAR_MS);
     CHECK_INT(shard_case_open(&life), PYR_OK);
@@ -271,20 +266,18 @@ TEST(hints, ignore_the_wall_clock)
     run_idle(&life, 59 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* After any bit flip or truncation, the grace period starts over. */
 TEST(hints, are_ignored_if_damaged)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    deleted_begin(&life, disk);
+    deleted_begin(&life);
     run_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
     int64_t bytes = 0;
-    open_store(&life, disk, 1U << OTHER, 0);
+    open_store(&life, life.disk, 1U << OTHER, 0);
     struct io_stat stat;
     CHECK_INT(io_stat(life.io, HINTS_PATH, &stat), 0);
     bytes = stat.bytes;
@@ -293,40 +286,37 @@ TEST(hints, are_ignored_if_damaged)
     shard_case_crash(&life);
 
     for (int64_t at = 0; at < bytes; at++) {
-        CHECK(sim_disk_flip(disk, HINTS_PATH, at, (uint32_t)at % 8));
-        open_store(&life, disk, 1U << OTHER, 0);
+        CHECK(sim_disk_flip(life.disk, HINTS_PATH, at, (uint32_t)at % 8));
+        open_store(&life, life.disk, 1U << OTHER, 0);
         CHECK_INT(life.shard->deleted->waited_ns, 0);
         CHECK(!life.shard->hints.has_position);
         shard_case_crash(&life);
-        CHECK(sim_disk_flip(disk, HINTS_PATH, at, (uint32_t)at % 8));
+        CHECK(sim_disk_flip(life.disk, HINTS_PATH, at, (uint32_t)at % 8));
     }
     for (int64_t end = bytes - 1; end >= 0; end--) {
-        open_store(&life, disk, 0, 0);
+        open_store(&life, life.disk, 0, 0);
         struct io_file *file = NULL;
         CHECK_INT(io_open(life.io, HINTS_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
         CHECK_INT(io_truncate(life.io, file, end), 0);
         io_close(life.io, file);
         shard_case_crash(&life);
-        open_store(&life, disk, 0, 0);
+        open_store(&life, life.disk, 0, 0);
         CHECK_INT(life.shard->deleted->waited_ns, 0);
         shard_case_crash(&life);
     }
-    sim_disk_destroy(disk);
+    sim_disk_destroy(life.disk);
 }
 
 TEST(hints, are_not_written_without_need)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, UINT32_MAX, 0);
+    open_store(&life, sim_disk_create(), UINT32_MAX, 0);
     fill(&life, LOG, 4);
     run_idle(&life, 10 * MINUTE_S);
     CHECK(!has_hints(&life));
-    shard_case_end(&life);
-    open_store(&life, disk, UINT32_MAX, 0);
+    reopen(&life, UINT32_MAX, 0);
     CHECK(!has_hints(&life));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* -- The scrub position -- */
@@ -338,8 +328,7 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
     open_store(&life, disk, 1U << LOG | 1U << OTHER, 0);
     fill(&life, LOG, 60);
     fill(&life, OTHER, 60);
-    shard_case_end(&life);
-    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    reopen(&life, 1U << LOG | 1U << OTHER, 1 << 30);
     run_idle(&life, 70);
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
@@ -402,16 +391,14 @@ TEST(hints, keep_the_scrub_position_across_crashes)
 /* If the log at the saved position is gone, the pass continues with the next id. */
 TEST(hints, skip_a_missing_log)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    open_store(&life, sim_disk_create(), 1U << LOG | 1U << OTHER, 1 << 30);
     fill(&life, LOG, 10);
     fill(&life, OTHER, 10);
     life.shard->hints.has_position = true;
     memset(life.shard->hints.position.log.value, 0xff, LOG_ID_BYTES);
     life.shard->hints.is_stale = true;
-    shard_case_end(&life);
-    open_store(&life, disk, 1U << LOG | 1U << OTHER, 1 << 30);
+    reopen(&life, 1U << LOG | 1U << OTHER, 1 << 30);
     CHECK(life.shard->hints.has_position);
 
     run_idle(&life, 70);
@@ -424,6 +411,5 @@ TEST(hints, skip_a_missing_log)
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 2); /* The next pass starts from the first log. */
     CHECK(report.bytes > 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }

@@ -26,6 +26,25 @@ static void open_store(struct shard_fixture *life, struct sim_disk *disk, uint32
     assert_int_equal(shard_case_open(life), PYR_OK);
 }
 
+/* Open the logs in @mask on a new disk. */
+static void setup(struct shard_fixture *life, uint32_t mask)
+{
+    open_store(life, sim_disk_create(), mask);
+}
+
+static void reopen(struct shard_fixture *life, uint32_t mask)
+{
+    shard_case_end(life);
+    open_store(life, life->disk, mask);
+}
+
+/* Close the store and destroy its disk. */
+static void teardown(struct shard_fixture *life)
+{
+    shard_case_end(life);
+    sim_disk_destroy(life->disk);
+}
+
 /* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
  * steps. */
 static int run_idle(struct shard_fixture *life, uint64_t seconds)
@@ -72,9 +91,8 @@ static struct partition *set_age_limits(struct shard_fixture *life,
 /* Retention applies even without appends. */
 TEST(idle, lets_records_expire)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     fill(&life, ORDERS, 40, 2);
     size_t segments = segment_log_segments(log->segments);
@@ -92,9 +110,8 @@ TEST(idle, lets_records_expire)
     /* At most one clock record per deleted segment. */
     CHECK(log->offset_end - end <= (int64_t)segments);
     CHECK(turns < 2000);
-    shard_case_end(&life);
+    teardown(&life);
     CHECK_INT(life.allocations_live, 0);
-    sim_disk_destroy(disk);
 }
 
 /* A record can be up to a second younger than the preceding clock record, which must not shorten
@@ -102,12 +119,11 @@ TEST(idle, lets_records_expire)
 TEST(idle, lets_no_record_expire_early)
 {
     enum { ROUNDS = 300, KEEP_MS = 3000 };
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
     int64_t ends[ROUNDS];
     int64_t times_ms[ROUNDS];
     int gone = 0;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, KEEP_MS, 0);
 
     for (int round = 0; round < ROUNDS; round++) {
@@ -121,16 +137,14 @@ TEST(idle, lets_no_record_expire_early)
     }
 
     CHECK(gone > ROUNDS / 2);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A quiet log must not grow by a clock record every second just because its shard is busy. */
 TEST(idle, writes_no_needless_clock_record)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS | 1U << AUDIT);
+    setup(&life, 1U << ORDERS | 1U << AUDIT);
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     fill(&life, ORDERS, 40, 0);
     CHECK(segment_log_segments(log->segments) > 3);
@@ -140,17 +154,15 @@ TEST(idle, writes_no_needless_clock_record)
     fill(&life, AUDIT, 100, 1);
 
     CHECK_INT(log->offset_end, end);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* When retention is enabled later, ages count from the first clock record, so an idle log must
  * write one. */
 TEST(idle, writes_the_first_clock_record)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     fill(&life, ORDERS, 40, 0);
     CHECK_INT(life.logs[ORDERS]->clock_ms, 0);
 
@@ -162,16 +174,14 @@ TEST(idle, writes_the_first_clock_record)
     CHECK_INT(log->offset_start, 0);
     (void)run_idle(&life, DAY_S + 60);
     CHECK(log->offset_start > 300);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A forward step below the limit is followed within a minute. */
 TEST(idle, follows_a_wall_clock_that_is_set_forward)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, HOUR_MS, 0);
     fill(&life, ORDERS, 40, 0);
     (void)run_idle(&life, 600);
@@ -181,15 +191,13 @@ TEST(idle, follows_a_wall_clock_that_is_set_forward)
     (void)run_idle(&life, 70);
 
     CHECK(log->offset_start > 300);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     fill(&life, ORDERS, 40, 0);
     int64_t end = log->offset_end;
@@ -200,8 +208,7 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
     CHECK(log->is_clock_held);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* -- Age of segments -- */
@@ -210,9 +217,8 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
  * segments of clock records. */
 TEST(idle, rolls_an_old_segment_once)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     fill(&life, ORDERS, 1, 2);
     int64_t end = log->offset_end;
@@ -231,13 +237,11 @@ TEST(idle, rolls_an_old_segment_once)
     int turns = run_idle(&life, 40 * DAY_S);
     CHECK_INT(log->offset_end, stamps_end); /* No more clock records are written. */
     CHECK(turns < 10);
-    shard_case_end(&life);
-    open_store(&life, disk, 1U << ORDERS);
+    reopen(&life, 1U << ORDERS);
     log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
     (void)run_idle(&life, 40 * DAY_S);
     CHECK(log->offset_end <= stamps_end + 1);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* Append one record of @bytes to @log. */
@@ -263,9 +267,8 @@ TEST(idle, expires_a_single_record_segment)
 {
     const size_t bytes[] = {8 << 10, 1};
     for (size_t index = 0; index < 2; index++) {
-        struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
-        open_store(&life, disk, 1U << ORDERS);
+        setup(&life, 1U << ORDERS);
         struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
         segment_log_configure(log->segments, 4 << 10, HOUR_MS, false);
         append_one(&life, log, 8 << 10);
@@ -275,9 +278,8 @@ TEST(idle, expires_a_single_record_segment)
         CHECK_INT(partition_delete_before(log, end - 1, NULL), PYR_OK);
         (void)run_idle(&life, 10);
         CHECK_INT(log->start_durable, end - 1);
-        shard_case_end(&life);
 
-        open_store(&life, disk, 1U << ORDERS);
+        reopen(&life, 1U << ORDERS);
         log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
         CHECK_INT(log->offset_start, end - 1);
         CHECK_INT(segment_log_end(log->segments).segment, end - 1);
@@ -286,8 +288,7 @@ TEST(idle, expires_a_single_record_segment)
         CHECK(log->offset_start >= end); /* Only clock records are left. */
         CHECK(log->offset_end <= end + 2);
         CHECK(run_idle(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        teardown(&life);
     }
 }
 
@@ -296,9 +297,8 @@ TEST(idle, expires_a_single_record_segment)
 /* An idle shard never fills its WAL, so it must request the checkpoint that compaction needs. */
 TEST(idle, compacts)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << KEYS);
+    setup(&life, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
     struct partition *log = life.logs[KEYS];
     CHECK(segment_log_segments(log->segments) > 2);
@@ -313,19 +313,16 @@ TEST(idle, compacts)
     CHECK(shard_case_check(&life, KEYS, false));
     CHECK(run_idle(&life, DAY_S) < 10);
     CHECK_INT(life.shard->checkpoints, 1);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A reader blocks compaction and sends no notification when it finishes. */
 TEST(idle, compacts_when_a_reader_has_gone)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << KEYS);
+    setup(&life, 1U << KEYS);
     fill(&life, KEYS, 12, 0);
-    shard_case_end(&life);
-    open_store(&life, disk, 1U << KEYS); /* So that no file is open yet. */
+    reopen(&life, 1U << KEYS); /* So that no file is open yet. */
     struct partition *log = life.logs[KEYS];
     struct segment_view view;
     CHECK_INT(segment_log_view(log->segments, 0, &view, NULL), PYR_OK);
@@ -338,17 +335,15 @@ TEST(idle, compacts_when_a_reader_has_gone)
 
     CHECK(log->records_compacted > 0);
     CHECK(!log->compact);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* -- Checkpoints, flushes and sleeping -- */
 
 TEST(idle, retries_a_failed_checkpoint)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
     for (int turn = 0; turn < 100; turn++) {
@@ -365,17 +360,15 @@ TEST(idle, retries_a_failed_checkpoint)
     (void)run_idle(&life, 5);
 
     CHECK_INT(life.shard->checkpoints, 2);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A maintenance check between a checkpoint's failure and its retry time must not cancel the retry
  * timer. */
 TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -393,17 +386,15 @@ TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
 
     CHECK_INT(life.shard->checkpoints, 2);
     CHECK(run_idle(&life, DAY_S) < 10);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* Fails each allocation of a checkpoint in turn, including those of its flush. */
 TEST(idle, checkpoints_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
-        struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
-        open_store(&life, disk, 1U << ORDERS);
+        setup(&life, 1U << ORDERS);
         life.shard->options.buffer_time_ns = 60 * SECOND_NS;
         fill(&life, ORDERS, 1, 3);
         CHECK_INT(life.logs[ORDERS]->offset_written, 0);
@@ -419,8 +410,7 @@ TEST(idle, checkpoints_despite_allocation_failures)
         CHECK(life.shard->checkpoints >= 1);
         CHECK_INT(life.logs[ORDERS]->offset_synced, 10);
         io_testing_fail_allocation(life.io, 0);
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        teardown(&life);
     }
 }
 
@@ -428,9 +418,8 @@ TEST(idle, checkpoints_despite_allocation_failures)
 TEST(idle, flushes_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
-        struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
-        open_store(&life, disk, 1U << ORDERS);
+        setup(&life, 1U << ORDERS);
         life.shard->options.buffer_time_ns = 10 * SECOND_NS;
         fill(&life, ORDERS, 1, 9);
         struct partition *log = life.logs[ORDERS];
@@ -447,8 +436,7 @@ TEST(idle, flushes_despite_allocation_failures)
         CHECK_INT(log->cached.bytes_unwritten, 0);
         CHECK_INT(log->offset_written, 10);
         io_testing_fail_allocation(life.io, 0);
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        teardown(&life);
     }
 }
 
@@ -457,9 +445,8 @@ TEST(idle, flushes_despite_allocation_failures)
 TEST(idle, syncs_despite_allocation_failures)
 {
     for (uint64_t nth = 1; nth <= 32; nth++) {
-        struct sim_disk *disk = sim_disk_create();
         struct shard_fixture life;
-        open_store(&life, disk, 1U << SYNCED);
+        setup(&life, 1U << SYNCED);
         (void)run_idle(&life, 3);
         struct partition *log = life.logs[SYNCED];
         CHECK_INT(shard_case_append(&life, SYNCED, 10), PYR_OK);
@@ -471,17 +458,15 @@ TEST(idle, syncs_despite_allocation_failures)
         CHECK_INT(log->offset_committed, 10);
         CHECK_INT(log->offset_synced, 10);
         io_testing_fail_allocation(life.io, 0);
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        teardown(&life);
     }
 }
 
 /* Each segment needs its own write, and none of them restarts the buffer time. */
 TEST(idle, writes_all_segments_within_the_buffer_time)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS);
+    setup(&life, 1U << ORDERS);
     life.shard->options.buffer_time_ns = 10 * SECOND_NS;
     for (int round = 0; round < 20; round++) {
         CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
@@ -492,17 +477,15 @@ TEST(idle, writes_all_segments_within_the_buffer_time)
 
     CHECK(segment_log_segments(life.logs[ORDERS]->segments) > 3);
     CHECK_INT(life.logs[ORDERS]->offset_written, 200);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 /* A large flush that ends at a roll leaves a small remainder at the front of the dirty list. It
  * must not delay the older logs after it. */
 TEST(idle, flushes_other_logs_on_time_after_a_roll)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    shard_case_init(&life, disk, 5);
+    shard_case_init(&life, sim_disk_create(), 5);
     life.mask = 1U << ORDERS | 1U << AUDIT;
     life.cache_bytes_max = 16 << 20;
     life.wal_files_max = 128;
@@ -526,15 +509,13 @@ TEST(idle, flushes_other_logs_on_time_after_a_roll)
     (void)run_idle(&life, 2);
     CHECK_INT(life.logs[AUDIT]->offset_written, 10);
     CHECK_INT(life.shard->checkpoints, 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 TEST(idle, sleeps_when_nothing_is_due)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, UINT32_MAX);
+    setup(&life, UINT32_MAX);
     fill(&life, ORDERS, 10, 0);
     fill(&life, KEYS, 10, 0);
     (void)run_idle(&life, 20);
@@ -542,15 +523,13 @@ TEST(idle, sleeps_when_nothing_is_due)
     int turns = run_idle(&life, 10 * DAY_S);
 
     CHECK(turns <= 2);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }
 
 TEST(idle, removes_a_log_deleted_before_startup)
 {
-    struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
-    open_store(&life, disk, 1U << ORDERS | 1U << AUDIT);
+    setup(&life, 1U << ORDERS | 1U << AUDIT);
     fill(&life, ORDERS, 4, 0);
     enum pyr_err err = PYR_ERR_BUSY;
     for (int turn = 0; err == PYR_ERR_BUSY && turn < 1000; turn++) {
@@ -559,13 +538,11 @@ TEST(idle, removes_a_log_deleted_before_startup)
     }
     CHECK_INT(err, PYR_OK);
     shard_partition_release(life.logs[ORDERS]);
-    shard_case_end(&life);
-    open_store(&life, disk, 0);
+    reopen(&life, 0);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
 
     (void)run_idle(&life, 3600 + 60);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    teardown(&life);
 }

@@ -34,6 +34,14 @@ static void setup(struct fixture *fixture)
     CHECK_INT(log_case_open(&fixture->log), PYR_OK);
 }
 
+/* Set up a log of @batches batches whose values have @value_bytes each. */
+static void setup_filled(struct fixture *fixture, uint32_t batches, uint32_t value_bytes)
+{
+    setup(fixture);
+    fixture->log.value_bytes = value_bytes;
+    CHECK_INT(log_case_append(&fixture->log, batches), PYR_OK);
+}
+
 static void teardown(struct fixture *fixture)
 {
     log_case_close(&fixture->log);
@@ -90,9 +98,7 @@ TEST(segment_read, needs_two_disk_reads_per_lookup)
     struct prng prng = prng_of(1, 1);
     for (uint32_t value_bytes = 10; value_bytes <= 10000; value_bytes *= 10) {
         struct fixture fixture;
-        setup(&fixture);
-        fixture.log.value_bytes = value_bytes;
-        CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
+        setup_filled(&fixture, 60, value_bytes);
 
         for (int round = 0; round < 100; round++) {
             fixture.cursor = (struct segment_cursor){0};
@@ -133,9 +139,7 @@ TEST(segment_read, continues_without_a_search)
 TEST(segment_read, uses_the_index_for_distant_offsets)
 {
     struct fixture fixture;
-    setup(&fixture);
-    fixture.log.value_bytes = 1000;
-    CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
+    setup_filled(&fixture, 500, 1000);
     CHECK_INT(log_case_append(&fixture.log, 500), PYR_OK);
     expect_at(&fixture, 0, 1);
 
@@ -196,9 +200,7 @@ static void poke_batch(struct fixture *fixture, int64_t offset, size_t at, uint8
 TEST(segment_read, detects_a_corrupt_epoch_after_the_cursor)
 {
     struct fixture fixture;
-    setup(&fixture);
-    fixture.log.value_bytes = 100;
-    CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
+    setup_filled(&fixture, 60, 100);
     expect_at(&fixture, 90, 1);
     /* The last batch before the next digest entry. */
     int64_t last = fixture.cursor.next_entry.offset - 3;
@@ -219,9 +221,7 @@ TEST(segment_read, detects_a_corrupt_epoch_after_the_cursor)
 TEST(segment_read, invalidates_cursors_on_truncation)
 {
     struct fixture fixture;
-    setup(&fixture);
-    fixture.log.value_bytes = 100;
-    CHECK_INT(log_case_append(&fixture.log, 60), PYR_OK);
+    setup_filled(&fixture, 60, 100);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
     expect_at(&fixture, 90, 1);
 
@@ -253,9 +253,7 @@ static void corrupt_entry(struct fixture *fixture, uint32_t slot)
 TEST(segment_read, skips_a_corrupt_digest_entry)
 {
     struct fixture fixture;
-    setup(&fixture);
-    fixture.log.value_bytes = 1500;
-    CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
+    setup_filled(&fixture, 200, 1500);
 
     for (uint32_t slot = 1; slot < 200; slot += 11) {
         corrupt_entry(&fixture, slot);
@@ -275,9 +273,7 @@ TEST(segment_read, skips_a_corrupt_digest_entry)
 TEST(segment_read, verifies_against_the_nearest_entry)
 {
     struct fixture fixture;
-    setup(&fixture);
-    fixture.log.value_bytes = 1500;
-    CHECK_INT(log_case_append(&fixture.log, 200), PYR_OK);
+    setup_filled(&fixture, 200, 1500);
     for (uint32_t slot = 100; slot < 104; slot++) {
         corrupt_entry(&fixture, slot); /* Every entry of the search's first probe. */
     }
@@ -297,9 +293,7 @@ enum { UNCACHED_BYTES = 4 * BLOCK_BYTES };
 static void setup_uncached(struct fixture *fixture)
 {
     static _Alignas(BLOCK_BYTES) uint8_t direct_buffer[UNCACHED_BYTES + DIRECT_READER_SLACK_BYTES];
-    setup(fixture);
-    fixture->log.value_bytes = 1500;
-    CHECK_INT(log_case_append(&fixture->log, 60), PYR_OK);
+    setup_filled(fixture, 60, 1500);
     memset(direct_buffer, 0, sizeof direct_buffer);
     fixture->direct_buffer = (struct bytes_mut){direct_buffer, sizeof direct_buffer};
     sim_set_cold(fixture->sim, true);
