@@ -190,6 +190,7 @@ struct stats_partition *stats_add_partition(struct stats_slot *slot)
 {
     struct stats_page *page = &slot->pages[slot->draft];
     struct stats_snapshot *view = &page->view;
+    ASSERT(view->time_ns > 0);
 
     void *rows = view->partitions;
     bool has_space = rows_reserve(slot->io, &rows, sizeof *view->partitions, view->partition_count,
@@ -231,6 +232,7 @@ void stats_set_unready(struct stats_slot *slot, const char *reason)
 void stats_publish(struct stats_slot *slot)
 {
     struct stats_snapshot *view = &slot->pages[slot->draft].view;
+    ASSERT(view->time_ns > 0);
 
     copy_numbers(&view->counters, &slot->numbers);
     uint64_t shares = 1 + view->partition_count / STATS_PARTITIONS_PER_INTERVAL;

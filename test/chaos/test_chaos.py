@@ -50,6 +50,7 @@ class FakeNode(unittest.TestCase):
 
     def test_sound(self):
         """chaos: a correct node passes"""
+        # WRK-1: nodes shut down while their peers still send. A frame that is leaked or released twice aborts the node.
         said, _ = self.runs[""].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[""].returncode, 0, said)
         self.assertRegex(said, r"1 rounds, \d+ s, \d+ kill cycles, \d+ acknowledged: no violation")

@@ -71,7 +71,7 @@ TEST(replica_peer_acks, detects_rollback_after_power_loss)
 
     struct pyr_error error = {0};
     CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);
-    CHECK(strstr(error.message, "forgotten"));
+    CHECK(strstr(error.message, "has lost acknowledged writes"));
     CHECK_INT(replica_health(trio.nodes[leader].replica, &error), PYR_OK);
     trio_deinit();
 }
@@ -167,7 +167,7 @@ TEST(replica_peer_acks, removed_leader_detects_rollback)
 
         struct pyr_error error = {0};
         CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);
-        CHECK(strstr(error.message, "forgotten"));
+        CHECK(strstr(error.message, "has lost acknowledged writes"));
         trio_deinit();
     }
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that compaction bounds the metadata log, and that a node that missed compacted records
- * still reaches the current state.
+ * still reaches the current state. Also tests of deleting, restoring and purging topics.
  *
  * Covers node/applier.c and node/controller/metadata_manager.c after the log start offset has
  * advanced.
@@ -9,6 +9,8 @@
 #include "base/endian.h"
 #include "lib/case.h"
 #include "node/controller/metadata_manager.h"
+#include "node/peer/heartbeat.h"
+#include "partition/shard/shard.h"
 #include "sim/cluster/client.h"
 
 #define MS UINT64_C(1000000)
@@ -177,5 +179,153 @@ TEST(metadata, runs_periodic_tasks_under_load)
 
     CHECK(manager_at(cluster, 0)->admin_requests.first);
     CHECK_INT(metadata_image_counts(manager_at(cluster, 0)->meta).topics_purged, 1);
+    cluster_sim_destroy(cluster);
+}
+
+/* OFC-1, OFC-2: retried requests are applied once, and a restored topic has all its records. Nodes
+ * act only on committed metadata. */
+TEST(cluster_sim, deletes_and_restores_topics)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_sim_bootstrap(nodes, 2);
+    struct log_id log;
+    struct log_id other;
+    int32_t leader = -1;
+    char values[64];
+
+    CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
+    CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 2), PYR_ERR_EXISTS);
+    cluster_sim_run(cluster, 5 * S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    CHECK(ask_append(cluster, nodes, &log, "a") >= 0);
+
+    CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 3), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    CHECK(!ask_partition(cluster, 0, ASK_TOPIC, &other, &leader));
+    CHECK_INT(ask_produce(cluster, 0, &log, "b").error, PYR_ERR_NOT_FOUND);
+
+    CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_RESTORE, ASK_TOPIC, 4), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &other, &leader));
+    CHECK_BYTES(other.value, log.value, sizeof log.value);
+    CHECK(ask_append(cluster, nodes, &log, "c") >= 0);
+    cluster_sim_run(cluster, S);
+    ask_read(cluster, leader, &log, values);
+    CHECK_TEXT(values, "ac");
+    cluster_sim_destroy(cluster);
+}
+
+/* Return the shard on node @number that hosts ASK_TOPIC. */
+static struct shard *shard_at(struct cluster_sim *cluster, int32_t number)
+{
+    return broker_storage_shard(
+        cluster_sim_broker(cluster, number, ASK_SHARD % cluster_sim_shard_count(cluster, number)));
+}
+
+/* Start a cluster of @nodes that has ASK_TOPIC and a 2 s grace period for deleted topics. */
+static struct cluster_sim *cluster_with_topic(int32_t nodes, uint64_t seed)
+{
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = nodes,
+                                                         .seed = seed,
+                                                         .link_ns = MS / 5,
+                                                         .grace_ns = 2 * S,
+                                                         .shards = {1, 2, 3}});
+    for (int32_t number = 0; number < nodes; number++) {
+        cluster_sim_start(cluster, number);
+    }
+    cluster_sim_run(cluster, 10 * S);
+    CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, S);
+    for (int32_t number = 0; number < nodes; number++) {
+        CHECK(shard_partition_find(shard_at(cluster, number), ASK_TOPIC "-0"));
+    }
+    return cluster;
+}
+
+/* A node that was down while a topic was deleted and purged must find and remove its stray replica,
+ * or its disk would fill up. */
+TEST(cluster_sim, removes_topics_purged_while_it_was_down)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_with_topic(nodes, 6);
+    cluster_sim_crash(cluster, 1);
+    CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+    cluster_sim_run(cluster, 10 * S);
+    cluster_sim_start(cluster, 1);
+
+    cluster_sim_run(cluster, 60 * S);
+
+    for (int32_t number = 0; number < nodes; number++) {
+        CHECK(!shard_partition_find(shard_at(cluster, number), ASK_TOPIC "-0"));
+        CHECK_INT(shard_partitions_deleted(shard_at(cluster, number)), 0);
+    }
+    cluster_sim_destroy(cluster);
+}
+
+/* Return how many remote shards claim leadership of @log in their heartbeats to @broker_shard. */
+static int heartbeats_at(const struct broker_shard *broker, const struct log_id *log)
+{
+    struct heartbeats_heard heard;
+    int count = 0;
+    for (uint32_t number = 0; number < broker->peer_count; number++) {
+        const struct peer *peer = &broker->peers[number];
+        for (uint32_t index = 0; index < peer->shard_count; index++) {
+            count += heartbeats_in_heard(&peer->pairs[index].in, log, &heard);
+        }
+    }
+    return count;
+}
+
+/* Return the sum of heartbeats_at() over all shards. */
+static int heartbeats_about(struct cluster_sim *cluster, int32_t nodes, const struct log_id *log)
+{
+    int count = 0;
+    for (int32_t number = 0; number < nodes; number++) {
+        for (uint32_t index = 0; index < cluster_sim_shard_count(cluster, number); index++) {
+            count += heartbeats_at(cluster_sim_broker(cluster, number, index), log);
+        }
+    }
+    return count;
+}
+
+/* Heartbeats must drop deleted topics. Otherwise they would keep growing until no leader could be
+ * confirmed. */
+TEST(cluster_sim, drops_deleted_topics_from_heartbeats)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_with_topic(nodes, 8);
+    struct log_id log;
+    int32_t leader = -1;
+    cluster_sim_run(cluster, 5 * S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    CHECK_INT(heartbeats_about(cluster, nodes, &log), nodes - 1);
+
+    CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+    cluster_sim_run(cluster, 5 * S);
+
+    CHECK_INT(heartbeats_about(cluster, nodes, &log), 0);
+    cluster_sim_destroy(cluster);
+}
+
+/* A deleted topic can be restored until the metadata marks it as gone. A node that purged it by its
+ * own clock could lose acknowledged records. */
+TEST(cluster_sim, keeps_restorable_topics)
+{
+    const int32_t nodes = 3;
+    struct cluster_sim *cluster = cluster_with_topic(nodes, 7);
+    CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+    cluster_sim_run(cluster, S / 2);
+    for (int32_t number = 0; number < nodes; number++) {
+        cluster_sim_cut(cluster, number, (number + 1) % nodes,
+                        true); /* No controller can be elected now. */
+    }
+
+    cluster_sim_run(cluster, 60 * S);
+
+    for (int32_t number = 0; number < nodes; number++) {
+        CHECK_INT(shard_partitions_deleted(shard_at(cluster, number)), 1);
+    }
     cluster_sim_destroy(cluster);
 }

@@ -287,8 +287,8 @@ TEST(cluster_sim, moves_a_trimmed_log)
     cluster_sim_destroy(cluster);
 }
 
-/* A starting node replays the metadata from the beginning. Records about an earlier assignment must
- * not affect its current replica. */
+/* OFC-3: a starting node replays the metadata from the beginning. Records about an earlier
+ * assignment must not affect its current replica. */
 TEST(cluster_sim, keeps_a_readded_replica_across_restarts)
 {
     const int32_t nodes = 3;
