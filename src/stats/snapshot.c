@@ -209,6 +209,7 @@ struct stats_peer *stats_add_peer(struct stats_slot *slot)
 {
     struct stats_page *page = &slot->pages[slot->draft];
     struct stats_snapshot *view = &page->view;
+    ASSERT(view->time_ns > 0);
 
     void *rows = view->peers;
     bool has_space =
@@ -226,6 +227,7 @@ void stats_set_unready(struct stats_slot *slot, const char *reason)
 {
     struct stats_snapshot *view = &slot->pages[slot->draft].view;
     struct text text = text_of(view->unready_reason, sizeof view->unready_reason);
+    ASSERT(view->time_ns > 0);
     text_put(&text, reason);
 }
 
