@@ -29,7 +29,7 @@ extern "C" {
  *     struct pyr_receipt receipt;
  *     if (pyr_log_append(log, &record, &receipt, &error) == PYR_OK) {
  *         printf("offset %lld, on stable storage: %u\n", (long long)receipt.offset,
- *                receipt.copies_durable);
+ *                receipt.replicas_durable);
  *     }
  *     pyr_log_close(log);
  */

@@ -29,7 +29,7 @@ struct pyr_client;
  *     struct pyr_receipt receipt;
  *     enum pyr_err err = pyr_producer_append(producer, 0, &record, &receipt, &error);
  *     if (err == PYR_OK) {
- *         printf("%u copies on stable storage\n", receipt.copies_durable);
+ *         printf("%u copies on stable storage\n", receipt.replicas_durable);
  *     }
  *     for (int i = 0; i < 1000 && err == PYR_OK; i++) {
  *         err = pyr_producer_start(producer, PYR_PARTITION_ANY, &record, NULL, NULL, &error);

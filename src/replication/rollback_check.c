@@ -47,8 +47,8 @@
  *
  * A removed leader keeps leading until shortly after the final configuration is committed, and only
  * it receives the acknowledgements of that period. So removed voters are queried as well, until the
- * change is known to be over (`is_ending` in the CONFIG event). After QUORUM_WAIT_TIMEOUTS
- * timeouts, only the remaining voters are needed.
+ * change is known to be over (`includes_removed_voters` in the CONFIG event). After
+ * QUORUM_WAIT_TIMEOUTS timeouts, only the remaining voters are needed.
  *
  * A sole voter has no peers to query, but its disk may predate a membership change. If it has ever
  * promised an epoch and the cluster has other nodes, it waits QUORUM_WAIT_TIMEOUTS timeouts for a

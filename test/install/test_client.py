@@ -27,10 +27,10 @@ PRINTED = [
     "PYR_OK\n",
     "0 members, from offset 0 on\n"]
 # Text that the example of each header section must print.
-SECTIONS = {"Client": "3 nodes, ", "Topics": "deleted\n", "Copies": "node 2 lacks ",
+SECTIONS = {"Client": "3 nodes, ", "Topics": "deleted\n", "Replicas": "node 2 lags by ",
             "Producer": "2 copies on stable storage\n",
             "Consumer": ": begin\n", "Group": "PYR_OK\n",
-            "Groups": " records left, read by nobody\n"}
+            "Groups": " records left, read by none\n"}
 LINES = 20000
 
 

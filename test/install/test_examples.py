@@ -7,7 +7,7 @@ from shared import BUILD, C99, CXX, ROOT, Case, section_examples
 
 EXAMPLES = BUILD / "examples"
 LIBRARY = BUILD / "src" / "lib"
-CLUSTER_SECTIONS = ["Client", "Topics", "Copies", "Producer", "Consumer", "Group", "Groups"]  # See test_client.py.
+CLUSTER_SECTIONS = ["Client", "Topics", "Replicas", "Producer", "Consumer", "Group", "Groups"]  # See test_client.py.
 
 
 class Examples(Case):
@@ -126,7 +126,7 @@ class Header(Case):
         """header: the example of each section compiles as C99 and as C++, and runs"""
         expected = {"Errors": "PYR_ERR_", "Version": "0.", "Records": "ann: 5 apples\n",
                     "Embedded log": "on stable storage: 1\n", "Tables": "1815\n",
-                    "Transactions": "there are apples\n", "Watching": "ada has changed\n"}
+                    "Transactions": "there are apples\n", "Watching": "ada was updated\n"}
         examples = section_examples()
         self.assertEqual(sorted(examples), sorted([*expected, *CLUSTER_SECTIONS]))
         for section, lines in examples.items():
