@@ -172,7 +172,7 @@ void commands_help(const char *noun, FILE *out)
         bool has_word = command_word(commands_at(index), 0, first);
         ASSERT(has_word);
         if (!noun || strcmp(first, noun) == 0) {
-            (void)fprintf(out, "  %-17s %s\n", commands_at(index)->words + PROGRAM_BYTES,
+            (void)fprintf(out, "  %-17s  %s\n", commands_at(index)->words + PROGRAM_BYTES,
                           commands_at(index)->summary);
         }
     }

@@ -110,7 +110,8 @@ static const struct args_option load_table[] = {
     {"timeout", "TIME", "30s", "fail if an append takes longer than this", ARGS_DURATION,
      FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
     {"table", "MIX", "none",
-     "run a YCSB workload on a table of --keys keys (default: 1000000): a (50% reads, 50% writes), "
+     "run a YCSB workload on a table of --keys keys (1000000 if omitted): a (50% reads, 50% "
+     "writes), "
      "b (95% reads), c (only reads), d (95% reads, mostly of new keys), e (95% scans), f (50% "
      "reads, 50% transactions), or mixed (50% reads, 25% writes, 25% scans)",
      ARGS_CHOICE, FIELD(table), NAMES(table_names), .heading = "Table workloads, with --embedded:"},
@@ -200,8 +201,7 @@ static const char *const load_statuses[] = {
 
 static const struct args_command load_program = {
     .words = "pyralog-load",
-    .summary =
-        "benchmark a cluster or an embedded log, and verify that it keeps acknowledged records",
+    .summary = "benchmark and verify a cluster or an embedded log",
     .usage = load_usage,
     .about = load_about,
     .options = load_table,

@@ -240,7 +240,7 @@ TEST(records, round_trip)
     set_stdin("k=v=w\nplain\n");
     check_prints(PROGRAM("pyralog", "produce", "--key-delimiter==", "--receipts", "--json",
                          "orders", server),
-                 "\"copies_durable\":1}\n");
+                 "\"replicas_durable\":1}\n");
 
     check_out(PROGRAM("pyralog", "consume", "orders", server), "one\ntwo\n\nlast\nv=w\nplain\n");
     check_out(PROGRAM("pyralog", "consume", "--count=2", "orders", server), "one\ntwo\n");

@@ -32,7 +32,7 @@ void receipt_print(const struct client_receipt *receipt,
         json_field(false, "topic", topic);
         (void)printf(",\"partition\":%" PRIu32 ",\"records\":%" PRIu64 ",\"offset\":%" PRId64
                      ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
-                     "\",\"copies_memory\":%" PRIu32 ",\"copies_durable\":%" PRIu32 "}\n",
+                     "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
                      receipt->partition, records, receipt->offset, receipt->offset_end,
                      receipt->epoch / EPOCH_NODES, receipt->epoch % EPOCH_NODES,
                      receipt->copies_memory, receipt->copies_durable);
