@@ -435,6 +435,7 @@ bool transport_read_peer_counters(struct transport *transport,
 /* Try one URL of a server until @until_ns. After PYR_ERR_IO the caller may try the next. */
 static enum pyr_err connect_once(struct transport *transport,
                                  const char *url,
+                                 bool is_fallback,
                                  uint64_t until_ns,
                                  struct connection_id *ret_connection,
                                  struct pyr_error *reterr)
@@ -455,6 +456,9 @@ static enum pyr_err connect_once(struct transport *transport,
     (void)pthread_mutex_unlock(&transport->lock);
 
     struct stream_socket socket = dial_end(&dial);
+    if (!socket.ops && !is_timed_out && is_fallback && dial.error < 0) {
+        return PYR_ERR_IO; /* The name has no IPv6 address: keep the error from IPv4. */
+    }
     if (!socket.ops) {
         return is_timed_out
                    ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
@@ -488,7 +492,7 @@ enum pyr_err transport_connect(struct transport *transport,
     uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
     err = PYR_ERR_IO;
     for (uint32_t i = 0; i < server.url_count && err == PYR_ERR_IO; i++) {
-        err = connect_once(transport, server.urls[i], until_ns, ret_connection, reterr);
+        err = connect_once(transport, server.urls[i], i > 0, until_ns, ret_connection, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "connect to '%s'", address);

@@ -33,6 +33,13 @@ class Connect(unittest.TestCase):
             self.assertIn(f"'{port}' closed the connection during the handshake", done.stderr)
             self.assertEqual(run(f"{port},{node.client}", "topic", "list").returncode, 0)
 
+    def test_closed_port(self):
+        """connect: a closed port is reported as refused, even if the host name has no IPv6 address"""
+        port = str(self.cluster(1).nodes[1].client).rsplit(":", 1)[1]
+        done = run(f"localhost:{port}", "topic", "list")
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("Connection refused", done.stderr)
+
     def test_unformed_cluster(self):
         """connect: commands name the nodes that an unformed cluster is waiting for"""
         cluster = self.cluster(3)
