@@ -152,7 +152,7 @@ void text_put_count(struct text *text, uint64_t count)
 
 struct plural plural(uint64_t count, const char *noun)
 {
-    struct plural result;
+    struct plural result = {{0}};
     struct text text = text_of(result.text, sizeof result.text);
     size_t length = strlen(noun);
     const char *ending = length >= 2 ? noun + length - 2 : noun;

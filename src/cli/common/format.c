@@ -15,7 +15,7 @@ enum { TEXT_COLUMNS = 79 };
 
 struct show show_count(uint64_t count)
 {
-    struct show show;
+    struct show show = {{0}};
     struct text text = text_of(show.text, sizeof show.text);
     text_put_count(&text, count);
     return show;

@@ -91,7 +91,8 @@ static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
     }
     memcpy(copy, batches.data, batches.count);
-    log->checkpoint_batches = (struct bytes_mut){copy, batches.count};
+    log->checkpoint_batches.data = copy;
+    log->checkpoint_batches.count = batches.count;
     return PYR_OK;
 }
 
