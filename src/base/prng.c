@@ -87,6 +87,7 @@ int64_t prng_between(struct prng *prng, int64_t first, int64_t last)
 
 bool prng_chance(struct prng *prng, uint64_t hits, uint64_t tries)
 {
+    ASSERT(tries > 0);
     ASSERT(hits <= tries);
 
     return prng_below(prng, tries) < hits;

@@ -328,6 +328,7 @@ static enum pyr_err topic_await(struct client *client,
 {
     const struct timespec until = {.tv_sec = (time_t)(deadline_ns / (1000 * NS_PER_MS)),
                                    .tv_nsec = (long)(deadline_ns % (1000 * NS_PER_MS))};
+    ASSERT(topic->ref_count > 0);
 
     while (!topic->is_known && !topic->is_missing) {
         client->is_stale = true;
@@ -430,6 +431,7 @@ uint32_t client_topic_partitions(struct client *client, struct client_topic *top
 {
     client_lock(client);
     uint32_t count = topic->partition_count;
+    ASSERT(count > 0);
     client_unlock(client);
     return count;
 }

@@ -222,6 +222,7 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
                                      struct bytes *ret_records,
                                      struct pyr_error *reterr)
 {
+    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     if (batch_codec(header) == BATCH_CODEC_NONE) {
         *ret_records = batch_records(batch, header);
         return PYR_OK;

@@ -154,6 +154,7 @@ static enum pyr_err member_get(struct group *group, struct bytes *rest, uint64_t
     struct bytes protocols;
     struct bytes assignment;
     struct bytes chosen = {group->protocol, group->protocol_bytes};
+    ASSERT(group->member_count < GROUP_MEMBERS_MAX);
     if (rest->count < MEMBER_HEAD_BYTES) {
         return PYR_ERR_CORRUPT;
     }

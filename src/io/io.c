@@ -91,6 +91,8 @@ const char *io_describe(const struct io *io)
 
 static void *allocate_memory(struct io *io, size_t count, size_t alignment, bool is_zeroed)
 {
+    ASSERT(count > 0);
+    ASSERT(alignment > 0);
     ASSERT((alignment & (alignment - 1)) == 0);
 
     uint64_t number = atomic_fetch_add_explicit(&io->allocations, 1, memory_order_relaxed) + 1;
@@ -258,6 +260,8 @@ int io_sync(struct io *io, struct io_file *file)
 int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
 {
     ASSERT(file->io == io);
+    ASSERT(position >= 0);
+    ASSERT(bytes > 0);
 
     return io->ops->write_back(io, file, position, bytes);
 }
@@ -265,6 +269,7 @@ int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t
 int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(file->io == io);
+    ASSERT(bytes >= 0);
 
     return bytes == 0 ? 0 : io->ops->allocate(io, file, bytes);
 }
@@ -272,6 +277,7 @@ int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
 int io_truncate(struct io *io, struct io_file *file, int64_t bytes)
 {
     ASSERT(file->io == io);
+    ASSERT(bytes >= 0);
 
     return io->ops->truncate(io, file, bytes);
 }
@@ -286,6 +292,7 @@ int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
 int io_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data)
 {
     ASSERT(file->io == io);
+    ASSERT(count > 0);
 
     return io->ops->map(io, file, count, ret_data);
 }

@@ -45,6 +45,7 @@ static void *row_of(const struct kv_order_node *node, uint32_t row)
 
 static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
 {
+    ASSERT(node->level > 0);
     uint32_t first = 0;
     uint32_t end = node->count;
     while (end - first > 1) {

@@ -199,6 +199,7 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
 
 static void remove_from_indexes(struct kv_table *table, struct kv_entry *entry)
 {
+    ASSERT(table->index.count > 0);
     kv_index_remove(&table->index, kv_hash(table->seed, kv_entry_key(entry)), entry);
     if (table->is_ordered) {
         kv_order_remove(&table->order, entry);
@@ -376,6 +377,7 @@ void kv_table_prune(struct kv_table *table)
 
 bool kv_table_tracks_changes(const struct kv_table *table, int64_t version)
 {
+    ASSERT(table->pinned > 0);
     return version >= table->tracked_from;
 }
 

@@ -10,6 +10,7 @@ void controller_result_init(struct controller_result *result,
                             int64_t now_ms,
                             struct bytes_mut memory)
 {
+    ASSERT(memory.count >= BATCH_HEADER_BYTES);
     int64_t least_ms =
         metadata_image_time_ms(meta) + (MUTANT(decisions_at_once) ? 0 : 1); /* DCN-2 */
     *result = (struct controller_result){.expected_end = MUTANT(stale_controller)

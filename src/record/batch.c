@@ -200,6 +200,7 @@ struct bytes batch_records(struct bytes data, const struct batch_header *header)
 
 void batch_set_offset_and_epoch(struct bytes_mut data, int64_t base_offset, int32_t epoch)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
     ASSERT(data.data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ASSERT(base_offset >= 0);
     ASSERT(epoch >= -1);

@@ -73,6 +73,7 @@ static int64_t already_present_end(const struct consensus *consensus,
 static bool truncate_log(struct consensus *consensus, int64_t offset)
 {
     ASSERT(offset < consensus->epochs.offset_end);
+    ASSERT(offset >= 0);
 
     if (offset < consensus->committed) {
         consensus_stop(consensus, consensus->promised_epoch, offset);

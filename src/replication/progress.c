@@ -33,6 +33,7 @@ static void clear_inflight(struct consensus_progress *progress)
 
 static void probe_from(struct consensus_progress *progress, int64_t next, uint64_t now_ns)
 {
+    ASSERT(next >= 0);
     clear_inflight(progress);
     progress->next = next;
     progress->is_probing = true;

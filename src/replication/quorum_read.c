@@ -35,6 +35,7 @@ bool quorum_read_needs_response(const struct quorum_read *read,
 struct consensus_message quorum_read_request(const struct quorum_read *read,
                                              const struct consensus *consensus)
 {
+    ASSERT(read->config_version <= consensus->config_version);
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
 
     return (struct consensus_message){
@@ -58,6 +59,7 @@ void quorum_read_on_response(struct quorum_read *read,
                              const struct consensus_message *message)
 {
     ASSERT(message->kind == CONSENSUS_GET_LOG_END_RESPONSE);
+    ASSERT(read->config_version <= consensus->config_version);
 
     const struct consensus_log_end *log_end = &message->as.log_end;
     int32_t member = quorum_set_find(&consensus->set, from);

@@ -88,6 +88,8 @@ static bool can_fast_path_durable(const struct consensus *consensus)
 
 void consensus_step(struct consensus *consensus, const struct consensus_event *event)
 {
+    ASSERT(consensus->durable <= consensus->epochs.offset_end);
+    ASSERT(consensus->committed <= consensus->epochs.offset_end);
     enum consensus_event_kind kind = event->kind;
     consensus->effect_count = 0;
     if (consensus->role == CONSENSUS_STOPPED) {

@@ -138,6 +138,7 @@ bool segment_info_count_entry(struct segment_info *info, const struct digest_ent
     ASSERT(info->entry_count > info->history_count);
     ASSERT(info->time_count <= info->index_count);
     ASSERT(entry->kind != 0);
+    ASSERT(entry->offset >= info->identity.offset_base);
 
     info->entry_count++;
     if (!(entry->kind & DIGEST_ENTRY_INDEX)) {
@@ -161,6 +162,7 @@ enum pyr_err segment_info_add_batch(struct segment_info *info,
                                     const char **ret_why)
 {
     ASSERT(info->end.offset >= info->start.offset);
+    ASSERT(info->entry_count > info->history_count);
 
     struct digest_entry next = info->end;
     struct segment_batch batch;

@@ -279,6 +279,7 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
+    ASSERT(compact->group.count > 0);
     ASSERT(compact->group.count <= SEGMENT_COMPACT_INPUTS_MAX);
 
     struct group *group = &compact->group;
@@ -313,6 +314,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
 static enum pyr_err start_output(struct segment_compact *compact)
 {
     ASSERT(!compact->group.is_writing);
+    ASSERT(compact->history_count > 0);
     ASSERT(compact->group.shape.is_cleaned);
 
     struct group *group = &compact->group;
@@ -401,6 +403,7 @@ static enum pyr_err finish_output(struct segment_compact *compact)
 static enum pyr_err write_group(struct segment_compact *compact, uint64_t bytes)
 {
     ASSERT(compact->phase == PHASE_WRITE);
+    ASSERT(compact->group.count > 0);
     ASSERT(compact->group.input <= compact->group.count);
     ASSERT(!compact->group.is_done);
 

@@ -96,6 +96,7 @@ enum pyr_err segment_rewrite_decode(struct segment_rewrite *rewrite,
                                     struct bytes *ret_records,
                                     bool *ret_must_keep)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
     bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
     ASSERT(err == PYR_OK); /* The batch was already verified. */
@@ -129,6 +130,7 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
                                       struct bytes data,
                                       bool *ret_is_full)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
     ASSERT(rewrite->map.rows);
 
     struct batch_header header;
@@ -283,6 +285,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    struct bytes *ret_data)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
     struct batch_header header;
     struct bytes records = {0};
     struct builder builder;

@@ -512,6 +512,7 @@ bool segment_log_view_unopened(struct segment_log *log,
 bool segment_view_is_stale(const struct segment_view *view)
 {
     ASSERT(view->segment);
+    ASSERT(view->segment->views > 0);
 
     return view->segment->state == SEGMENT_STATE_DELETED;
 }

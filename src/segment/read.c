@@ -318,6 +318,8 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 /* Verify one batch and advance past it. */
 static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
+    ASSERT(reader->point.position < reader->view->info.end.position);
     struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;

@@ -458,6 +458,7 @@ static enum pyr_err scan_add_batch(struct walk *walk,
                                    const char **ret_why,
                                    struct pyr_error *reterr)
 {
+    ASSERT(data.count >= BATCH_HEADER_BYTES);
     struct segment_info *shape = &walk->rebuild->info;
     struct digest_entry point = {0};
     int64_t clock_ms = clock_after_batch(data, shape->end.clock_ms);

@@ -125,6 +125,7 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 /* Rename the segments to *.deleted, oldest first. */
 static enum pyr_err retire(struct segment_removal *job)
 {
+    ASSERT(job->count > 0);
     ASSERT(!job->is_unlink_phase);
 
     enum pyr_err err = PYR_OK;

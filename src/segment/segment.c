@@ -31,7 +31,9 @@ struct segment *segment_create(struct io *io,
                                const struct segment_info *info,
                                enum segment_state state)
 {
+    ASSERT(info->entry_count > info->history_count);
     ASSERT(state != SEGMENT_STATE_DELETED);
+    ASSERT(info->end.offset >= info->identity.offset_base);
     ASSERT(info->is_cleaned == (state == SEGMENT_STATE_CLEANED));
 
     struct segment *segment = io_alloc(io, sizeof *segment, _Alignof(struct segment));

@@ -60,6 +60,7 @@ static enum pyr_err write_at(struct segment_writer *writer,
                              int64_t position,
                              struct pyr_error *reterr)
 {
+    ASSERT(position >= 0);
     if (data.count == 0) {
         return PYR_OK;
     }
@@ -363,6 +364,7 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
                                   int64_t bytes,
                                   struct pyr_error *reterr)
 {
+    ASSERT(bytes >= 0);
     ASSERT(kind < SEGMENT_KIND_COUNT);
 
     enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);

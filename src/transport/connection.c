@@ -182,6 +182,7 @@ static bool connection_refill(struct connection *connection, bool may_call)
 /* Account for @bytes that the kernel accepted. */
 static void connection_wrote(struct connection *connection, size_t bytes)
 {
+    ASSERT(bytes > 0);
     (void)atomic_fetch_add_explicit(&connection->writes, 1, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&connection->transport->counters.bytes_sent, bytes,
                                     memory_order_relaxed);

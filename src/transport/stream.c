@@ -62,6 +62,7 @@ int stream_write_now(struct stream *stream,
                      uint32_t span_count,
                      size_t *ret_count)
 {
+    ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
 
     return stream->stream_socket.ops->write_now(stream, spans, span_count, ret_count);

@@ -80,6 +80,7 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
 /* Verify the part of an append's payload that the entry checksum does not cover. */
 static bool payload_is_valid(struct wal_replay *replay, const struct wal_entry_view *view)
 {
+    ASSERT(view->bytes >= WAL_ENTRY_HEADER_BYTES);
     ASSERT(view->entry.parts[0].data);
 
     bool is_checked = view->entry.checked_bytes == view->entry.parts[0].count ||

@@ -19,6 +19,7 @@ static uint32_t rows_below(const struct epoch_history *trail, int64_t offset)
 
 void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, int64_t offset)
 {
+    ASSERT(offset >= 0);
     epoch_history->count = rows_below(epoch_history, offset);
     if (epoch_history->count > 0 && epoch_history->rows[epoch_history->count - 1].epoch == epoch) {
         return;
@@ -43,6 +44,7 @@ int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int32_t epoch,
                                int64_t end)
 {
+    ASSERT(offset >= 0);
     epoch_history->count = rows_below(epoch_history, offset);
     while (epoch_history->count > 0 &&
            epoch_history->rows[epoch_history->count - 1].epoch > epoch) {

@@ -470,6 +470,7 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
 
 void client_reader_seek(struct client_reader *reader, int64_t offset)
 {
+    ASSERT(offset >= 0);
     reader->offset = offset;
     reader_reset(reader);
     reader->committed = -1;

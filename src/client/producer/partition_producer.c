@@ -91,6 +91,7 @@ void client_batch_compress(struct client *client,
 /* Finish the header of @batch with @stamp, and return the encoded batch. */
 static struct bytes payload_seal(struct client_batch *batch, const struct batch_identity *stamp)
 {
+    ASSERT(batch->builder.record_count > 0);
     if (!batch->compressed.data) {
         const struct bytes_mut sealed = builder_seal(&batch->builder, stamp);
         return (struct bytes){sealed.data, sealed.count};
@@ -275,6 +276,7 @@ static enum pyr_err append_start(struct client_producer *producer,
                                                                       : CLIENT_RESPONSE_MS_MAX,
                        .token = producer->token,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
+    ASSERT(record_count > 0);
 
     append->producer = producer;
     append->call = (struct client_call){

@@ -46,6 +46,7 @@ static uint32_t block_units(const struct arena_block *block)
 
 static uint32_t units_mask(uint32_t index, uint32_t units)
 {
+    ASSERT(units > 0);
     ASSERT(index + units <= ARENA_UNITS_MAX);
 
     return ((UINT32_C(1) << units) - 1) << index;
@@ -65,6 +66,7 @@ static uint64_t block_cold_bytes(const struct arena_block *block)
 /* Return the free list index for @units, a power of two. */
 static uint32_t units_list(uint32_t units)
 {
+    ASSERT(units > 0);
     ASSERT((units & (units - 1)) == 0);
 
     return (uint32_t)__builtin_ctz(units);
@@ -339,6 +341,7 @@ static struct arena_block *next_to_release(const struct arenas *arenas)
 
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
 {
+    ASSERT(arenas->bytes_used <= arenas->bytes);
     struct arena_block *last = next_to_release(arenas);
     while (last && arena_free_bytes(arenas) > bytes_kept) {
         arena_drop(arenas, last);

@@ -386,6 +386,7 @@ static void log_release_chunk(struct cache_log *log, struct cache_chunk *chunk)
 
 static void log_drop_first(struct cache_log *log)
 {
+    ASSERT(log->bytes_unwritten <= log->bytes);
     struct cache_chunk *chunk = log->first;
 
     log->first = chunk->next;
@@ -417,6 +418,7 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
  * its partition. */
 bool cache_evict_one(struct cache *cache)
 {
+    ASSERT(cache->bytes_unwritten <= cache->bytes);
     struct cache_chunk *chunk = cache->evictable_first;
     if (!chunk) {
         return false;
@@ -544,6 +546,7 @@ uint8_t *cache_reserve(struct cache *cache,
                        size_t *ret_bytes,
                        enum pyr_err *ret_err)
 {
+    ASSERT(cache->bytes_unwritten <= cache->bytes);
     ASSERT(bytes > 0);
     ASSERT(!log->last || !log->last->is_reserved);
 
@@ -604,6 +607,7 @@ void cache_commit(struct cache *cache,
 void cache_unreserve(struct cache *cache, struct cache_log *log)
 {
     ASSERT(cache->bytes_unwritten <= cache->bytes);
+    ASSERT(log->bytes_unwritten <= log->bytes);
 
     struct cache_chunk *chunk = log->last;
     if (!chunk || !chunk->is_reserved) {
@@ -658,6 +662,7 @@ static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t
 
 static void log_drop_last(struct cache_log *log)
 {
+    ASSERT(log->bytes_unwritten <= log->bytes);
     struct cache_chunk *chunk = log->last;
     chunk_truncate(chunk, 0, chunk->offset_first);
     if (log->first == chunk) {

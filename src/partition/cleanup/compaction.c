@@ -40,6 +40,7 @@ static bool compaction_is_worth_it(const struct partition *partition)
 /* Return the offset up to which the log is committed and covered by a durable checkpoint. */
 static int64_t compaction_limit(const struct partition *partition)
 {
+    ASSERT(partition->offset_committed <= partition->offset_end);
     int64_t committed = partition->offset_committed;
     return partition->recovery_segment_durable < committed ? partition->recovery_segment_durable
                                                            : committed;

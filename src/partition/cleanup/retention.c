@@ -30,6 +30,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
                                      struct pyr_error *reterr)
 {
     ASSERT(partition->start_durable <= partition->start_written);
+    ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = partition_check(partition, reterr);
     if (err != PYR_OK) {

@@ -23,6 +23,7 @@ enum pyr_err partition_reserve(struct partition *partition,
                                struct bytes_mut *ret_space,
                                struct pyr_error *reterr)
 {
+    ASSERT(partition->offset_written <= partition->offset_end);
     struct shard *shard = partition->shard;
     ASSERT(bytes > 0);
 

@@ -90,6 +90,7 @@ static enum pyr_err recover_cache(struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct pyr_error *reterr)
 {
+    ASSERT(partition->offset_written <= partition->offset_end);
     struct shard *shard = partition->shard;
     struct bytes batch = entry->parts[0];
     size_t space_bytes = 0;

@@ -96,6 +96,7 @@ static enum pyr_err run_append(struct replica *replica,
 
 static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct pyr_error *reterr)
 {
+    ASSERT(offset >= 0);
     ASSERT(replica->partition->is_replicated);
 
     replica_unreserve(

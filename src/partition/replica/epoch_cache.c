@@ -73,6 +73,7 @@ static bool chunk_next(const struct cache_chunk *chunk,
 /* Add the epochs of the batches of @chunk that segments do not have. */
 static void table_add_chunk(struct epoch_table *table, const struct cache_chunk *chunk)
 {
+    ASSERT(table->count <= table->count_max);
     size_t position = 0;
     struct batch_header header;
     while (chunk_next(chunk, &position, &header)) {

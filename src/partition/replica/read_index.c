@@ -70,6 +70,7 @@ enum pyr_err replica_read_start(struct replica *replica,
 
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read)
 {
+    ASSERT(read->inner.number > 0);
     /* The quorum sizes may have changed. */
     bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set);
     if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
@@ -91,6 +92,7 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
 void replica_read_end(struct replica *replica, struct replica_read *read)
 {
     ASSERT(replica->quorum_reads);
+    ASSERT(read->inner.number > 0);
 
     struct replica_read **link = &replica->quorum_reads;
     while (*link != read) {

@@ -223,6 +223,7 @@ static void repair_release_buffers(struct replica *replica)
 /* Give up until the retry time, and notify the owner. */
 static void repair_give_up(struct replica *replica)
 {
+    ASSERT(replica->damage >= 0);
     repair_release_buffers(replica);
     replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
     replica->counts.repairs_failed++;
@@ -234,6 +235,7 @@ static void repair_give_up(struct replica *replica)
 /* End the repair: the damage is fixed, or was transient. */
 static void repair_finish(struct replica *replica)
 {
+    ASSERT(replica->damage >= 0);
     replica->damage = -1;
     repair_release_buffers(replica);
 }

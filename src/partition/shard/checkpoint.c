@@ -182,6 +182,7 @@ size_t checkpoint_entry_write(const struct partition *partition,
 /* Return the log start to record, capped at the synced end. */
 static int64_t entry_start_offset(const struct partition *partition, const struct segment_end *end)
 {
+    ASSERT(end->offset <= partition->offset_end);
     return partition->offset_start < end->offset ? partition->offset_start : end->offset;
 }
 
@@ -202,6 +203,7 @@ static struct quorum_position entry_previous_end(const struct partition *partiti
 static int64_t purge_offset(const struct partition *partition)
 {
     ASSERT(partition->purge_durable <= partition->purge_written);
+    ASSERT(partition->purged_to <= partition->purge_durable);
     ASSERT(partition->cleaned_to <= partition->offset_end);
 
     const struct cache_chunk *chunk = partition->cached.first;

@@ -40,6 +40,7 @@ static void commit_advance(struct partition *partition)
 
 void partition_commit_durable(struct partition *partition, int64_t offset_end)
 {
+    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(offset_end <= partition->offset_end);
     ASSERT(offset_end >= partition->offset_durable); /* SHD-2 */
 
@@ -58,6 +59,7 @@ void partition_commit_appended(struct partition *partition, int64_t offset_end)
 
 void partition_commit_written(struct partition *partition)
 {
+    ASSERT(partition->offset_synced <= partition->offset_written);
     ASSERT(partition->offset_written <= partition->offset_end); /* PAR-1 */
 
     commit_advance(partition);

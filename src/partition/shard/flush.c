@@ -259,6 +259,8 @@ static void parts_release(struct work_parts *parts)
 
 int64_t flush_end(const struct partition *partition)
 {
+    ASSERT(partition->offset_written <= partition->offset_end);
+    ASSERT(partition->offset_committed <= partition->offset_end);
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
@@ -408,6 +410,7 @@ static void append_apply(struct partition *partition, struct work *work)
 
 static void sync_apply(struct partition *partition, struct work *work)
 {
+    ASSERT(partition->offset_written <= partition->offset_end);
     struct pyr_error error;
     struct shard *shard = partition->shard;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);

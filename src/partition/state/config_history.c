@@ -183,6 +183,7 @@ void membership_truncate(struct membership *membership, int64_t offset)
 void membership_commit(struct membership *membership, int64_t offset)
 {
     ASSERT(offset >= 0);
+    ASSERT(membership->count <= membership->count_max);
 
     if (offset > membership->committed) {
         membership->committed = offset;
@@ -289,6 +290,7 @@ bool membership_read_batch(struct bytes batch,
                            struct membership_row *ret_row)
 {
     struct control control;
+    ASSERT(header->bytes <= batch.count);
 
     bool is_config = control_read(batch, header, &control) && control.type == CONTROL_CONFIG &&
                      membership_read(control.as.config, ret_row);

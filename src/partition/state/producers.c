@@ -75,6 +75,7 @@ static void row_assign(struct producers *producers, int32_t row, int64_t id)
 
 static const struct producer_entry *entry_newest(const struct producer_row *row)
 {
+    ASSERT(row->count > 0);
     ASSERT(row->next_slot < PRODUCER_BATCHES_REMEMBERED);
     return &row->entries[(row->next_slot + PRODUCER_BATCHES_REMEMBERED - 1) %
                          PRODUCER_BATCHES_REMEMBERED];
@@ -100,6 +101,7 @@ static bool is_expired(const struct producers *producers, const struct producer_
  * if the least recently used row has not expired, none has. */
 static int32_t row_for_new_producer(const struct producers *producers)
 {
+    ASSERT(producers->row_count > 0);
     int32_t idle = PRODUCER_NO_ROW;
     int32_t empty = PRODUCER_NO_ROW;
     int64_t idle_end = INT64_MAX;
@@ -597,6 +599,7 @@ size_t producers_encoded_bytes(const struct producers *producers)
 static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
 {
     ASSERT(row->id > PRODUCER_NO_ID);
+    ASSERT(row->count > 0);
 
     memset(to, 0, STATE_ROW_BYTES);
     put_le64(to, (uint64_t)row->id);
