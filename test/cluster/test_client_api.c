@@ -356,6 +356,24 @@ static void check_group(struct fixture *fixture, bool has_member, int64_t lag)
     pyr_group_free(group);
 }
 
+/* Check that group "audit" lists topic "bills" until the topic is deleted. */
+static void check_topic_deletion(struct fixture *fixture)
+{
+    struct pyr_group *group = NULL;
+    struct pyr_error error = {0};
+    /* The first pass sees both topics, sorted by name. */
+    for (size_t topics = 2; topics > 0; topics--) {
+        CHECK_INT(pyr_group_read(fixture->client, "audit", &group, &error), PYR_OK);
+        CHECK_INT(group->partition_count, topics);
+        CHECK_TEXT(group->partitions[0].topic, topics == 2 ? "bills" : "orders");
+        CHECK_TEXT(group->partitions[topics - 1].topic, "orders");
+        CHECK_INT(group->partitions[topics - 1].partition, 1);
+        CHECK_INT(group->partitions[topics - 1].lag, 0);
+        pyr_group_free(group);
+        CHECK(topics == 1 || pyr_topic_delete(fixture->client, "bills", &error) == PYR_OK);
+    }
+}
+
 /* An admin client can read a group's lag without joining. It can reset offsets only while the group
  * is empty, because members would overwrite them. */
 TEST(group, admin_describes_and_resets_offsets)
@@ -416,17 +434,7 @@ TEST(group, admin_describes_and_resets_offsets)
     CHECK_INT(pyr_topic_create(fixture.client, "bills", NULL, &error), PYR_OK);
     CHECK_INT(pyr_group_reset(fixture.client, "audit", "bills", PYR_PARTITION_ALL, 0, &error),
               PYR_OK);
-    /* The first pass sees both topics, sorted by name. */
-    for (size_t topics = 2; topics > 0; topics--) {
-        CHECK_INT(pyr_group_read(fixture.client, "audit", &group, &error), PYR_OK);
-        CHECK_INT(group->partition_count, topics);
-        CHECK_TEXT(group->partitions[0].topic, topics == 2 ? "bills" : "orders");
-        CHECK_TEXT(group->partitions[topics - 1].topic, "orders");
-        CHECK_INT(group->partitions[topics - 1].partition, 1);
-        CHECK_INT(group->partitions[topics - 1].lag, 0);
-        pyr_group_free(group);
-        CHECK(topics == 1 || pyr_topic_delete(fixture.client, "bills", &error) == PYR_OK);
-    }
+    check_topic_deletion(&fixture);
     fixture_close(&fixture);
 }
 

@@ -88,7 +88,7 @@ def listens(name):
 
 key("node.node_id", 7, beside={"node.cluster_nodes": []})(lambda cluster: begin(cluster) and (lambda: partition(cluster)["leader"] == 7))
 key("node.data_dir", "elsewhere")(has_files("elsewhere/t-0"))
-key("node.cluster_nodes", [], nodes=2)(says("cluster 'pyralog' of 1 nodes"))
+key("node.cluster_nodes", [], nodes=2)(says("cluster 'pyralog' of 1 node\\b"))
 key("node.cluster_name", lambda node: f"of{node.number}", nodes=2)(says("of2"))
 listens("network.peer_address")
 listens("network.client_address")
@@ -141,9 +141,11 @@ key("storage.backend", "posix", beside={"storage.backend": "uring"})(says("backe
 key("storage.must_exist", True)(says("pyralog: serve: .*data"))
 key("storage.shards", 2, beside={"storage.shards": 1})(has_files("data/wal/*", 2))
 key("storage.segment_config.max_size", 16 * KIB)(has_files("data/t-0/*.log", 3, kib=10, times=5))
-for refused, to in (("storage.segment_config.use_mmap", True), ("storage.segment_config.sync_on_write", True),
-                    ("topics.defaults.write_through", True), ("topics.defaults.compression", "lz4")):
-    key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: a node "))
+for refused, to, reason in (("storage.segment_config.use_mmap", True, "a node "),
+                            ("storage.segment_config.sync_on_write", True, "a node "),
+                            ("topics.defaults.write_through", True, "only an embedded store "),
+                            ("topics.defaults.compression", "lz4", "a node ")):
+    key(refused, to, beside={"storage.cache_config.enabled": False, "topics.defaults.sync": "os"})(says(f"{refused}.*: {reason}"))
 
 
 @key("storage.wal.files_max", 64)
