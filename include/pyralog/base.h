@@ -136,9 +136,9 @@ struct pyr_receipt {
 
 /* Sync policy: how durable an append is when it is acknowledged. See docs/guides/durability.md. */
 enum pyr_sync {
-    PYR_SYNC_ALWAYS = 0,  /* On stable storage. Survives a power failure. */
-    PYR_SYNC_BATCH = 1,   /* In memory; on stable storage within sync_interval_ms. */
-    PYR_SYNC_OS = 2,      /* In memory; written to the kernel within 1 ms or 256 KiB. */
+    PYR_SYNC_ALWAYS = 0,  /* Acknowledge once on stable storage. Survives a power failure. */
+    PYR_SYNC_BATCH = 1,   /* Acknowledge from memory; sync within sync_interval_ms. */
+    PYR_SYNC_OS = 2,      /* Acknowledge from memory; write to the kernel within 1 ms or 256 KiB. */
     PYR_SYNC_DEFAULT = 3, /* For a new topic: the cluster's default, or else PYR_SYNC_ALWAYS. */
 };
 

@@ -107,7 +107,7 @@ struct pyr_topic_options {
     uint32_t sync_interval_ms;
     uint64_t segment_bytes; /* Segment file size; 0: the default. */
     uint64_t retention_ms;  /* Delete older records; 0: unlimited (on create: the default). */
-    /* Delete the oldest records above this size; 0: as for retention_ms. */
+    /* Delete the oldest records above this size; 0: unlimited (on create: the default). */
     uint64_t retention_bytes;
     bool is_compacted; /* Keep only the newest record of each key. */
     /* Set by pyr_cluster_read. pyr_topic_alter fails if the topic has changed since. */

@@ -53,11 +53,11 @@ enum pyr_level {
 /* Why a range of offsets has no records. */
 enum pyr_gap {
     PYR_GAP_NONE = 0,
-    /* The log start offset has moved past them, through retention, explicit deletion, or compaction
-     * (which copies live records to the end of the log). */
+    /* The log start offset has moved past the range, through retention, explicit deletion, or
+     * compaction (which copies live records to the end of the log). */
     PYR_GAP_DELETED = 1,
-    /* The log never had them, or lost them when a quorum failed. The consumer has rewound to
-     * gap_first: records it read from there are gone, and their offsets may be reused. */
+    /* The log never had these records, or lost them when a quorum failed. The consumer has rewound
+     * to gap_first: records it read from there are gone, and their offsets may be reused. */
     PYR_GAP_LOST = 2,
 };
 

@@ -80,7 +80,8 @@ struct pyr_kv_options {
     uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
     uint64_t segment_max_size;  /* Maximum segment size in bytes; at most 2 GiB - 1. */
     enum pyr_compression compression;
-    const struct pyr_kv_index *indexes; /* At most 8. Built when the table is opened. */
+    /* Secondary indexes, at most 8. Built when the table is opened. */
+    const struct pyr_kv_index *indexes;
     size_t index_count;
 };
 

@@ -88,7 +88,7 @@ struct pyr_recovery {
     uint32_t partitions;
     uint64_t segments;        /* Segment files opened. */
     uint64_t batches;         /* Valid batches replayed from the WAL. */
-    uint64_t records;         /* Records in those batches. */
+    uint64_t records;         /* Records replayed from the WAL. */
     uint64_t bytes_scanned;   /* Bytes read from the WAL and from segments. */
     uint64_t bytes_truncated; /* Bytes of torn writes truncated. None had been acknowledged. */
     uint64_t indexes_rebuilt;
@@ -116,10 +116,11 @@ struct pyr_log_stat {
     uint64_t scrub_corruptions; /* Corrupt segments found by the scrub, counted once per pass. */
     uint64_t scrub_errors;      /* Segments that the scrub could not read. */
     int64_t corrupt_segment;    /* Base offset of the first corrupt or unreadable segment, or -1. */
-    int64_t corrupt_offset;     /* First unreadable offset in that segment. */
-    uint64_t compress_input_bytes;  /* Bytes passed to the compressor since the log was opened. */
-    uint64_t compress_output_bytes; /* Stored size of those bytes, compressed or not. */
-    uint64_t compress_ns;           /* CPU time spent compressing. */
+    int64_t corrupt_offset;     /* First unreadable offset in corrupt_segment. */
+    uint64_t compress_input_bytes; /* Bytes passed to the compressor since the log was opened. */
+    /* Stored size of compress_input_bytes, whether or not they were compressed. */
+    uint64_t compress_output_bytes;
+    uint64_t compress_ns; /* CPU time spent compressing. */
 };
 
 /* Statistics of a store, since it was opened. */

@@ -36,21 +36,24 @@
 /* Bytes of batches between two entries of a segment's index: Kafka's index.interval.bytes. */
 #define SEGMENT_INDEX_INTERVAL_BYTES 4096
 
-/* Interval, in offsets, between the digest entries that replicas compare. */
+/* Interval, in offsets, at which a segment stores a digest of the log so far. Replicas compare
+ * these digests to detect divergence. */
 #define SEGMENT_STRIDE_OFFSETS INT64_C(65536)
 
 /* Segments, besides the active one, that one sync job trims and fsyncs. The rest wait for the next
  * job. */
 #define SEGMENT_SYNC_SEGMENTS_MAX 9
 
-/* New epochs in one segment append. At this limit only a prefix of the batches is appended. */
+/* Maximum new leader epochs in one segment append. At this limit only a prefix of the batches is
+ * appended. */
 #define SEGMENT_APPEND_EPOCHS_MAX 8
 
 /* Small buffers in an append are coalesced into writes of this size. */
 #define SEGMENT_GATHER_BYTES (256 * KIB)
 
-/* An append whose first batch reaches the first size uses direct I/O, through a buffer of the
- * second size. Larger writes are no faster and delay WAL writes. */
+/* An append uses direct I/O if its first batch is at least SEGMENT_DIRECT_BATCH_BYTES, and is
+ * written in pieces of SEGMENT_DIRECT_BUFFER_BYTES. Larger writes are no faster and delay WAL
+ * writes. */
 #define SEGMENT_DIRECT_BATCH_BYTES  (64 * KIB)
 #define SEGMENT_DIRECT_BUFFER_BYTES (1 * MIB)
 
@@ -116,9 +119,10 @@
 #define STATE_UNDOS_MAX   65536U
 #define STATE_UNDOS_KEPT  256U
 
-/* A log's derived state is snapshotted after this many bytes, which bounds replay at startup; at
- * shutdown, after that amount divided by STOP_SHARE. The rest are the read size and the exponential
- * backoff for a failed rebuild. */
+/* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
+ * appends, which bounds replay at startup. At shutdown, the threshold is divided by
+ * STATE_SAVE_STOP_SHARE. A rebuild of the state reads STATE_READ_BYTES at a time, and backs off
+ * exponentially if it fails. */
 #define STATE_SAVE_BYTES      ((uint64_t)(16 * MIB))
 #define STATE_SAVE_STOP_SHARE 16
 #define STATE_READ_BYTES      ((size_t)(256 * KIB))
@@ -153,8 +157,9 @@
 #define WAL_FILES_MIN     2
 #define WAL_FILES_MAX     1024
 
-/* Extra WAL files reserved for state entries: a roll may leave one partly used, and the other takes
- * the checkpoint mark that frees a file. */
+/* Extra WAL files reserved for state entries (entries other than appends), so that a full WAL can
+ * still be checkpointed. A roll may leave one file partly used; the other holds the checkpoint mark
+ * that frees a file. */
 #define WAL_FILES_RESERVED 2
 
 /* WAL flushes in flight. Two keep the device busy while the next one accumulates. */
@@ -171,7 +176,7 @@
 /* With sync policy os, buffered entries are written to the kernel at this size. */
 #define WAL_WRITTEN_BYTES_MAX (256 * KIB)
 
-/* State entries per WAL flush. The next flush repeats them. */
+/* Maximum state entries (entries other than appends) per WAL flush. The next flush repeats them. */
 #define WAL_STATE_ENTRIES_MAX 64
 
 /* After this idle time the WAL writes an empty flush, which proves that the previous flush
@@ -205,8 +210,8 @@
 /* Batches per shard that may wait for the WAL. Further appends are blocked. */
 #define SHARD_PENDING_MAX 65536
 
-/* Cached data is flushed to a segment at the target size. One flush is limited in bytes and in
- * buffers. */
+/* A log's cached data is flushed to its segment once it reaches the target size. The other two
+ * constants limit the bytes and buffers of one flush. */
 #define FLUSH_BYTES_TARGET ((size_t)(1 * MIB))
 #define FLUSH_BYTES_MAX    ((size_t)(8 * MIB))
 #define FLUSH_PARTS_MAX    32
@@ -271,17 +276,19 @@
 #define UNCOMMITTED_FOLLOWER_SLACK 2
 #define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
 
-/* A higher limit for batches that a follower needs before anything can commit: the uncommitted data
- * of three leaders. Without it, nodes could deadlock waiting for each other's commits to free
- * space. */
+/* A higher limit on uncommitted bytes, for batches that a follower needs before anything can
+ * commit. It holds the uncommitted data of three leaders. Without it, nodes could deadlock waiting
+ * for each other's commits to free space. */
 #define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
 ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
 
-/* A log loses its turn to use that higher limit when its leader is silent for this long. */
+/* Logs take turns using UNCOMMITTED_OLD_BYTES_MAX. A log loses its turn when its leader is silent
+ * for this long. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
-/* How far the cache may exceed its configured size to hold those batches. */
+/* How far the cache may exceed its configured size to hold the batches that
+ * UNCOMMITTED_OLD_BYTES_MAX admits. */
 #define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
 
 /* Defaults and bounds for the options of an embedded store. */
@@ -325,8 +332,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How long closing a log waits for space on a full disk. */
 #define CLOSE_FULL_NS UINT64_C(1000000000)
 
-/* A thread that waits for another to drive the event loop yields this many times, for at most this
- * long, before it sleeps. */
+/* A thread that waits while another thread runs the event loop yields the CPU before it sleeps.
+ * These constants limit the number of yields and their total time. */
 #define SPIN_YIELDS 16
 #define SPIN_NS     UINT64_C(1000000)
 
@@ -379,8 +386,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define RETENTION_CHECK_NS     UINT64_C(1000000000)
 #define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
 
-/* A retention check costs 1 us per log, which would dominate the cost of idle logs. One interval is
- * skipped for each 256 logs in the shard, up to the maximum. */
+/* A retention check costs 1 us per log, which would dominate the cost of idle logs. The check
+ * interval therefore grows by RETENTION_CHECK_NS for every 256 logs in the shard, up to its
+ * maximum. */
 #define RETENTION_LOGS_PER_INTERVAL 256U
 #define RETENTION_SKIPS_MAX         3U
 
@@ -390,7 +398,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Shards per data directory; more than any current machine has cores. */
 #define DIR_SHARDS_MAX 1024
 
-/* Partitions of one shard. */
+/* Maximum partitions per shard. */
 #define SHARD_PARTITIONS_MAX 65536
 
 /* Hash buckets in a shard's log tables, sized for a few thousand logs. */
@@ -414,13 +422,15 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_UNIT_BYTES     ((size_t)(64 * KIB))
 #define KV_SLOT_BYTES_MAX ((size_t)(8 * KIB))
 
-/* How far a full table may exceed its memory limit to store tombstones, which free space. */
+/* How far a full table may exceed its memory limit to store tombstones, so that deletes can still
+ * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
 /* Reader slots per table, two per reader, each on its own cache line. */
 #define KV_READERS_MAX 512
 
-/* Retired memory is scanned for reclamation after this many objects or bytes. */
+/* Memory that a table no longer uses is checked for reclamation each time this many objects or
+ * bytes have accumulated. */
 #define KV_RETIRED_ROUND 64
 #define KV_RETIRED_BYTES ((uint64_t)(64 * KIB))
 
@@ -442,8 +452,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_SAVE_BYTES       ((uint64_t)(64 * MIB))
 #define KV_SAVE_CLOSE_SHARE 4
 
-/* Expired values that one write deletes, and sweep steps that a full table tries before it reports
- * that it is full. */
+/* Maximum expired values that one write deletes. Also the number of expiry sweeps that a full table
+ * tries before it rejects a write. */
 #define KV_SWEEP_MAX  16
 #define KV_SWEEP_FULL 1024
 
@@ -778,8 +788,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_NODES_MAX            (EPOCH_NODES + CONFIG_NODES_MAX)
 #define CLIENT_MEMORY_BYTES_DEFAULT ((uint64_t)(96 * MIB))
 
-/* Fetched data from one connection may use a sixth of the client's memory, so that four nodes still
- * leave space for other responses. */
+/* Fetched data from one connection may use a sixth of the client's memory, so that fetching from
+ * four nodes still leaves space for other responses. */
 #define CLIENT_WINDOW_PARTS 6
 
 /* Call timeout, connect timeout, and initial reconnect delay (which backs off to 32 times that). */
@@ -787,8 +797,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define CLIENT_CONNECT_MS_MAX     1000
 #define CLIENT_RETRY_NS_MIN       UINT64_C(20000000)
 
-/* A retryable request is resent after this long without a response. Nodes are asked to respond
- * within the shorter time. */
+/* A retryable request is resent after CLIENT_RESEND_NS without a response. Nodes are asked to
+ * respond sooner, within CLIENT_RESPONSE_MS_MAX. */
 #define CLIENT_RESEND_NS       UINT64_C(10000000000)
 #define CLIENT_RESPONSE_MS_MAX 8000
 

@@ -3,11 +3,11 @@
  * A bounded multi-producer, single-consumer queue with a wakeup flag, based on Vyukov's bounded
  * queue.
  *
- * Each cell has a sequence number, `sequence`:
+ * Each cell has a sequence number:
  *
- *   turn == position              free for the producer that claims this position
- *   turn == position + 1          filled, ready for the consumer
- *   turn == position + capacity   free for the next lap
+ *   sequence == position              free for the producer that claims this position
+ *   sequence == position + 1          filled, ready for the consumer
+ *   sequence == position + capacity   free for the next lap
  *
  * To avoid needless wakeup system calls, the consumer arms the queue and rechecks it before
  * sleeping, and a producer checks the flag after publishing. Both use sequentially consistent

@@ -43,7 +43,7 @@ static size_t get_zigzag(struct bytes data,
 
 size_t varint_get64_slow(struct bytes data, int64_t *ret_value)
 {
-    /* Nine groups are 63 bits: the tenth byte may hold one more. */
+    /* Nine bytes carry 63 bits, so the tenth byte may hold only one bit. */
     uint64_t zigzag = 0;
     size_t count = get_zigzag(data, VARINT64_BYTES_MAX, 1, &zigzag);
     if (count > 0) {
@@ -54,7 +54,7 @@ size_t varint_get64_slow(struct bytes data, int64_t *ret_value)
 
 size_t varint_get32_slow(struct bytes data, int32_t *ret_value)
 {
-    /* Four groups are 28 bits: the fifth byte may hold four more. */
+    /* Four bytes carry 28 bits, so the fifth byte may hold only four bits. */
     uint64_t zigzag = 0;
     size_t count = get_zigzag(data, VARINT32_BYTES_MAX, 0x0F, &zigzag);
     if (count > 0) {

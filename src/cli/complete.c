@@ -64,7 +64,8 @@ const char *complete_operands(const struct args_command *command)
         ASSERT(kind < sizeof kinds / sizeof *kinds);
     }
     if (command == &topic_create_command || command == &topic_restore_command) {
-        return ""; /* These take the name of a topic that does not exist. */
+        /* These commands name a topic that does not exist yet, so there is nothing to complete. */
+        return "";
     }
     return command == &produce_command ? "topic -f" : kinds[kind][1];
 }

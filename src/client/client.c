@@ -287,7 +287,8 @@ enum pyr_err client_call_sync(struct client *client,
 
     call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
     call->done = sync_call_done;
-    call->ctx = &wake; /* cppcheck-suppress autoVariables ; it is done before this returns. */
+    /* cppcheck-suppress autoVariables ; the call completes before this function returns. */
+    call->ctx = &wake;
     enum pyr_err err = client_call_start(client, call, message, frame, reterr);
     if (err == PYR_OK) {
         while (sem_wait(&wake) != 0) {

@@ -47,7 +47,7 @@ struct client_options {
     struct io *io;             /* Allocator, clock and randomness. Must outlive the client. */
     const char *addresses;     /* Bootstrap nodes: "host:port,host:port". Copied. */
     const char *name;          /* Shown in the nodes' logs; NULL: "client". Copied. */
-    uint32_t connections;      /* Per node; see client_call.lane. */
+    uint32_t connections;      /* Connections per node; see client_call.lane. */
     uint32_t timeout_ms;       /* Default timeout of calls. */
     uint64_t memory_bytes_max; /* Limit for in-flight frames. */
     enum transport_backend backend;
@@ -149,7 +149,9 @@ struct client_call {
     /* The result, valid until client_call_release. */
     struct pyr_error error;
     struct wire_message
-        response; /* WIRE_NO_KIND if none arrived. Points into the next two fields. */
+        /* The decoded response; its kind is WIRE_NO_KIND if none arrived. Points into the next two
+         * fields. */
+        response;
     struct transport_buffer *response_frame;
     void *response_rows;
 
@@ -163,9 +165,11 @@ struct client_call {
     uint64_t missing_ns; /* Deadline for a missing log to appear; 0: not missing so far. */
     uint32_t tries;
     uint8_t state;
-    bool is_connecting;       /* Waiting for a connection. */
-    bool is_outcome_unknown;  /* An earlier attempt may have taken effect. */
-    bool is_condition_failed; /* Failed its expected-end check, which does not break the stream. */
+    bool is_connecting;      /* Waiting for a connection. */
+    bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
+    /* A conditional append found a different log end offset. Later calls of the stream may still
+     * succeed. */
+    bool is_condition_failed;
     struct client_call *next;
     struct client_call *previous;
     struct client_call *stream_next;

@@ -195,7 +195,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         transport_connect(client->transport, address, CLIENT_CONNECT_MS_MAX, &connection, &error);
     client_lock(client);
     if (err == PYR_OK) {
-        /* Under the lock, so the response finds the link. */
+        /* Send under the lock, so that the link is set up before the response is handled. */
         err = send_handshake(client, connection, &error);
     }
     if (err != PYR_OK && connection.value != 0) { /* Otherwise the connection would leak. */

@@ -35,7 +35,8 @@ struct client_link {
     bool is_wanted;
     bool is_unresponsive;      /* Connected but unresponsive; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
-    /* Not marked unresponsive before this time, because other nodes report it as the leader. */
+    /* Do not mark the link unresponsive before this time, because other nodes report its node as
+     * the leader. */
     uint64_t trust_ns;
 };
 
@@ -46,7 +47,7 @@ struct client_node {
     bool is_bootstrap;          /* The address came from client_options. */
     bool has_dropped_handshake; /* It closed a connection before any handshake completed. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
-    struct client_link links[]; /* One for each lane. */
+    struct client_link links[]; /* One link per connection to this node. */
 };
 
 struct client_partition {

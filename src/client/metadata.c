@@ -147,7 +147,8 @@ static void refresh_done(struct client_call *call)
         client->is_stale = true;
         client->last_error = call->error;
     }
-    client_call_release(client, call); /* Before the next refresh reuses the call. */
+    /* Release the response before the next refresh reuses the call. */
+    client_call_release(client, call);
     client->is_refreshing = false;
     client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     client_wake(client);
@@ -368,7 +369,7 @@ enum pyr_err client_topics_open(struct client *client,
         bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
         struct client_topic *topic = is_name ? topic_retain(client, names[held]) : NULL;
         if (topic) {
-            topic->is_missing = false; /* It may have been created since. */
+            topic->is_missing = false; /* The topic may have been created since the last lookup. */
             ret_topics[held] = topic;
         } else {
             err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic")

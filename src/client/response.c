@@ -87,7 +87,7 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_NOT_LEADER:
         apply_leader_hint(client, call, status->leader);
         return call->target == CLIENT_CONTROLLER || call->target == CLIENT_LEADER;
-    case PYR_ERR_BUSY: /* If any node will do, try the next one. */
+    case PYR_ERR_BUSY: /* If the call may go to any node, try the next node. */
         client->controller =
             status->has_no_metadata && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
         client->round_robin += call->target == CLIENT_ANY ||

@@ -129,7 +129,7 @@ struct config_target {
 #define CONFIG_IS(number)               .default_number = (int64_t)(number)
 #define CONFIG_IS_TEXT(words)           .default_text = (words)
 
-/* These select the keys of one scope for each struct below. */
+/* These macros select the keys of one scope for each struct below. */
 #define CONFIG_NODE_NODE(declaration) declaration
 #define CONFIG_NODE_SHARD(declaration)
 #define CONFIG_NODE_TOPIC(declaration)

@@ -24,9 +24,9 @@ struct reader {
     struct config_target *target;
     const struct config_scan *scan;
     struct config_problems *problems;
-    size_t token; /* Refers to the current member. */
+    size_t token; /* Describes the object member being parsed. */
     char path_buffer[CONFIG_PATH_BYTES_MAX * 2];
-    struct text path; /* Refers to the current member. */
+    struct text path; /* Describes the object member being parsed. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
 };

@@ -118,7 +118,7 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger tr
         return 0;
     }
     if (options->policy != PARTITION_POLICY_ALWAYS) {
-        /* The other half of the interval is left for the WAL. */
+        /* Seal after half of the sync interval, leaving the other half for the WAL write. */
         return log->batch_opened_ns + options->interval_ns / 2;
     }
     if (!shard_can_flush(log->partition->shard)) {
@@ -191,7 +191,7 @@ static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_err
 struct request {
     const struct pyr_record *records;
     size_t count;
-    size_t bytes_max;            /* Upper bound of their encoded size. */
+    size_t bytes_max;            /* Upper bound of the records' encoded size. */
     const int64_t *expected_end; /* NULL for an unconditional append. */
 };
 

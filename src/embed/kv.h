@@ -74,7 +74,7 @@ struct pyr_kv_reader {
     uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;
     const struct kv_secondary *secondary;  /* The secondary index being scanned, or NULL. */
-    struct kv_reader_slot *secondary_slot; /* Reader slot in that index. */
+    struct kv_reader_slot *secondary_slot; /* Reader slot in the secondary index being scanned. */
     uint8_t *secondary_range;              /* The range's bounds, encoded as index keys. */
     bool is_scan_pinned;                   /* The scan is pinned, although the reader is not. */
 };

@@ -208,7 +208,8 @@ static enum pyr_err encode_range(struct pyr_kv_reader *reader,
     if (err == PYR_OK) {
         err = encode_bound(field, &range->end, false, &at, reterr);
     }
-    /* Copy it: it may point to an index entry that the previous scan is about to release. */
+    /* Copy the resume position: it may point into an index entry that the previous scan is about to
+     * release. */
     if (range->after.data) {
         memcpy(at, range->after.data, range->after.bytes);
         range->after.data = at;

@@ -145,8 +145,8 @@ static enum pyr_err write_blocks(struct pyr_kv *kv,
     return err;
 }
 
-/* Finish the snapshot. The log is synced first, because the snapshot omits keys that later records
- * supply. */
+/* Finish the snapshot. The log is synced first, because the snapshot omits keys that changed while
+ * it was being written, and relies on the log for them. */
 static enum pyr_err finish_snapshot(struct pyr_kv *kv,
                                     struct kv_snapshot_writer *writer,
                                     struct pyr_error *reterr)

@@ -43,11 +43,12 @@ struct pyr_log {
     bool has_open_batch; /* A batch is open: cache space is reserved and the builder is active. */
     bool is_sealed;      /* The batch is sealed, but the WAL has not accepted it yet. */
     size_t sealed_bytes;
-    enum pyr_err seal_err; /* Result of the last attempt to submit it to the WAL. */
-    /* A caller has been given one of its offsets, so it must not be dropped (EMB-4). */
+    enum pyr_err seal_err; /* Result of the last attempt to submit the batch to the WAL. */
+    /* A caller has been given an offset in the open batch, so the batch must not be dropped
+     * (EMB-4). */
     bool has_returned_offset;
     bool is_listed;       /* The log is in the store's list of logs with an open batch. */
-    struct pyr_log *next; /* Next log in that list. */
+    struct pyr_log *next; /* Next log in the store's list of logs with an open batch. */
     uint64_t batch_opened_ns;
 };
 

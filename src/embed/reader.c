@@ -35,21 +35,23 @@ struct pyr_reader {
     int64_t offset;       /* Offset of the next record to return. */
     uint64_t purge_round; /* Value of partition_purge_round when the reader was positioned. */
 
-    /* The current run of batches. */
-    struct partition_view view; /* References the chunk, for a run from the cache. */
-    struct log_reader segments; /* Holds the buffer or mapping of a run from a segment. */
+    /* The current run: consecutive batches that were fetched together. */
+    /* Holds a reference on the cache chunk, if the batches come from the cache. */
+    struct partition_view view;
+    /* Holds the buffer or mapping, if the batches come from a segment. */
+    struct log_reader segments;
     struct bytes run;
     size_t run_position;
-    int64_t run_next; /* Offset at which the next run starts. */
+    int64_t run_next; /* Offset at which the next read of batches starts. */
 
-    /* The current batch within the run. */
+    /* Iterates over the records of the current batch. */
     struct record_iter iter;
     bool is_in_batch;
     struct pyr_header headers[RECORD_HEADERS_MAX];
 
     struct cache_cursor place;
     struct segment_cursor cursor;
-    size_t read_bytes;        /* Size limit of the next run; READ_BYTES_FIRST after a seek. */
+    size_t read_bytes; /* Size limit of the next read of batches; READ_BYTES_FIRST after a seek. */
     uint32_t missing_retries; /* Consecutive attempts that found the segment file missing. */
     uint8_t *decompressed;    /* Decompressed records of the current batch. */
     size_t decompressed_bytes;
@@ -101,7 +103,7 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     return PYR_OK;
 }
 
-/* Read a run from the reader's segment view, and release the view. */
+/* Read consecutive batches from the reader's segment view, and release the view. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     const struct segment_read want = {.offset = reader->offset,
@@ -152,8 +154,8 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Turn the view that was just acquired into a run, and release the store lock. If the run is empty,
- * the caller must retry. */
+/* Take the next batches to read from the view that was just acquired, and release the store lock.
+ * If there are none, the caller must retry. */
 static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)
@@ -186,7 +188,7 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
     return err;
 }
 
-/* Fetch the next non-empty run. */
+/* Fetch the next consecutive batches, at least one. */
 static enum pyr_err run_fetch(struct pyr_reader *reader,
                               uint64_t deadline_ns,
                               struct pyr_error *reterr)
@@ -260,7 +262,7 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Move to the next batch of the run, and start iterating over it unless it is a control batch. */
+/* Move to the next fetched batch, and start iterating over it unless it is a control batch. */
 static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     ASSERT(reader->run_position <= reader->run.count);
@@ -298,8 +300,8 @@ static bool batch_next_record(struct pyr_reader *reader, struct record_view *vie
     return false;
 }
 
-/* Return the next record of the run at or after the reader's offset, or false at the end of the
- * run. */
+/* Return the next fetched record at or after the reader's offset, or false if the fetched batches
+ * are used up. */
 static bool run_next_record(struct pyr_reader *reader,
                             struct record_view *view,
                             enum pyr_err *ret_err,
@@ -468,7 +470,8 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     reader->offset = resolved;
     reader->purge_round = purge_round;
     if (run_contains(reader, resolved)) {
-        reader->run_position = 0; /* The current run is already verified, so just rewind it. */
+        /* The fetched batches are already verified, so just rewind to the first. */
+        reader->run_position = 0;
         reader->is_in_batch = false;
         return PYR_OK;
     }

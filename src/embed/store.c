@@ -44,8 +44,9 @@ bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
 
     switch (waiter->kind) {
     case WAITER_COMMITTED:
+        /* Stop waiting if the log was deleted; the caller's next call reports that. */
         return waiter->log->partition->offset_committed >= waiter->offset_end ||
-               waiter->log->partition->is_deleted; /* The next call reports the deletion. */
+               waiter->log->partition->is_deleted;
     case WAITER_WRITTEN:
         return waiter->log->partition->offset_end >= waiter->offset_end &&
                shard_written_position(waiter->log->partition->shard) >=

@@ -56,12 +56,14 @@ struct waiter {
     struct pyr_log *log;
     struct shard *shard; /* The log's shard. Set by the caller if there is no log. */
     int64_t offset_end;
-    uint64_t progress;       /* The shard's progress counter when the wait began. */
-    bool is_sync_requested;  /* WAITER_DURABLE: a sync that covers all its records has started. */
-    bool is_listed;          /* The waiter is in the store's list. */
-    bool is_posted;          /* Already posted, or awake; must not be posted again (EMB-3). */
+    uint64_t progress; /* The shard's progress counter when the wait began. */
+    /* For WAITER_DURABLE: a sync that covers all of the waiter's records has started. */
+    bool is_sync_requested;
+    bool is_listed; /* The waiter is in the store's list. */
+    /* The semaphore was already posted, or the thread is awake; do not post it again (EMB-3). */
+    bool is_posted;
     atomic_bool is_done;     /* The wait is over, successfully or not. */
-    enum pyr_err err;        /* Written before is_done. */
+    enum pyr_err err;        /* The result of the wait. Written before is_done is set. */
     atomic_bool is_released; /* Set just before the final sem_post. */
     sem_t wake;
     struct waiter *prev;

@@ -238,7 +238,8 @@ static void join_new_member(struct group *group,
     }
     ASSERT(group->member_count > 0);
     if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
-        uint64_t wait_ns = now_ns + GROUP_DELAY_NS; /* More members may be about to start. */
+        /* Delay the rebalance, because more members may be about to join. */
+        uint64_t wait_ns = now_ns + GROUP_DELAY_NS;
         group->join_delay_ns =
             wait_ns < group->rebalance_deadline_ns ? wait_ns : group->rebalance_deadline_ns;
     }
@@ -475,7 +476,8 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         if (group->is_saving) {
             continue;
         }
-        if (group->state == GROUP_STATE_EMPTY) { /* It can be reloaded from its record. */
+        /* An empty group can be freed, because it can be reloaded from its record. */
+        if (group->state == GROUP_STATE_EMPTY) {
             group_destroy(group);
             continue;
         }

@@ -40,9 +40,9 @@ struct group {
     int32_t generation;
     struct list members;
     uint32_t member_count;
-    struct group_member *leader;    /* NULL if the group is empty or its leader has left. */
-    size_t bytes;                   /* Total size of the members' metadata and assignments. */
-    uint64_t join_delay_ns;         /* The join phase waits for more members at least until then. */
+    struct group_member *leader; /* NULL if the group is empty or its leader has left. */
+    size_t bytes;                /* Total size of the members' metadata and assignments. */
+    uint64_t join_delay_ns; /* The join phase waits for more members until at least this time. */
     uint64_t rebalance_deadline_ns; /* When the current rebalance phase times out. */
     uint64_t deadline_ns;           /* No timeout expires before this time. */
     uint8_t type[WIRE_NAME_BYTES_MAX];

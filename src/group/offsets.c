@@ -269,7 +269,7 @@ enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
         uint8_t kind = record.key.count > 0 ? record.key.data[0] : 0;
         if (kind != ROW_KIND && kind != MEMBERS_KIND) {
-            continue; /* A record kind from a newer version. */
+            continue; /* Skip record kinds that a newer version added. */
         }
         err = kind == ROW_KIND ? check_row(&record, reterr) : check_members(&record, reterr);
         if (err == PYR_OK) {
@@ -513,7 +513,8 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
         struct record record = {.timestamp = now_ms, .key = key_bytes(&key)};
         err = builder_add(&builder, &record, reterr);
     }
-    if (builder.record_count > 0) { /* If not everything fit, the next call deletes the rest. */
+    /* If some tombstones did not fit in the batch, the next call deletes the rest. */
+    if (builder.record_count > 0) {
         batch.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     } else if (err != PYR_OK) {
         return err;
@@ -527,7 +528,7 @@ static bool has_members(struct bytes record)
 {
     struct group_record_head head = {0};
     enum pyr_err err = group_record_head(record, &head, NULL);
-    ASSERT(err == PYR_OK); /* Validated when it was applied. */
+    ASSERT(err == PYR_OK); /* Decoding cannot fail: the record was validated when it was applied. */
     return head.members > 0;
 }
 

@@ -104,7 +104,7 @@ struct group_commit {
     struct bytes group;
     const struct group_offset *rows;
     size_t row_count;
-    int64_t now_ms; /* On the log's clock. */
+    int64_t now_ms; /* The current time on the log's clock. */
 };
 
 /**

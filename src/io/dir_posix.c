@@ -78,7 +78,8 @@ int file_posix_sync_dir(struct io *io, const char *path)
     int result = 0;
     do {
         result = fsync(fd);
-    } while (result != 0 && errno == EINTR); /* Any other error is final. IO-4 */
+        /* Retry only EINTR; a failed sync is never retried (IO-4). */
+    } while (result != 0 && errno == EINTR);
     int error = result == 0 ? 0 : errno;
     (void)close(fd);
     /* File systems that do not need a directory fsync return EINVAL. */

@@ -221,7 +221,8 @@ static int sync_once(int fd)
 
     do {
         result = fdatasync(fd);
-    } while (result != 0 && errno == EINTR); /* Any other error is final. IO-4 */
+        /* Retry only EINTR; a failed sync is never retried (IO-4). */
+    } while (result != 0 && errno == EINTR);
     return result == 0 ? 0 : errno;
 }
 

@@ -252,18 +252,20 @@ enum io_op_kind {
  * complete() is called. */
 struct io_op {
     enum io_op_kind kind;
-    bool is_durable;      /* IO_OP_WRITE: see IO-2. */
+    bool is_durable; /* For IO_OP_WRITE: complete only once the data is on stable storage (IO-2). */
     struct io_file *file; /* Stays open until completion. */
     uint8_t *
-        data; /* Aligned to BLOCK_BYTES if the file is open for direct I/O. Read only for writes. */
+        /* The buffer. Aligned to BLOCK_BYTES if the file is open for direct I/O. A write does not
+         * modify it. */
+        data;
     size_t count;      /* Bytes wanted. */
-    int64_t position;  /* Where in the file. */
+    int64_t position;  /* Byte position in the file. */
     int error;         /* Result: 0 or an errno value. */
     size_t count_done; /* Result: bytes moved; may be short with error 0. */
     void (*complete)(struct io_op *op);
-    void *ctx;            /* For the submitter. */
-    struct io_op *next;   /* For the loop. */
-    uint64_t reserved[6]; /* For the backend. */
+    void *ctx;            /* Caller-defined context. */
+    struct io_op *next;   /* Private to the loop. */
+    uint64_t reserved[6]; /* Private to the backend. */
 };
 
 /* A one-shot timer. Zero it and set fire and ctx before first use. Do not move it while started. */
@@ -284,7 +286,7 @@ struct io_job {
     void (*done)(struct io_job *job);
     void *ctx;
     struct io_loop *loop;
-    struct io_job *next; /* For the pool. */
+    struct io_job *next; /* Private to the job pool. */
 };
 
 struct io_loop_options {

@@ -18,7 +18,8 @@ void loop_init(struct io_loop *loop, struct io *io)
 
 void loop_deinit(struct io_loop *loop)
 {
-    /* They have published their events and are a few instructions from done. */
+    /* Spin: the notifying threads have published their events and will finish within a few
+     * instructions. */
     while (atomic_load(&loop->notifiers) > 0) {
         (void)sched_yield();
     }

@@ -25,7 +25,7 @@ struct io_mailbox {
     struct io_loop *loop;
     void (*receive)(struct io_mailbox *mailbox, void *msg);
     void *ctx;
-    struct io_mailbox *next; /* For the loop. */
+    struct io_mailbox *next; /* Private to the loop. */
 };
 
 /**

@@ -20,46 +20,47 @@
 struct io_ops {
     /* -- The environment -- */
 
-    /* Once, at the end, when no loop and no file is left; owner's thread; joins threads. Frees the
-     * environment itself. No errors. */
+    /* Join the backend's threads and free the environment. Called once by the owner, after all
+     * loops and files are closed. Cannot fail. */
     void (*destroy)(struct io *io);
 
-    /* Any time, any thread, never blocks, no errors. Never goes backwards. */
+    /* Return the monotonic time, which never goes backward. Any thread; never blocks or fails. */
     uint64_t (*now_mono_ns)(struct io *io);
 
-    /* Any thread; never blocks or fails. Total time spent in system suspend. */
+    /* Return the total time spent in system suspend. Any thread; never blocks or fails. */
     uint64_t (*suspended_ns)(struct io *io);
 
-    /* Any time, any thread, never blocks, no errors. May step. */
+    /* Return the wall clock time, which may jump. Any thread; never blocks or fails. */
     int64_t (*now_wall_ms)(struct io *io);
 
     /* -- Files, blocking -- */
 
-    /* blocking. Not idempotent with EXCLUSIVE. ENOENT, EEXIST, EACCES, EROFS, EMFILE, ENOSPC,
-     * EINVAL (no direct I/O here, or not a regular file), EISDIR. */
+    /* Open a file. Blocking; not idempotent with IO_OPEN_EXCLUSIVE. Errors: ENOENT, EEXIST, EACCES,
+     * EROFS, EMFILE, ENOSPC, EISDIR, EINVAL (direct I/O is unsupported, or not a regular file). */
     int (*open)(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file);
 
-    /* blocking. Once per file, with nothing in flight on it. No errors: what had to be durable was
-     * synced before. */
+    /* Close a file that has no operations in flight. Blocking. Reports no errors, because data that
+     * must be durable was synced earlier. */
     void (*close)(struct io *io, struct io_file *file);
 
-    /* blocking. Idempotent. EIO, EINVAL (unaligned direct read). Short at the end. */
+    /* Read; short at the end of the file. Blocking, idempotent. Errors: EIO, EINVAL (unaligned
+     * direct read). */
     int (*read_at)(struct io *io,
                    struct io_file *file,
                    struct bytes_mut span,
                    int64_t position,
                    size_t *ret_count);
 
-    /* Any thread, never waits for the disk. Idempotent. EAGAIN (also on doubt), EIO. Short only at
-     * the end. */
+    /* Read from the page cache only; short only at the end of the file. Any thread, idempotent.
+     * Errors: EAGAIN (not known to be cached), EIO. */
     int (*read_hosted)(struct io *io,
                        struct io_file *file,
                        struct bytes_mut span,
                        int64_t position,
                        size_t *ret_count);
 
-    /* blocking. Idempotent until an error. EIO, ENOSPC, EDQUOT, EFBIG. After a failed durable write
-     * nothing is known about the bytes (IO-4). May be short. */
+    /* Write; may be short. Blocking, idempotent until an error. Errors: EIO, ENOSPC, EDQUOT, EFBIG.
+     * After a failed durable write, the contents of the range are unknown (IO-4). */
     int (*write_at)(struct io *io,
                     struct io_file *file,
                     struct bytes span,
@@ -67,58 +68,61 @@ struct io_ops {
                     bool is_durable,
                     size_t *ret_count);
 
-    /* blocking. Idempotent until an error; an error is final (IO-4). EIO, ENOSPC. */
+    /* Blocking. May be repeated, but never after an error (IO-4). Errors: EIO, ENOSPC. */
     int (*sync)(struct io *io, struct io_file *file);
 
-    /* blocking. Idempotent until an error; an error is final (IO-4). EIO, ENOSPC. */
+    /* Blocking. May be repeated, but never after an error (IO-4). Errors: EIO, ENOSPC. */
     int (*write_back)(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
 
-    /* blocking. Idempotent. ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
+    /* Blocking, idempotent. Errors: ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
     int (*allocate)(struct io *io, struct io_file *file, int64_t bytes);
 
-    /* blocking. Idempotent. EIO, ENOSPC, EFBIG. */
+    /* Blocking, idempotent. Errors: EIO, ENOSPC, EFBIG. */
     int (*truncate)(struct io *io, struct io_file *file, int64_t bytes);
 
-    /* Any thread, does not wait for the disk. Idempotent. EIO. */
+    /* Return the file's length, without waiting for the disk. Any thread, idempotent. Errors:
+     * EIO. */
     int (*bytes)(struct io *io, struct io_file *file, int64_t *ret_bytes);
 
-    /* blocking. ENOMEM, ENODEV. Touching the mapping may block and may raise SIGBUS. */
+    /* Blocking. Errors: ENOMEM, ENODEV. Touching the mapping may block and may raise SIGBUS. */
     int (*map)(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
     /* Any thread; once per mapping, after its last use. No errors. */
     void (*unmap)(struct io *io, const uint8_t *data, size_t count);
 
-    /* Any thread, never waits for the disk. Idempotent. On doubt: false. */
+    /* Return whether the mapped range is in memory, or false if unknown. Any thread, idempotent;
+     * never waits for the disk. */
     bool (*map_is_hosted)(struct io *io, struct bytes span);
 
-    /* blocking. Not idempotent: a second call gives ENOENT. Also EIO, ENOSPC, EXDEV. */
+    /* Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO, ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);
 
-    /* blocking. Not idempotent: a second call gives ENOENT. Also ENOTEMPTY, EIO. */
+    /* Blocking. Not idempotent: a second call gives ENOENT. Other errors: ENOTEMPTY, EIO. */
     int (*remove)(struct io *io, const char *path);
 
-    /* blocking. Not idempotent: a second call gives EEXIST. Also ENOENT, ENOSPC, EIO. */
+    /* Blocking. Not idempotent: a second call gives EEXIST. Other errors: ENOENT, ENOSPC, EIO. */
     int (*create_dir)(struct io *io, const char *path);
 
-    /* blocking. Idempotent until an error. ENOENT, EIO. */
+    /* Blocking. May be repeated, but never after an error. Errors: ENOENT, EIO. */
     int (*sync_dir)(struct io *io, const char *path);
 
-    /* blocking. Idempotent. ENOENT, ENOTDIR, ENOMEM, EIO. Rows come from io_alloc, sorted. */
+    /* List a directory, sorted by name, in memory from io_alloc. Blocking, idempotent. Errors:
+     * ENOENT, ENOTDIR, ENOMEM, EIO. */
     int (*list)(struct io *io, const char *path, struct io_entries *ret_entries);
 
-    /* blocking. Idempotent. ENOENT, EACCES, EIO. */
+    /* Blocking, idempotent. Errors: ENOENT, EACCES, EIO. */
     int (*stat)(struct io *io, const char *path, struct io_stat *ret_stat);
 
-    /* blocking. Idempotent. ENOENT, EIO. */
+    /* Return the free disk space. Blocking, idempotent. Errors: ENOENT, EIO. */
     int (*space)(struct io *io, const char *path, uint64_t *ret_bytes);
 
-    /* blocking. Returns EWOULDBLOCK and sets the holder if already locked. Otherwise fails like
-     * open. */
+    /* Blocking. If the file is already locked, returns EWOULDBLOCK and the holder's process ID.
+     * Otherwise fails like open. */
     int (*lock)(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file);
 
     /* -- Loops -- */
 
-    /* Any thread, may block for a moment. ENOMEM, EAGAIN (no thread), EMFILE. */
+    /* Any thread; may block briefly. Errors: ENOMEM, EAGAIN (cannot start a thread), EMFILE. */
     int (*loop_create)(struct io *io,
                        const struct io_loop_options *options,
                        struct io_loop **ret_loop);
@@ -126,38 +130,42 @@ struct io_ops {
     /* Once per loop, with nothing pending and no thread waiting; joins the loop's threads. */
     void (*loop_destroy)(struct io_loop *loop);
 
-    /* Owner, also while another thread waits. Never blocks. Each op once until it completed.
-     * Errors arrive in the op. */
+    /* Queue an operation that is not already in flight; errors are reported in it. Called by the
+     * loop's owner, even while another thread waits. Never blocks. */
     void (*submit)(struct io_loop *loop, struct io_op *op);
 
-    /* Owner, also while another thread waits. Never blocks for the disk. Idempotent. */
+    /* Hand queued operations to the kernel. Called by the loop's owner, even while another thread
+     * waits. Idempotent; never waits for the disk. */
     void (*flush)(struct io_loop *loop);
 
-    /* One thread at a time, with or without the owner's lock. Blocks. Idempotent. */
+    /* Sleep until an event or the deadline. One thread at a time, with or without the owner's lock.
+     * Idempotent. */
     void (*wait)(struct io_loop *loop, uint64_t deadline_ns);
 
-    /* Owner, at the start of each dispatch: move what the kernel has finished to the loop's list of
-     * completed operations. Never blocks. Idempotent. */
+    /* Move the operations that the kernel has finished to the loop's completed list. Called by the
+     * loop's owner at the start of each dispatch. Idempotent; never blocks. */
     void (*reap)(struct io_loop *loop);
 
-    /* Any thread and signal handlers, when loop.c knows that a thread sleeps in wait: end its
-     * sleep. Never blocks. Idempotent. */
+    /* Wake the thread that sleeps in wait(); loop.c calls this only if there is one. Any thread or
+     * signal handler. Idempotent; never blocks. */
     void (*kick)(struct io_loop *loop);
 
-    /* Owner, while no thread waits. Never blocks. Idempotent. ENOTSUP. */
+    /* Make wait() also return while the descriptor is readable. Called by the loop's owner while no
+     * thread waits. Idempotent; never blocks. Errors: ENOTSUP. */
     int (*watch)(struct io_loop *loop, int fd);
 
-    /* Owner. Never blocks. Each job once until it is done. */
+    /* Start a job that is not already running. Called by the loop's owner. Never blocks. */
     void (*job_start)(struct io_loop *loop, struct io_job *job);
 };
 
 /* The part of an environment that all implementations share. */
 struct io {
     const struct io_ops *ops;
-    _Atomic uint64_t seed_state;         /* State of the generator of seeds. */
-    _Atomic uint64_t allocations;        /* Calls of io_alloc so far. */
-    _Atomic uint64_t allocations_live;   /* Allocations not yet freed. */
-    _Atomic uint64_t allocation_fail_at; /* The call that fails; 0 is none. See io/testing.h. */
+    _Atomic uint64_t seed_state;       /* State of the generator of seeds. */
+    _Atomic uint64_t allocations;      /* Calls of io_alloc so far. */
+    _Atomic uint64_t allocations_live; /* Allocations not yet freed. */
+    /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */
+    _Atomic uint64_t allocation_fail_at;
     char description[IO_DESCRIPTION_BYTES_MAX];
 };
 

@@ -42,8 +42,9 @@ enum waiter_state {
 struct posix_loop {
     struct io_loop base;
     bool helps;
-    int watched_fd;      /* -1: none. */
-    _Atomic int wake_fd; /* An eventfd that ends a sleep, once a descriptor was watched; or -1. */
+    int watched_fd; /* -1: none. */
+    /* An eventfd that wakes the waiter; -1 until a descriptor has been watched. */
+    _Atomic int wake_fd;
 
     pthread_mutex_t lock; /* Guards all below. */
     pthread_cond_t arrived;
@@ -227,7 +228,8 @@ static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
     uint64_t value = 0;
 
     if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
-        (void)!read(loop->wake_fd, &value, sizeof value); /* Readable, according to poll. */
+        /* Does not block: poll reported the eventfd as readable. */
+        (void)!read(loop->wake_fd, &value, sizeof value);
     }
 }
 
@@ -299,7 +301,8 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
 
     (void)pthread_mutex_lock(&loop->lock);
     loop->waiter = WAITER_NONE;
-    wake_worker(loop); /* Submitted while we were on the way out. */
+    /* Wake a worker for operations that were submitted while this thread was leaving the wait. */
+    wake_worker(loop);
     (void)pthread_mutex_unlock(&loop->lock);
 }
 

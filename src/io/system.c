@@ -13,7 +13,8 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-/* Only needs to be below the default slice on two or more cores; shorter is no better. */
+/* The short scheduler time slice. It only needs to be below the kernel's default on two or more
+ * cores; a shorter one gains nothing. */
 #define SHORT_SLICE_NS UINT64_C(1000000)
 
 /* The first version of the kernel's struct sched_attr, which only new C libraries declare. */
@@ -44,7 +45,8 @@ uint64_t kernel_suspended_ns(struct io *io)
 {
     struct timespec now;
 
-    uint64_t mono_ns = kernel_now_mono_ns(io); /* Read first, so the result is never too low. */
+    /* Read the monotonic clock first, so that the result is never too low. */
+    uint64_t mono_ns = kernel_now_mono_ns(io);
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
     ASSERT(result == 0);
     uint64_t boot_ns = ((uint64_t)now.tv_sec * NS_PER_S) + (uint64_t)now.tv_nsec;
@@ -128,7 +130,8 @@ enum pyr_err kernel_create(const struct io_options *options,
     const struct io_ops *ops = backend_choose(options->backend, description, &refusal);
     if (refusal != 0 && options->backend == IO_BACKEND_URING) {
         (void)err_set_errno(reterr, refusal, "use io_uring");
-        return err_recode(reterr, PYR_ERR_UNSUPPORTED); /* The same code for every cause. */
+        /* Report every cause as PYR_ERR_UNSUPPORTED. */
+        return err_recode(reterr, PYR_ERR_UNSUPPORTED);
     }
 
     struct kernel *kernel = calloc(1, sizeof *kernel);

@@ -22,7 +22,7 @@ struct kernel {
     uint32_t block_bytes;            /* Block size override; 0 queries the device. */
     pthread_mutex_t probe_lock;      /* Guards the two below. */
     uint64_t probe_device;           /* The device queried last; 0 if none. */
-    uint32_t probe_block_bytes;      /* Its physical block size. */
+    uint32_t probe_block_bytes;      /* Physical block size of probe_device. */
 };
 
 /** Create an environment of the backend that @options asks for. As io_create. */

@@ -11,7 +11,7 @@ static bool is_before(const struct io_timer *one, const struct io_timer *two)
     return one->order < two->order;
 }
 
-/* Make one heap of two, each of which may be NULL and has no siblings. */
+/* Merge two heaps. Each may be NULL, and neither root may have siblings. */
 static struct io_timer *meld(struct io_timer *left, struct io_timer *right)
 {
     if (!left || !right) {
@@ -31,7 +31,7 @@ static struct io_timer *meld(struct io_timer *left, struct io_timer *right)
     return root;
 }
 
-/* Take the first of the siblings at *first off their list. */
+/* Remove and return the first timer of the sibling list at *@first. */
 static struct io_timer *shift(struct io_timer **first)
 {
     struct io_timer *timer = *first;
@@ -43,8 +43,8 @@ static struct io_timer *shift(struct io_timer **first)
     return timer;
 }
 
-/* Make one heap of the siblings at `first`: in pairs from left to right, then from right to left.
- * That order is what makes the cost logarithmic. */
+/* Merge the sibling list at @first into one heap: in pairs from left to right, then from right to
+ * left. That order makes the cost logarithmic. */
 static struct io_timer *meld_siblings(struct io_timer *first)
 {
     struct io_timer *pairs = NULL;

@@ -39,7 +39,7 @@
 /* The user_data of the poll on the watched descriptor. */
 #define WATCH_SLOT (UINT64_MAX - 1)
 
-/* The most that one operation moves; the kernel's own limit is just below 2 GiB. */
+/* Maximum bytes per operation; the kernel's own limit is just below 2 GiB. */
 #define TRANSFER_BYTES_MAX (1U << 30)
 
 enum {
@@ -52,7 +52,7 @@ struct slot {
     struct io_op *op;  /* NULL while the slot is free. */
     bool has_flag;     /* Submitted with RWF_DSYNC. */
     bool is_syncing;   /* The write is done; its fdatasync is in flight. */
-    uint32_t reissues; /* How often it was issued again. */
+    uint32_t reissues; /* Number of times the operation was resubmitted. */
     size_t count;      /* Bytes written, while is_syncing. */
     int32_t next_free;
 };
@@ -172,7 +172,7 @@ static void watch_arm(struct uring_loop *loop)
     loop->is_watch_armed = true;
 }
 
-/* The ring is dead: end everything with EIO. The lock is held. */
+/* Fail all operations with EIO, because the ring is unusable. The lock is held. */
 static void fail_ring(struct uring_loop *loop)
 {
     loop->is_dead = true;
@@ -346,8 +346,8 @@ static struct __kernel_timespec time_left(struct io *io, uint64_t until_ns)
                                       .tv_nsec = (long long)(left_ns % NS_PER_S)};
 }
 
-/* Sleep in the kernel until there is a completion or the time has come. Return 0, or the errno
- * value of a ring that has died. */
+/* Sleep in the kernel until a completion arrives or the deadline passes. Return 0, or an errno
+ * value if the ring has become unusable. */
 static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns)
 {
     struct __kernel_timespec left = time_left(loop->base.io, until_ns);
@@ -372,7 +372,8 @@ static void sleep_without_ring(struct uring_loop *loop, uint64_t until_ns)
     uint64_t value = 0;
 
     if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &timeout, NULL) > 0 && rows[0].revents) {
-        (void)!read(loop->wake_fd, &value, sizeof value); /* Readable, according to poll. */
+        /* Does not block: poll reported the eventfd as readable. */
+        (void)!read(loop->wake_fd, &value, sizeof value);
     }
 }
 
@@ -449,7 +450,8 @@ static int ring_create(struct uring_loop *loop)
         return -result;
     }
     ASSERT(*loop->ring.sq.kring_entries > loop->slot_count + 1);
-    ASSERT(*loop->ring.cq.kring_entries > loop->slot_count + 1); /* It cannot overflow. */
+    /* The completion queue cannot overflow. */
+    ASSERT(*loop->ring.cq.kring_entries > loop->slot_count + 1);
     /* Keep forked children from sharing the ring. Best effort: io/fork_guard.h also stops them. */
     (void)io_uring_ring_dontfork(&loop->ring);
     return 0;
@@ -498,7 +500,7 @@ fail_free_loop:
 static void wake_disarm(struct uring_loop *loop)
 {
     while (loop->is_wake_armed && !loop->is_dead) {
-        (void)io_uring_submit(&loop->ring); /* It may not have reached the kernel yet. */
+        (void)io_uring_submit(&loop->ring); /* The eventfd read may not have been submitted yet. */
         uring_kick(&loop->base);
         if (sleep_in_ring(loop, IO_TIME_NEVER) != 0) {
             fail_ring(loop);

@@ -25,8 +25,9 @@
 
 enum {
     TARGET_MIN_DIVISOR = 4,
-    RESIZE_CHECK_INTERVAL = 64, /* Eviction decisions between two reads of the readers' counters. */
-    RESIZE_LOOKUPS_MIN = 4096,  /* Enough lookups to estimate the hit rate to within 1%. */
+    /* Number of eviction decisions between two checks of the hit and miss counters. */
+    RESIZE_CHECK_INTERVAL = 64,
+    RESIZE_LOOKUPS_MIN = 4096, /* Enough lookups to estimate the hit rate to within 1%. */
     PERCENT = 100,
 };
 
@@ -74,7 +75,8 @@ static bool move_to_newest_page(struct kv_table *table,
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    table->expiring_count += copy->has_expiry; /* Offsets the decrement in kv_table_retire. */
+    /* Compensate for the decrement that kv_table_retire makes for the original entry. */
+    table->expiring_count += copy->has_expiry;
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);
     return true;

@@ -46,7 +46,7 @@
 /* An iterator over all keys. Zero it to start. All fields except `is_done` are private. */
 struct kv_index_iter {
     uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
-    uint32_t end;   /* End of that range, exclusive. */
+    uint32_t end;   /* Exclusive end of the current range of hash prefixes. */
     uint32_t at;    /* Prefixes below this one have been visited for bucket `home`. */
     uint32_t home;  /* The home bucket whose keys are returned next. */
     bool is_done;

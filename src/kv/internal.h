@@ -13,9 +13,10 @@
 
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
-    uint32_t percent;  /* Target hit rate; 0 disables resizing. */
-    uint64_t examined; /* Value of evicted + spared when the counters were last read. */
-    uint64_t hits;     /* Hit and miss counters at the last resize decision. */
+    uint32_t percent; /* Target hit rate; 0 disables resizing. */
+    /* Value of evicted + reinserted when the hit and miss counters were last read. */
+    uint64_t examined;
+    uint64_t hits; /* Hit and miss counters at the last resize decision. */
     uint64_t misses;
 };
 

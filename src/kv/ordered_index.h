@@ -73,8 +73,8 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
 /** Remove @entry. Retires up to KV_ORDER_RETIRED_MAX allocations. Writer only. */
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry);
 
-/** Position @ret_cursor at the nearest entry on the given @mode of @key. Any thread may call this
- * inside a read section. */
+/** Position @ret_cursor at the entry nearest to @key in the direction that @mode selects. Any
+ * thread may call this inside a read section. */
 void kv_order_seek(const struct kv_order *order,
                    struct bytes key,
                    enum kv_seek_mode mode,

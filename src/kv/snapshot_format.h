@@ -42,7 +42,9 @@ struct kv_snapshot_position {
     int64_t offset;       /* Replay starts at this offset after loading. */
     int64_t offset_end;   /* The log was durable up to this offset. */
     int32_t epoch;        /* Leader epoch of the batch that contains offset_end - 1. */
-    uint32_t crc;         /* Checksum of that batch. Both are 0 if there is no such batch. */
+    /* Checksum of the batch that contains offset_end - 1. This and `epoch` are 0 if there is no
+     * such batch. */
+    uint32_t crc;
 };
 
 /* The snapshot file header. */
@@ -138,8 +140,9 @@ void kv_snapshot_reader_close(struct kv_snapshot_reader *reader);
 enum {
     KV_SNAPSHOT_HEADER_BYTES = 96,
     KV_SNAPSHOT_BLOCK_HEADER_BYTES = 16,
-    KV_SNAPSHOT_ENTRY_BYTES =
-        16, /* Followed by an optional 8-byte expiry, the key and the value. */
+    /* Size of an entry's header, which is followed by an optional 8-byte expiry, the key and the
+     * value. */
+    KV_SNAPSHOT_ENTRY_BYTES = 16,
 };
 
 /** Encode @header into the KV_SNAPSHOT_HEADER_BYTES bytes at @data. */

@@ -191,7 +191,9 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
     }
     if (table->is_ordered && !kv_order_add(&table->order, entry)) {
         kv_index_remove(&table->index, hash, entry);
-        kv_table_retire(table, entry); /* A reader may have seen it in the hash index (KV-6). */
+        /* Retire the entry instead of freeing it: a reader may have seen it in the hash index
+         * (KV-6). */
+        kv_table_retire(table, entry);
         return false;
     }
     return true;

@@ -242,8 +242,8 @@ size_t kv_table_get_group(const struct kv_table *table,
 void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
 
 /**
- * Return the nearest visible entry on the given @mode of @key, or NULL, and store its position in
- * @ret_cursor. The table must be ordered.
+ * Return the visible entry nearest to @key in the direction that @mode selects, or NULL, and store
+ * its position in @ret_cursor. The table must be ordered.
  *
  * The entry and the cursor are valid until the next call with this reader slot, which may be
  * kv_table_step.

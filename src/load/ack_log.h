@@ -75,7 +75,7 @@ struct acks {
 /* The result of checking one record. */
 enum acks_verdict {
     ACKS_OK,
-    ACKS_GAP,       /* Earlier records of its stream are missing. */
+    ACKS_GAP,       /* Earlier records from the same writer and partition are missing. */
     ACKS_REPEATED,  /* The record is a duplicate or out of order. */
     ACKS_MISPLACED, /* The record was acknowledged at another offset. */
 };

@@ -13,8 +13,8 @@
 #include "cli/common/format.h"
 #include "load/report.h"
 
-/* The fraction of the tail that remains after each point of the curve: ten points per factor of
- * ten. */
+/* Ratio between the tail fractions of consecutive points on the latency curve: 10^-0.1, which gives
+ * ten points per factor of ten. */
 #define CURVE_STEP 0.7943282347242815
 
 /* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */

@@ -61,16 +61,16 @@ struct load_options {
     int64_t order;       /* enum load_order */
     int64_t backend;     /* enum pyr_backend */
     int64_t compression; /* enum pyr_compression */
-    int64_t acks;        /* enum client_acks; clusters only, like the next two. */
-    int64_t level;       /* enum client_level */
-    int64_t timeout_ns;  /* Per append. */
+    int64_t acks;  /* An enum client_acks. This and the next two fields apply only to a cluster. */
+    int64_t level; /* enum client_level */
+    int64_t timeout_ns; /* Per append. */
     int64_t batch;
     int64_t threads;
     int64_t readers;
     int64_t async_max; /* Appends in flight per thread; 0: synchronous. */
     int64_t duration_ns;
     int64_t warmup_ns;
-    int64_t count; /* Records, over all threads. */
+    int64_t count; /* Total records for all threads. */
     int64_t rate;  /* Records per second, over all threads. */
     int64_t keys;
     int64_t partitions; /* 0 until the topic's partition count is known. */
@@ -83,7 +83,7 @@ struct load_options {
     /* Derived from the options above. */
     struct load_sizes sizes;
     int64_t record_bytes; /* The largest value size. */
-    double worse_max;     /* From fail_over, in percent. */
+    double worse_max;     /* Largest allowed regression in percent, parsed from --fail-over. */
     enum pyr_sync sync;
     uint32_t sync_interval_ms;
     bool write_through;

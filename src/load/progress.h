@@ -23,9 +23,9 @@ struct load_watch {
     const struct load_options *options;
     struct load_stats *stats;
     struct load_result *result;
-    struct acks *acks;    /* Receives the lines read from `fd`; may be NULL. */
-    int fd;               /* The workers close the other end when they finish. */
-    int signal_fd;        /* From watch_signals_block. */
+    struct acks *acks; /* Receives the lines read from `fd`; may be NULL. */
+    int fd;            /* Read end of a pipe. The workers close the write end when they finish. */
+    int signal_fd;     /* From watch_signals_block. */
     uint64_t deadline_ns; /* Relative to the start of the run; UINT64_MAX: none. */
     bool shows_progress;  /* Draw the progress line. */
 };

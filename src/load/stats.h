@@ -27,7 +27,7 @@ enum lane_role {
     LANE_ROLE_COUNT,
 };
 
-/* What one thread measured since the last collection. */
+/* One worker thread's measurements since the last collection. */
 struct load_lane {
     pthread_mutex_t lock; /* Guards the fields below, except role. */
     enum lane_role role;
@@ -41,7 +41,7 @@ struct load_stats {
     atomic_bool must_stop;   /* Written by the reporter. */
     atomic_bool has_started; /* The store is open and start_ns is set. */
     uint64_t start_ns;
-    atomic_llong records_taken; /* Records claimed toward --count. */
+    atomic_llong records_taken; /* Records that workers have claimed so far, out of --count. */
     atomic_int writers_left;
     atomic_llong unacknowledged; /* Appends that were abandoned after an interrupt. */
     int64_t started_ms;          /* Wall-clock time. */
@@ -77,7 +77,7 @@ struct load_totals {
     uint64_t begin_ns; /* When measurement started. */
     uint64_t end_ns;   /* When the last operation ended. */
     struct histogram latency;
-    /* The current second. */
+    /* Start of the current one-second interval. */
     uint64_t second_begin_ns;
     uint64_t second_records;
     uint64_t second_bytes;

@@ -15,9 +15,10 @@
 
 /* A description of the target for the report. */
 struct target_description {
-    char place[256];        /* Its location and storage settings. */
-    char acknowledged[160]; /* Completes "an append is acknowledged ...". */
-    char sync[24];          /* The policy, as --sync names it. */
+    char place[256]; /* The target's location and storage settings. */
+    /* When an append is acknowledged, such as "when it is on stable storage". */
+    char acknowledged[160];
+    char sync[24]; /* The policy, as --sync names it. */
 };
 
 /* Records that a writer appends together. */

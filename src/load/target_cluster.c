@@ -24,8 +24,9 @@
 
 enum {
     CONNECTIONS_PER_NODE_MAX = 64,
-    STOP_POLL_MS = 100,   /* How often a waiting thread checks for a stop request. */
-    STOP_GRACE_POLLS = 5, /* How many more such intervals it then waits. */
+    STOP_POLL_MS = 100, /* How often a waiting thread checks for a stop request. */
+    /* Further STOP_POLL_MS intervals that a thread waits after a stop request. */
+    STOP_GRACE_POLLS = 5,
 };
 
 /* An append in flight. */
@@ -231,7 +232,7 @@ static enum pyr_err cluster_sync(struct load_target *target,
                                  uint32_t partition,
                                  struct pyr_error *reterr)
 {
-    (void)reterr; /* Nothing to do, so it cannot fail. */
+    (void)reterr; /* There is nothing to sync in a cluster, so this cannot fail. */
     ASSERT(partition < (uint32_t)cluster_of(target)->options->partitions);
     return PYR_OK;
 }

@@ -19,9 +19,9 @@ struct verify_report {
     uint64_t streams;
     uint64_t acked;     /* Records that were acknowledged. */
     uint64_t beyond;    /* Written but not acknowledged before the kill. */
-    uint64_t others;    /* Records of other runs. */
+    uint64_t others;    /* Records written by other invocations of pyralog-load. */
     uint64_t missing;   /* Acknowledged but not found. */
-    uint64_t gaps;      /* Gaps in the sequence of a stream. */
+    uint64_t gaps;      /* Gaps in the sequence numbers of one writer and partition. */
     uint64_t repeated;  /* Duplicated or out of order. */
     uint64_t misplaced; /* Not at the acknowledged offset. */
     uint64_t damaged;

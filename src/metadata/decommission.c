@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/strbuf.h"
 
-/* No reassignment is started for decommissioning while this many are in progress. */
+/* Decommissioning starts no new reassignment while this many are in progress. */
 enum { DRAINING_MAX = 16 };
 
 uint32_t cluster_active_node_count(const struct metadata_image *meta)
@@ -233,7 +233,7 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
     uint32_t moving = has_nodes_to_drain(ctx->meta, is_lost) ? moving_count(ctx->meta) : 0;
 
     controller_result_init(&drain.result, ctx->meta, ctx->now_ms, ctx->memory);
-    /* One node per batch: two nodes may share a partition. */
+    /* Drain only one node per batch, because two nodes may host the same partition. */
     while (drain.result.builder.record_count == 0 && moving < DRAINING_MAX &&
            metadata_image_next_node(ctx->meta, &node)) {
         struct cluster_partition hosted = {0};
@@ -266,7 +266,8 @@ static enum pyr_err partition_resize(struct drain *drain,
                                      int32_t count,
                                      struct pyr_error *reterr)
 {
-    struct cluster_partition next = *partition; /* Only the node ids of its replicas are used. */
+    /* A working copy; only the node ids of its replicas are used. */
+    struct cluster_partition next = *partition;
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     ASSERT(count >= 1);
 

@@ -193,10 +193,10 @@ struct cluster_change metadata_image_change(const struct metadata_image *meta, u
 
 struct cluster_counts {
     uint32_t nodes;
-    uint32_t topics; /* In any state. */
+    uint32_t topics; /* Topics in any state, including deleted and purged ones. */
     uint32_t topics_active;
     uint32_t topics_purged;
-    uint32_t partitions; /* Excluding purged topics. */
+    uint32_t partitions; /* Partitions of all topics except purged ones. */
     uint32_t partitions_moving;
     uint32_t requests;
 };
@@ -207,7 +207,7 @@ struct cluster_counts metadata_image_counts(const struct metadata_image *meta);
 /* The partitions assigned to a node, including those of deleted topics. */
 struct cluster_load {
     uint32_t replicas;
-    uint32_t preferred; /* Partitions for which it is the preferred leader. */
+    uint32_t preferred; /* Partitions for which the node is the preferred leader. */
     uint32_t hosted; /* `replicas`, plus replicas that are being moved away but are still needed. */
 };
 

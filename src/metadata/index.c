@@ -123,7 +123,8 @@ static enum pyr_err count_copyset(struct kv_map *index,
     ASSERT(change > 0 || count > 0);
     count += (uint32_t)change;
     if (count == 0) {
-        (void)kv_map_delete(index, index_key_bytes(&key)); /* The row exists. */
+        /* Cannot fail, because the row exists. */
+        (void)kv_map_delete(index, index_key_bytes(&key));
         return PYR_OK;
     }
     uint8_t value[sizeof count];
@@ -185,7 +186,8 @@ enum pyr_err index_put(struct kv_map *index,
 
 static void delete_row(struct kv_map *index, struct index_key key)
 {
-    (void)kv_map_delete(index, index_key_bytes(&key)); /* A failed image may lack the row. */
+    /* Ignore the result: the row may be missing if the image failed to apply a record. */
+    (void)kv_map_delete(index, index_key_bytes(&key));
 }
 
 static void delete_topic(struct kv_map *index, const struct cluster_topic *topic)
@@ -209,7 +211,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         delete_topic(index, &record->as.topic);
         break;
     case METADATA_RECORD_PARTITION:
-        /* Cannot fail: the value keeps its size. */
+        /* Cannot fail: decrementing a count allocates no memory. */
         (void)count_copyset(index, &record->as.partition, -1, NULL);
         for (int32_t position = 0; position < host_count(&record->as.partition); position++) {
             delete_row(index, hosted_key(&record->as.partition, position));

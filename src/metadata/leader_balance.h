@@ -66,8 +66,8 @@ void balance_set_node_alive(struct balance *balance,
                             uint64_t now_ns);
 
 /**
- * Choose which of the @row_count @rows to transfer at @now_ns. Returns false if no transfer should
- * start now.
+ * Choose which of the @row_count candidate logs at @rows should have its leadership transferred at
+ * @now_ns. Returns false if no transfer should start now.
  *
  * The transfer counts as in progress until its log no longer appears in @rows or it times out.
  */

@@ -8,7 +8,8 @@
 /* Maximum number of partitions that one batch reassigns to a new disk. */
 enum { DISK_REASSIGNMENTS_MAX = 2000 };
 
-/* Build a result that contains @record, or an empty one if @is_known. */
+/* Build a result that contains @record, or an empty result if the metadata already has it
+ * (@is_known). */
 static enum pyr_err build_result(const struct controller_ctx *ctx,
                                  const struct metadata_record *record,
                                  bool is_known,

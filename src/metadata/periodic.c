@@ -6,7 +6,8 @@
 #include "base/assert.h"
 #include "metadata/topics.h"
 
-/* Requests expired per batch. A batch adds only one, so any excess shrinks. */
+/* Maximum number of stored request results that one batch expires. Each batch stores only one new
+ * result, so a backlog shrinks. */
 enum { EXPIRED_PER_BATCH_MAX = 4 };
 
 enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,

@@ -5,8 +5,8 @@
 
 #include "base/assert.h"
 
-/* A copyset is created purely for balance only if its nodes hold over this many fewer replicas than
- * the best existing one. Smaller differences arise by chance. */
+/* A new copyset is created for load balancing only if it beats the best existing copyset by more
+ * than this many replicas. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
 /* Ends a list of copysets. */
@@ -15,9 +15,9 @@
 struct placed_node {
     struct node_id id;
     int32_t rack;     /* Index of the first node of the same rack. */
-    int32_t partners; /* Number of other nodes with which it shares a copyset. */
+    int32_t partners; /* Number of other nodes with which this node shares a copyset. */
     struct cluster_load load;
-    uint32_t copyset_first; /* Head of the list of its copysets. */
+    uint32_t copyset_first; /* Head of the list of copysets that contain this node. */
 };
 
 /* A copyset: its node indexes and, for each node, the link to that node's next copyset. */
@@ -136,7 +136,8 @@ static void make_partners(struct placement *placement, const struct choice *choi
     }
 }
 
-/* Remember @choice as a copyset. If the table is full, it is used for one partition only. */
+/* Remember @choice as a copyset. If the copyset table is full, @choice is used for one partition
+ * only. */
 static void keep_copyset(struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -181,7 +182,9 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
         if (node_id_equal(placement->nodes[index].id, copyset->nodes[choice.count]) &&
             count_in_rack(placement, &choice, placement->nodes[index].rack) <
                 placement->rack_nodes_max) {
-            choice.nodes[choice.count++] = index; /* Both lists are sorted by node id. */
+            /* One pass is enough: the placement's nodes and the copyset are both sorted by node
+             * id. */
+            choice.nodes[choice.count++] = index;
         }
     }
     if (choice.count == copyset->node_count) {

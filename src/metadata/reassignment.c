@@ -7,7 +7,7 @@
 #include "base/mutant.h"
 #include "base/strbuf.h"
 
-/* Return the one of the @count @members that is on @node, or NULL. */
+/* Return the replica on @node among the @count @members, or NULL. */
 static const struct replica_id *member_at(const struct replica_id *members,
                                           int32_t count,
                                           struct node_id node)
@@ -55,7 +55,7 @@ static struct replica_id replica_identity(const struct cluster_partition *before
                                      storage_id_for_assignment(&node->storage, assignment_epoch)};
 }
 
-/* Add those of the @count @members that are no longer replicas to the removed list of @partition.
+/* Add each of the @count @members that is no longer a replica to the removed list of @partition.
  * Returns false if the list is full. */
 static bool record_removed(struct cluster_partition *partition,
                            const struct replica_id *members,
@@ -107,7 +107,8 @@ enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
         after.initial_count = before.replica_count;
         memcpy(after.initial, before.replicas, sizeof after.initial);
     }
-    if (!has_new_members) { /* At most the preferred leader changes. */
+    /* The replica set is unchanged; at most the preferred leader changes. */
+    if (!has_new_members) {
         memcpy(after.removed, before.removed, sizeof after.removed);
         after.removed_count = before.removed_count;
         *partition = after;

@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* The base version. A value uses a later one only if it needs to. */
+/* The base format version. A record is written in a later version only if it uses that version's
+ * fields. */
 #define RECORD_VERSION 1
 
 /* Adds the initial replicas of a partition and the initial quorums of a topic. */
@@ -463,7 +464,7 @@ void metadata_record_encode(const struct metadata_record *record,
 {
     ASSERT(record->kind != METADATA_RECORD_UNKNOWN);
 
-    /* cppcheck-suppress ctuuninitvar ; what lies there is not looked at. */
+    /* cppcheck-suppress ctuuninitvar ; the buffer is only written. */
     struct writer key = {.data = ret_encoded->key};
     put_key(&key, record);
     ASSERT(key.count <= CLUSTER_KEY_BYTES_MAX);

@@ -110,8 +110,10 @@ struct cluster_topic {
     struct topic_id id;
     char name[TOPIC_NAME_BYTES_MAX + 1];
     int32_t partition_count;
-    struct quorum_rules rules; /* N, W, R and unclean_election. */
-    /* The settings that its logs were created with. N is 0 if `rules` has never changed. */
+    /* Replication factor, write quorum, read quorum and unclean_election. */
+    struct quorum_rules rules;
+    /* The quorum settings that the topic's logs were created with. The voter count is 0 if `rules`
+     * has never changed. */
     struct quorum_rules initial_rules;
     struct cluster_settings settings;
     enum cluster_topic_state state;
@@ -158,14 +160,14 @@ enum cluster_action {
 struct cluster_request {
     struct request_id id;
     enum cluster_action action;
-    struct topic_id topic; /* The topic that it created or changed. */
-    int64_t time_ms;       /* On the log's clock. */
+    struct topic_id topic; /* The topic that the request created or changed. */
+    int64_t time_ms;       /* When the request completed, on the log's clock. */
 };
 
 /* A decoded record. */
 struct metadata_record {
     enum metadata_record_kind kind;
-    bool is_tombstone; /* Only the key fields are set. */
+    bool is_tombstone; /* The record is a deletion, so only its key fields are set. */
 
     union {
         struct cluster_identity self;

@@ -213,7 +213,8 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     int32_t number = 0;
     id = cluster_log_topic(&log, &number);
     struct cluster_topic topic = {0};
-    ASSERT(!metadata_image_topic(ctx->meta, &id, &topic)); /* 96 random bits do not collide. */
+    /* Topic ids have 96 random bits, so they do not collide in practice. */
+    ASSERT(!metadata_image_topic(ctx->meta, &id, &topic));
     return id;
 }
 
@@ -385,8 +386,8 @@ static enum pyr_err alter_quorums(struct cluster_topic *topic,
                                   struct pyr_error *reterr)
 {
     struct quorum_rules rules = topic->rules;
-    if (is_changed(wanted->voter_count,
-                   rules.voter_count)) { /* W and R default to majorities of the new N. */
+    /* The write and read quorums default to a majority of the new replication factor. */
+    if (is_changed(wanted->voter_count, rules.voter_count)) {
         rules.voter_count = wanted->voter_count;
         rules.write_quorum = rules.read_quorum = wanted->voter_count / 2 + 1;
     }

@@ -37,11 +37,12 @@ struct controller_ctx {
     /* The image of the committed metadata; see metadata/result.h. */
     const struct metadata_image *meta;
     struct prng *prng;
-    int64_t now_ms;        /* On the log's clock. */
+    int64_t now_ms;        /* The current time on the log's clock. */
     int32_t scatter_width; /* See metadata/placement.h; 0 selects the default. */
     /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_excluded;
-    const bool *is_unresponsive; /* Nodes that are currently not responding, in the same format. */
+    /* Nodes that are currently not responding, indexed by node id like `is_excluded`. */
+    const bool *is_unresponsive;
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */

@@ -19,8 +19,8 @@ struct applier {
     void *ctx;
     /** Return the next offset to apply. */
     int64_t (*end)(void *ctx);
-    /** Apply @batches, which are whole and start at that offset. They are valid only during the
-     * call. */
+    /** Apply @batches, which are whole batches starting at the offset that `end` returned. They are
+     * valid only during the call. */
     void (*apply)(void *ctx, struct bytes batches);
     /** Discard the state and resume at @offset, the log start offset, because the removed prefix
      * may have held tombstones (CMP-1). NULL if the log is never trimmed. */

@@ -70,7 +70,7 @@ void broker_send(struct broker_shard *broker,
     struct send_buffer space;
     ASSERT(wire_is_peer(message->kind));
 
-    /* Replication messages set their own storage id. */
+    /* Keep the sender's storage id if it is already set, as it is in replication messages. */
     const struct storage_id as = message->sender.storage;
     message->version = peer ? peer->version : WIRE_VERSION_MIN;
     message->sender = sender_of(broker->node);
@@ -141,7 +141,7 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
         return;
     }
     if (peer && peer->boot_id == sender->boot_id) {
-        return; /* Another connection from the same process. */
+        return; /* The peer has not restarted; this is another connection from the same process. */
     }
     if (peer) {
         heartbeat_remove_peer(broker, peer);
@@ -227,8 +227,9 @@ void broker_on_client_frame(struct broker_shard *broker,
 {
     struct wire_message message;
     broker->now_ns = io_now_mono_ns(broker->io);
+    /* Requests have even kind numbers, and responses odd ones. */
     bool is_decoded = broker_decode(broker, frame, &message) && !wire_is_peer(message.kind) &&
-                      (int)message.kind % 2 == 0; /* Responses have odd kinds. */
+                      (int)message.kind % 2 == 0;
     struct request *request = NULL;
     if (is_decoded && message.kind >= WIRE_METADATA) {
         request = request_create(broker, connection, frame, &message);
@@ -315,8 +316,8 @@ enum pyr_err broker_open(struct io_loop *loop,
 
     struct io *io = io_loop_io(loop);
     struct shard_options shard = options->shard;
-    shard.delete_grace_ns =
-        GRACE_NEVER_NS; /* The metadata ends the grace period; see replica_manager.h. */
+    /* Deleted logs are kept until the metadata purges their topic; see replica_manager.h. */
+    shard.delete_grace_ns = GRACE_NEVER_NS;
     struct broker_shard *broker = io_alloc(io, sizeof *broker, _Alignof(struct broker_shard));
     if (!broker) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");

@@ -88,14 +88,15 @@ struct broker_env {
 /* A node listed in cluster_nodes. */
 struct seed_node {
     struct node_id node;
-    char address[ADDRESS_BYTES_MAX + 1]; /* Peer listener, as "host:port". */
+    /* The node's address for peer connections, as "host:port". */
+    char address[ADDRESS_BYTES_MAX + 1];
 };
 
 /* Settings shared by all shards of a node. Must outlive them. */
 struct broker_node {
-    struct dir *dir; /* Determines the number of shards. */
+    struct dir *dir; /* The data directory, which determines the number of shards. */
     struct replica_id self;
-    struct identity *identity; /* Only shard 0 modifies it. */
+    struct identity *identity; /* The node's persistent identity. Only shard 0 modifies it. */
     uint64_t boot_id;          /* Random; chosen at each process start. */
     uint64_t timeout_ns;       /* Minimum election timeout. */
     uint64_t heartbeat_ns;     /* Heartbeat interval. */
@@ -124,7 +125,7 @@ struct broker_node {
 struct broker_options {
     const struct broker_node *node;
     struct broker_env env;
-    struct shard_options shard;      /* Its delete_grace_ns is ignored. */
+    struct shard_options shard;      /* Storage options. Their delete_grace_ns is ignored. */
     struct stats_counters *counters; /* Request counters, owned by the caller. May be NULL. */
     uint64_t seed;
 };

@@ -75,7 +75,7 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     ASSERT(hosted->replica);
 
     if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
-        return; /* The earlier timer fires first, and the caller then sets this one again. */
+        return; /* Keep the earlier timer. When it fires, the caller sets the later one again. */
     }
     cancel_timer(hosted);
     struct hosted_partition **first = &broker->timers[slot % TIMER_SLOTS];
@@ -472,7 +472,7 @@ bool hosted_poll(struct hosted_partition *hosted)
 /* -- Segment reads -- */
 
 struct hosted_read {
-    struct log_read log; /* Must be first. */
+    struct log_read log; /* Must be the first field. */
     struct hosted_partition *hosted;
     hosted_read_fn done;
 };

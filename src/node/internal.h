@@ -30,7 +30,8 @@ struct request {
     uint64_t correlation;
     uint64_t since_ns;
     uint64_t deadline_ns; /* A response is sent by this time at the latest. */
-    /* Held until the response, so that it counts against the client's flow-control window. */
+    /* The request's frame. It is held until the response, so that it counts against the client's
+     * flow-control window. */
     struct broker_frame frame;
     enum wire_kind kind;
     uint8_t version;
@@ -46,9 +47,11 @@ struct request {
         struct {
             struct wire_fetch args;
             struct replica_read *read; /* The pending quorum read, if any. */
-            /* Deadline for repairing corruption that the read hit; 0 if none. */
+            /* How long the fetch waits for the corrupt data that it hit to be repaired; 0 if it is
+             * not waiting. */
             uint64_t repair_deadline_ns;
-            /* End of the leader's relaxed acknowledgements when the request arrived. */
+            /* Offset up to which the leader had acknowledged unsynced writes when the request
+             * arrived. */
             int64_t relaxed_ack_end;
             bool is_allowed; /* The requested consistency level has been satisfied. */
         } fetch;
@@ -120,15 +123,16 @@ struct hosted_partition {
 
     struct replica_id self;      /* Replica id: node, disk and assignment epoch. */
     struct quorum_config wanted; /* Target replica set. */
-    bool has_target;             /* A reassignment to that set is pending. */
+    bool has_target;             /* A reassignment to the replica set `wanted` is pending. */
     uint32_t move;               /* Number of the unfinished reassignment; 0 if none. */
-    uint64_t move_reported_ns;   /* When completion was last reported to the controller. */
-    uint64_t leave_ns;           /* When to retry transferring leadership to a target replica. */
-    struct node_id preferred;    /* Preferred leader. */
-    enum consensus_role role;    /* Last observed role. */
-    int32_t led_epoch;           /* Epoch in which this node last led. */
-    uint64_t led_ns;             /* When that leadership was first observed. */
-    uint32_t key;                /* Hash of the log name; see dir_shard_key. */
+    /* When the reassignment's completion was last reported to the controller. */
+    uint64_t move_reported_ns;
+    uint64_t leave_ns;        /* When to retry transferring leadership to a target replica. */
+    struct node_id preferred; /* Preferred leader. */
+    enum consensus_role role; /* Last observed role. */
+    int32_t led_epoch;        /* Epoch in which this node last led. */
+    uint64_t led_ns;          /* When this node was first seen to lead `led_epoch`. */
+    uint32_t key;             /* Hash of the log name; see dir_shard_key. */
 };
 
 /* Number of buckets in the table of hosted partitions. */
@@ -146,12 +150,13 @@ struct peer {
     uint64_t boot_id;
     uint32_t shard_count;
     uint8_t version;        /* Highest protocol version that both nodes support. */
-    uint64_t heard_ns;      /* Time of its last heartbeat response. */
-    uint64_t round_trip_ns; /* Round-trip time of that heartbeat. */
+    uint64_t heard_ns;      /* Time of the peer's last heartbeat response. */
+    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat. */
     char client_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
-    struct heartbeat_pair *pairs; /* Heartbeat state for each of its shards; NULL if not tracked. */
-    bool is_silent;               /* Its heartbeat timeout has expired. */
+    /* Heartbeat state for each of the peer's shards; NULL if not tracked. */
+    struct heartbeat_pair *pairs;
+    bool is_silent; /* The peer's heartbeat timeout has expired. */
 };
 
 struct broker_shard {
@@ -178,7 +183,8 @@ struct broker_shard {
     struct hosted_partition *timers[TIMER_SLOTS];
     uint64_t next_timer_ns; /* No partition timer expires before this time. */
 
-    uint32_t request_count; /* Total over all queues; at most REQUESTS_MAX. */
+    /* Number of pending client requests in all queues; at most REQUESTS_MAX. */
+    uint32_t request_count;
     struct request *free_requests;
 
     uint64_t heartbeat_ns;       /* When the next heartbeat is due. */
@@ -186,18 +192,20 @@ struct broker_shard {
     uint64_t late_ns;            /* When a peer last sent a late heartbeat or reconnected. */
     uint64_t lead_ns;            /* Time of the next preferred leader check. */
     struct balance *balance;
-    struct groups *groups;            /* Group hosts of all local `__offsets` partitions. */
-    uint64_t groups_ns;               /* Earliest deadline among those group hosts. */
+    struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
+    uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
     struct metadata_manager *manager; /* NULL except on shard 0. */
     bool needs_poll;                  /* Work is pending that no event will trigger. */
     struct shard_msg *replica_ops;    /* Queued requests to start or stop replicas. */
     struct shard_msg *replica_ops_last;
     uint32_t reassignment_count; /* Number of pending reassignments. */
-    uint64_t reassignment_ns;    /* When to advance them next. */
+    uint64_t reassignment_ns;    /* When to advance the pending reassignments next. */
     uint32_t creating_count;     /* Number of logs being created. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
-    uint32_t stray_at;           /* Where an interrupted check resumes. */
-    uint32_t stray_round;        /* Round counter; selects which logs with a leader are checked. */
+    uint32_t stray_at; /* Where an interrupted check for logs of deleted topics resumes. */
+    /* Counts the checks for logs of deleted topics. Logs that have a leader are included only every
+     * few rounds. */
+    uint32_t stray_round;
 
     uint8_t *rows;    /* Buffer for arrays of outgoing messages (BROKER_ROWS_BYTES). */
     uint8_t *scratch; /* Buffer for arrays of decoded messages (BROKER_SCRATCH_BYTES). */
@@ -320,9 +328,9 @@ void hosted_wake(struct hosted_partition *hosted);
 
 typedef void (*hosted_read_fn)(struct hosted_partition *hosted, const struct log_read *read);
 
-/** Start a copy of @wanted on the segments of @hosted_partition, and take over its view, even on
- * failure. @done may be called before this returns. If the segment was removed or rewritten in the
- * meantime, the read fails with PYR_ERR_BUSY: look the offset up again. */
+/** Start the segment read described by @wanted, which is copied. Takes ownership of its view, even
+ * on failure. @done may be called before this returns. If the segment was removed or rewritten in
+ * the meantime, the read fails with PYR_ERR_BUSY: look the offset up again. */
 MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     const struct log_read *wanted,
                                     hosted_read_fn done,
@@ -365,7 +373,7 @@ void rpc_receive(struct broker_shard *broker,
 /** Retry the replication messages that were waiting for cache space. */
 void rpc_retry_deferred(struct hosted_partition *hosted);
 
-/** Drop the parked work of this kind. */
+/** Drop the replication messages that are waiting for cache space. */
 void rpc_drop_deferred(struct hosted_partition *hosted);
 
 /* -- service/produce.c -- */
@@ -379,8 +387,8 @@ bool produce_poll(struct hosted_partition *hosted);
 /** Respond to all appended but uncommitted requests that their outcome is unknown. */
 void produce_abandon(struct hosted_partition *hosted);
 
-/** Start handling a RAISE_TOKEN or LOG_TRIM request. Its token or offset (as expected end) and
- * timeout are in as.produce.args. */
+/** Start handling a RAISE_TOKEN or LOG_TRIM request. Its timeout and its token or trim offset (in
+ * expected_end) are in as.produce.args. */
 void control_request_start(struct hosted_partition *hosted, struct request *request);
 
 /* -- service/fetch.c -- */
@@ -392,7 +400,7 @@ void fetch_start(struct hosted_partition *hosted, struct request *request);
  * for a commit or timer. */
 bool fetch_poll(struct hosted_partition *hosted);
 
-/** Drop the parked work of this kind. */
+/** Fail all parked fetches with @error. */
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
 
 /* -- service/list_offsets.c -- */

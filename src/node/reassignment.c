@@ -145,7 +145,8 @@ static bool advance_reassignment(struct hosted_partition *hosted)
         return true;
     }
     enum pyr_err err = replica_reconfigure(hosted->replica, &hosted->wanted, -1, &error);
-    if (err == PYR_ERR_INVALID) { /* Retrying would not help. */
+    /* The target replica set is invalid, so retrying would not help. */
+    if (err == PYR_ERR_INVALID) {
         clear_target(hosted);
         broker_log(broker, "members_refused", "%s", error.message);
     }
@@ -215,7 +216,7 @@ void manager_on_reassigned(struct metadata_manager *manager,
         return;
     }
     if (replica_leads(manager->log->replica, &epoch)) {
-        /* If full, the leader will report again. */
+        /* If the list is full, drop the report; the leader will repeat it. */
         bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
         if (has_space) {
             manager->completed_moves[manager->completed_move_count++] =

@@ -9,9 +9,12 @@
 
 enum {
     OPS_PER_STEP = 8,
-    CREATIONS_MAX = 2, /* Concurrent log creations; other jobs need the pool too. */
+    /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
+    CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
-    STRAY_ROUNDS = 4, /* A log with a leader is checked once in this many rounds. */
+    /* The check for stray (deleted or reassigned) logs includes a log that has a leader only once
+     * in this many rounds. */
+    STRAY_ROUNDS = 4,
 };
 
 /* Time budget per step. Opening a log reads from disk and must not delay heartbeats. */
@@ -36,7 +39,7 @@ static enum pyr_err name_clear(struct broker_shard *broker,
     if (partition && log_id_equal(&partition->id, &msg->log)) {
         return PYR_OK;
     }
-    if (partition) { /* Left over from a deleted topic. */
+    if (partition) { /* A log of the same name is left over from a deleted topic. */
         struct hosted_partition *hosted = hosted_find(broker, &partition->id);
         if (hosted && hosted_close(hosted) != PYR_OK) {
             return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
@@ -193,7 +196,7 @@ static enum pyr_err stop_replica(struct broker_shard *broker,
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     bool is_there = partition && log_id_equal(&partition->id, &msg->log);
     if (msg->has_moved && is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
-        return PYR_OK; /* The partition has been assigned here again since. */
+        return PYR_OK; /* The partition has since been assigned to this node again. */
     }
     struct hosted_partition *hosted = hosted_find(broker, &msg->log);
     if (hosted && hosted_close(hosted) != PYR_OK) {
@@ -274,8 +277,9 @@ static void run_ops(struct broker_shard *broker)
     }
 }
 
-/* Return whether to check @partition in this round. Unhosted and leaderless logs are always
- * checked. The others rotate by id, because their list position changes. */
+/* Return whether this round should ask if @partition was deleted or reassigned. Logs without an
+ * open replica or without a leader are checked in every round. The others take turns by log id,
+ * because their list position changes. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     ASSERT(partition->name[0] != 0);
@@ -309,7 +313,8 @@ static bool send_stray_check(struct broker_shard *broker, const struct log_id *i
     return true;
 }
 
-/* Run the periodic stray log check. If shard 0's mailbox fills up, resume from there shortly. */
+/* Periodically ask shard 0 whether each local log was deleted or reassigned. If its mailbox fills
+ * up, resume shortly at the same log. */
 static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;

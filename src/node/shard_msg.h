@@ -22,21 +22,25 @@ enum shard_msg_kind {
 struct shard_msg {
     enum shard_msg_kind kind;
     struct shard_msg *next; /* Queue link. */
-    uint64_t retry_ns;      /* Start, stop: earliest retry after a failure. */
+    uint64_t retry_ns;      /* START_REPLICA, STOP_REPLICA: earliest retry after a failure. */
     struct log_id log;
-    uint32_t from;  /* Stray check: the sending shard. */
-    bool is_gone;   /* Stop: the log can no longer be restored. */
-    bool has_moved; /* Stop: reassigned; applies to assignments up to the one in options. */
-    uint32_t move;  /* Number of the unfinished reassignment, if any. */
-    char name[LOG_NAME_BYTES_MAX]; /* Set for start, stop and stray check. */
+    uint32_t from; /* CHECK_STRAY: the sending shard. */
+    bool is_gone;  /* STOP_REPLICA: the log can no longer be restored. */
+    /* STOP_REPLICA: the partition was reassigned away. Applies to local replicas up to
+     * options.assignment_epoch. */
+    bool has_moved;
+    uint32_t move; /* Number of the unfinished reassignment, if any. */
+    /* The log's name. Set for START_REPLICA, STOP_REPLICA and CHECK_STRAY. */
+    char name[LOG_NAME_BYTES_MAX];
 
     /* Used only when starting a replica. */
     struct partition_options options;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     bool has_target;             /* The target differs from the initial configuration. */
-    bool is_current;             /* Based on current metadata, so a missing log may be created. */
-    struct log_load *creation;   /* Log creation in progress, or NULL. */
+    /* The message is based on up-to-date metadata, so a missing log may be created. */
+    bool is_current;
+    struct log_load *creation; /* Log creation in progress, or NULL. */
 
     /* Used only in leader reports. */
     int32_t epoch;

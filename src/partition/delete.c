@@ -137,7 +137,7 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     if (!deleted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "delete log '%s'", partition->name);
     }
-    ASSERT(deleted->assignment_epoch == 0); /* The entry is new. */
+    ASSERT(deleted->assignment_epoch == 0); /* deleted_add() just created this entry. */
     deleted->assignment_epoch = partition->assignment_epoch;
     err = rename_log(shard, partition->name, name, reterr);
     if (err != PYR_OK) {
@@ -164,7 +164,8 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         err = delete_now(partition, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        /* The log stays, so the next checkpoint removes its deleted.state. */
+        /* The delete failed and the log stays, so the next checkpoint must remove its
+         * deleted.state. */
         partition->has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);
@@ -236,7 +237,7 @@ static enum pyr_err restore_now(struct shard *shard,
     err = log_load_now(shard, state, &report, &partition, reterr);
     recovery_add_cache_headroom(shard);
     if (err != PYR_OK) {
-        /* Left in place, the directory would make the next startup fail. */
+        /* Undo the rename; otherwise the restored directory would make the next startup fail. */
         enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
         return back == PYR_OK ? err : back;
     }

@@ -28,7 +28,8 @@ static void shard_free(struct shard *shard)
         logs_remove(shard, partition);
         log_unload(shard, partition);
     }
-    io_timer_stop(shard->loop, &shard->flush_timer); /* A failed replay may have started it. */
+    /* A failed WAL replay may have started the flush timer. */
+    io_timer_stop(shard->loop, &shard->flush_timer);
     wal_destroy(shard->wal);
     prefault_wait(&shard->prefault);
     cache_deinit(&shard->cache);
@@ -124,7 +125,7 @@ enum pyr_err shard_open(struct io_loop *loop,
 
     struct shard_report report = {.was_clean = true};
     enum pyr_err err = PYR_OK;
-    /* This is 2 MiB, but little of it is ever touched. */
+    /* The pending queue is 2 MiB, but little of it is ever touched. */
     shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
                                   _Alignof(struct partition_pending));
     if (!shard->pending) {

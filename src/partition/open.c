@@ -92,7 +92,8 @@ static void log_undo_create(struct shard *shard, const char *name)
 
     dir_path(shard->dir, name, dir);
     if (segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
-        (void)!io_remove(shard->io, path); /* On failure, the retry reports that the log exists. */
+        /* If the removal fails, a retried creation reports that the log exists. */
+        (void)!io_remove(shard->io, path);
     }
 }
 
@@ -115,7 +116,8 @@ static enum pyr_err log_create(struct shard *shard,
     return err;
 }
 
-/* Runs on the thread pool; see struct log_load. */
+/* Create the new log's directory on the thread pool. This is the `prepare` callback of struct
+ * log_load. */
 static bool create_log_job(struct log_load *opening)
 {
     ASSERT(opening->err == PYR_OK);
@@ -234,7 +236,8 @@ static enum pyr_err options_check(struct partition *partition,
                        "the local replica '%s' belongs to another log (log id mismatch)",
                        partition->name);
     }
-    if (options->policy == PARTITION_POLICY_OS) { /* Nothing would ever request an fsync. */
+    /* Under sync policy `os` nothing requests an fsync, so a replicated log could never commit. */
+    if (options->policy == PARTITION_POLICY_OS) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s': sync policy 'os' is not supported for replicated logs, which "
                        "commit only after fsync",
@@ -298,7 +301,8 @@ void partition_update_options(struct partition *partition, const struct partitio
     ASSERT(partition->segments);
     ASSERT(partition->is_replicated == options->is_replicated);
 
-    if (partition->is_replicated) { /* Every policy allowed here syncs eventually. */
+    /* Every sync policy that a replicated log allows syncs eventually, so it is safe to switch. */
+    if (partition->is_replicated) {
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;
         partition->options.interval_ns = options->interval_ns;

@@ -62,7 +62,7 @@ static enum pyr_err collect_entry(struct change *change,
                                   const struct partition *partition,
                                   struct pyr_error *reterr)
 {
-    /* Its WAL entries are no longer needed. */
+    /* The log is fully synced, so its WAL entries are no longer needed. */
     ASSERT(partition->offset_synced == flush_end(partition));
     ASSERT(change->shards > 0);
 
@@ -103,7 +103,7 @@ static enum pyr_err collect_shard(struct change *change,
     }
     ASSERT(shard);
     ASSERT(shard->pending_count == 0);
-    found.partitions = 0; /* Counted when they are reopened. */
+    found.partitions = 0; /* The logs are counted when the new shards open them. */
     found.segments = 0;
     shard_report_add(report, &found);
     err = shard_save(shard, reterr);
@@ -202,7 +202,7 @@ static void remove_wal(struct dir *dir, const char *name)
         if (is_wal_file(entries.rows[index].name)) {
             (void)snprintf(file, sizeof file, "%s/%s", path, entries.rows[index].name);
             int error = io_remove(dir->io, file);
-            (void)error; /* The next cleanup retries. */
+            (void)error; /* The next cleanup retries the removal. */
         }
     }
     io_entries_free(dir->io, &entries);
@@ -351,7 +351,8 @@ static void tables_free(struct change *change)
     change->tables = NULL;
 }
 
-/* Steps 1 and 2. */
+/* Collect the checkpoint entries of all logs and remove leftover WALs (steps 1 and 2 in
+ * reshard.h). */
 static enum pyr_err change_prepare(struct change *change,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)

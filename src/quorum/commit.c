@@ -78,7 +78,8 @@ static int64_t durable_above(const struct quorum_set *set,
     ASSERT(half->commit >= 1);
 
     int32_t ahead_count = 0;
-    int64_t lowest = INT64_MAX; /* Among the voters that are past the commit offset. */
+    /* The lowest durable offset among the voters that are past the commit offset. */
+    int64_t lowest = INT64_MAX;
     for (int32_t voter = 0; voter < half->voter_count; voter++) {
         int64_t end = durable_ends[half->members[voter]];
         bool is_ahead = end > commit_end;

@@ -51,7 +51,9 @@ static void add_half(struct quorum_set *set, const struct quorum_config *config)
     }
     if (MUTANT(learner_counts) && config->learner_count > 0) {
         half.members[half.voter_count++] = (uint8_t)find_or_add_voter(set, &config->learners[0]);
-        half.lease++; /* Keep the quorum-size assertions from catching this mutant. */
+        /* Adjust the quorum sizes too, so that mutation tests cannot catch this injected bug by
+         * assertion alone. */
+        half.lease++;
         half.check_quorum++;
     }
     set->halves[set->half_count] = half;

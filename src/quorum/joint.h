@@ -41,18 +41,22 @@
 /* Returned by quorum_set_find for a replica that is not a voter. */
 #define QUORUM_NO_MEMBER (-1)
 
-/* One configuration of a set, with its quorum sizes precomputed (see quorum/sizes.h). */
+/* One of the active configurations (two during joint consensus), with its quorum sizes precomputed;
+ * see quorum/sizes.h. */
 struct quorum_half {
     int32_t voter_count;
     int32_t write_quorum;
-    int32_t commit; /* N - E + 1. Equals W unless elections are unclean, where it can be larger. */
+    /* Voters needed to commit: N - E + 1, where E is the election quorum. Equals the write quorum
+     * unless elections are unclean, where it can be larger. */
+    int32_t commit;
     int32_t read_quorum;
     int32_t election;
     int32_t prevote;
     int32_t lease;
     int32_t check_quorum;
     bool reads_allowed;
-    uint8_t members[QUORUM_VOTERS_MAX]; /* The indexes of its voters in the set. */
+    /* The indexes of this configuration's voters in the struct quorum_set. */
+    uint8_t members[QUORUM_VOTERS_MAX];
 };
 
 /* The voters of the active configurations. */

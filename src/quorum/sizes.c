@@ -158,7 +158,8 @@ int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
 {
     assert_valid(rules);
 
-    /* E <= N - W + 1, so N - E + 1 >= W and already equals max(W, N - E + 1). */
+    /* Because the election quorum E is at most N - W + 1, the lease quorum N - E + 1 is at least W.
+     * So it also serves for check-quorum. */
     int32_t needed = quorum_lease(rules);
     ASSERT(needed >= rules->write_quorum);
     if (rules->write_quorum == 1 && quorum_is_unclean(rules)) {

@@ -50,9 +50,9 @@ enum quorum_response {
     /* The voter cannot say: its data is damaged or it is still recovering. */
     QUORUM_RESPONSE_UNREADABLE,
     QUORUM_RESPONSE_GRANTED,      /* For votes. */
-    QUORUM_RESPONSE_NEVER_HAD_IT, /* For absence queries. */
+    QUORUM_RESPONSE_NEVER_HAD_IT, /* The voter never had the entry in question. */
     QUORUM_RESPONSE_REFUSED,      /* For votes. */
-    QUORUM_RESPONSE_MAY_HAVE_HAD, /* For absence queries; also used if the voter has the entry. */
+    QUORUM_RESPONSE_MAY_HAVE_HAD, /* The voter has the entry in question, or may have had it. */
 };
 
 /* The result of a tally. */

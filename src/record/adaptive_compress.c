@@ -36,7 +36,7 @@ bool adaptive_record_attempt(struct adaptive *adaptive,
 {
     ASSERT(bytes >= ADAPTIVE_BYTES_MIN);
     ASSERT(adaptive->skip_left == 0);
-    /* adaptive_should_try came first. */
+    /* The caller must have called adaptive_should_try for this batch. */
     ASSERT(adaptive->counters.tried < adaptive->counters.batches);
 
     bool is_kept =

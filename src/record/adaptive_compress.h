@@ -23,7 +23,7 @@
 enum {
     ADAPTIVE_BYTES_MIN = 1024,
     ADAPTIVE_SAVING_DIVISOR = 8, /* Compression must save at least 1/8. */
-    ADAPTIVE_BACKOFF_MAX = 6,    /* 1 in 2^6 = 64. */
+    ADAPTIVE_BACKOFF_MAX = 6,    /* At the maximum backoff, one batch in 2^6 = 64 is tried. */
 };
 
 /* Counters for metrics. */

@@ -285,7 +285,8 @@ void builder_seal_compressed(const struct builder *builder,
 {
     ASSERT(codec != BATCH_CODEC_NONE);
     ASSERT(codec <= BATCH_CODEC_ZSTD);
-    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1: never compressed. */
+    /* REC-1: control batches are never compressed. */
+    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1 */
     ASSERT(compressed.data != builder->data);
     ASSERT(compressed.count > BATCH_HEADER_BYTES);
 

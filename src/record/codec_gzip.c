@@ -24,7 +24,7 @@ enum {
     WORKSPACE_BYTES = 80 * 1024,
 
     MEMBER_BYTES_MIN = 18,
-    TRAILER_BYTES_AT_END = 4, /* The uncompressed size, modulo 2^32. */
+    TRAILER_BYTES_AT_END = 4, /* The gzip trailer ends with the uncompressed size, modulo 2^32. */
 };
 
 ASSERT_STATIC(BATCH_DECOMPRESSED_BYTES_MAX <= UINT32_MAX,

@@ -37,7 +37,7 @@ enum {
 
     BD_RESERVED_MASK = 0x8f,
     BD_SHIFT = 4,
-    BD_MIN = 4, /* 64 KiB; each step multiplies the size by four. */
+    BD_MIN = 4, /* Block size code for 64 KiB; each higher code multiplies the size by four. */
 
     MAGIC_BYTES = 4,
     FLG_POSITION = 4,

@@ -18,10 +18,9 @@
  */
 #include "replication/internal.h"
 
-/* Maximum number of fast retries of a rejected pre-vote until there is a leader again. Each waits
- * one slot longer than the last, so that together they cover the spread of the voters' timeouts,
- * and a node with ten thousand partitions and one broken link does not send pre-votes
- * continuously. */
+/* Maximum number of early retries of a rejected pre-vote while there is no leader. Each retry waits
+ * longer than the last, so that together they span the voters' election timeouts. The limit keeps a
+ * node with ten thousand partitions and one broken link from sending pre-votes continuously. */
 enum { FAST_RETRIES_MAX = 8 };
 
 static void request_votes(struct consensus *consensus, enum consensus_message_kind kind)
@@ -111,8 +110,8 @@ void candidate_start_prevote(struct consensus *consensus, uint64_t now_ns)
 
     consensus->failures += consensus->role == CONSENSUS_CANDIDATE && !consensus->is_fast_retry;
     consensus->is_fast_retry = false;
-    if (!epochs_has_space(&consensus->epochs) ||
-        !choose_epoch(consensus)) { /* It could not start a new epoch even if it won. */
+    /* Do not campaign: this replica could not start a new epoch even if it won. */
+    if (!epochs_has_space(&consensus->epochs) || !choose_epoch(consensus)) {
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
@@ -216,7 +215,8 @@ void candidate_on_durable(struct consensus *consensus, uint64_t now_ns)
     /* Restart the timeout, so that time spent on the local fsync does not count against the
      * voters. */
     consensus->timer_start_ns = now_ns;
-    vote_for_self(consensus); /* RPL-2: only now that the promised epoch is durable. */
+    /* RPL-2: the candidate may vote for itself only now that its promised epoch is durable. */
+    vote_for_self(consensus);
     request_votes(consensus, CONSENSUS_VOTE);
     tally_votes(consensus, now_ns);
 }

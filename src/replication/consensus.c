@@ -18,9 +18,9 @@ enum {
 
 /* -- State changes -- */
 
-/* Choose the election jitter. At first each voter campaigns in the second half of its own time
- * slot, so that the election is over before the next voter's turn. After a failed election the
- * jitter is random over a wider range. */
+/* Choose the election jitter. At first, voters campaign in turn, each in the second half of its own
+ * time slot, so that one election ends before the next begins. After a failed election the jitter
+ * is random over a wider range. */
 static void choose_jitter(struct consensus *consensus)
 {
     ASSERT(consensus->number >= QUORUM_NO_MEMBER);
@@ -384,7 +384,8 @@ static void update_deadline(struct consensus *consensus, bool is_time_event, uin
     } else {
         bool is_after_leader =
             consensus->leader != QUORUM_NO_MEMBER && consensus->leader < consensus->number;
-        /* Skip the leader's slot. */
+        /* Voters campaign in turn. The failed leader will not use its turn, so later voters move up
+         * by one. */
         uint64_t slot_ns = is_after_leader ? consensus->timeout_ns / ELECTION_SLOTS : 0;
         consensus->deadline_ns =
             consensus->timer_start_ns + consensus->timeout_ns + consensus->jitter_ns - slot_ns;

@@ -88,7 +88,8 @@ ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 struct consensus_start {
     struct consensus_envelope self;
     int32_t promised_epoch;
-    /* Its rows must outlive the replica. Its end offset is the log end. */
+    /* The leader epoch cache, whose end offset is the log end. Its rows must outlive the
+     * replica. */
     struct epoch_table epochs;
     int64_t committed;                /* Known commit offset; at least the log start offset. */
     struct quorum_position log_start; /* The log start; see struct consensus. */
@@ -154,20 +155,21 @@ struct consensus_event {
     int64_t durable; /* APPENDED only. */
     int64_t committed;
     uint64_t sent_ns;
-    uint64_t received_ns; /* LIVE: when the heartbeat arrived; 0 means now. */
+    uint64_t received_ns; /* HEARTBEAT: when the heartbeat arrived; 0 means now. */
     uint64_t bytes;       /* SENT: total bytes of the batches. */
     /* TIME: age of the oldest local WAL flush in progress, or 0 if there is none. */
     uint64_t flush_age_ns;
     bool is_disk_full; /* TIME: the local disk has been full for longer than an election timeout. */
-    const struct consensus_envelope *from; /* MESSAGE: must stay valid during the step. */
+    /* MESSAGE: the sender. Must stay valid during the step. */
+    const struct consensus_envelope *from;
     const struct consensus_message *message;
-    /* CONFIG: already validated; must stay valid during the step. */
+    /* CONFIG: the new configuration, already validated. Must stay valid during the step. */
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* CONFIG, during the rollback check: the change is complete, but a removed voter may have led
-     * since. The voters of both configurations are queried, and only `config_next` needs a
-     * quorum. */
+    /* CONFIG, during the rollback check: the membership change is complete, but a removed voter may
+     * have been leader since. The voters of both configurations are queried, and only `config_next`
+     * needs a quorum. */
     bool includes_removed_voters;
     bool
         has_node_id_mismatch; /* CONFIG: the log lists this storage id under a different node id. */
@@ -197,8 +199,8 @@ enum consensus_effect_kind {
     /* The leader of `epoch` asked to truncate at `offset`, below the commit offset. An operator
      * must intervene. */
     CONSENSUS_EFFECT_STOP,
-    /* The disk was rolled back: `member` saw it with the promised epoch `epoch` and the log up to
-     * `offset`, and it now has less. The replica stops. */
+    /* The local disk lost synced data: peer `member` once saw this replica with the promised epoch
+     * `epoch` and the log up to `offset`, and it now has less. The replica stops. */
     CONSENSUS_EFFECT_ROLLBACK_DETECTED,
 };
 
@@ -206,7 +208,7 @@ struct replica_effect {
     enum consensus_effect_kind kind;
     int32_t member; /* A peer index; see consensus_peer. */
     int32_t epoch;
-    uint32_t members; /* BATCHES: bitmask of the peers that continue at the same offset. */
+    uint32_t members; /* SEND_BATCHES: bitmask of the peers that continue at the same offset. */
     int64_t offset;
     struct consensus_message message;
 };
@@ -245,11 +247,12 @@ struct consensus_progress {
 struct consensus {
     struct consensus_envelope self;
     struct quorum_set set;
-    uint64_t config_version; /* Number of times that `set` has changed. */
+    uint64_t config_version; /* Number of times that the active configuration has changed. */
     int64_t config_end;      /* End offset of the newest configuration batch. */
-    int32_t number;  /* This replica's index in `set`; QUORUM_NO_MEMBER if it is not a voter. */
+    int32_t number;  /* This replica's voter index; QUORUM_NO_MEMBER if it is not a voter. */
     bool is_removed; /* A voter reported that a configuration without this replica is committed. */
-    bool has_node_id_mismatch; /* From the last CONFIG event. */
+    /* The last CONFIG event listed this storage id under a different node id. */
+    bool has_node_id_mismatch;
     int32_t peer; /* This replica's peer index; QUORUM_NO_MEMBER if it is in no configuration. */
     /* Peers are the voters, by their index in `set`, followed by the learners. */
     int32_t peer_count;
@@ -260,7 +263,7 @@ struct consensus {
     /* Identifies this replica's requests. It changes each time the replica is opened. */
     uint64_t request_nonce;
 
-    struct epoch_table epochs; /* Also holds the log end offset. */
+    struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
      * has been deleted. */
     struct quorum_position log_start;
@@ -285,24 +288,26 @@ struct consensus {
     /* Voters that an operator has declared permanently lost; see force_reconfigure.c. */
     struct replica_id excluded[QUORUM_MEMBERS_MAX];
     int32_t excluded_count;
-    /* Non-voters that asked for a vote with a log that is ahead of `rivals_ahead_of`. */
+    /* Non-voters that asked for a vote with a log ahead of the local one; see
+     * force_reconfigure.c. */
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
         rivals_ahead_of; /* The local log end at the time that `rivals` were recorded. */
 
     /* Rollback check after startup; see rollback_check.c. */
-    bool is_checking_rollback; /* The check is running, and the replica does not participate yet. */
-    bool has_other_nodes;      /* See struct consensus_start. */
+    /* The rollback check is running, so the replica neither votes nor acknowledges yet. */
+    bool is_checking_rollback;
+    bool has_other_nodes;                    /* See struct consensus_start. */
     struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
     struct quorum_position previous_log_end; /* See struct consensus_start. */
     /* Highest log position that peers have reported since startup. */
     struct quorum_position highest_peer_log;
-    uint64_t started_ns;      /* When the check first queried the peers. */
+    uint64_t started_ns;      /* When the rollback check first queried the peers. */
     bool has_peer_response;   /* At least one peer has responded. */
     bool has_stale_config;    /* A peer with a newer configuration has responded. */
     bool has_leader_response; /* A leader has responded. */
-    int32_t append_sender;    /* The voter that sent batches during the check. */
+    int32_t append_sender;    /* The voter that sent batches during the rollback check. */
     /* Removed voters are queried too, but only the second configuration needs a quorum. */
     bool queries_removed_voters;
 
@@ -314,8 +319,9 @@ struct consensus {
     uint32_t recovering_excluded; /* Bitmask of the voters that an operator has declared lost. */
     /* When querying all voters: bitmask of those that responded in this round. */
     uint32_t recovering_responded;
-    struct quorum_position recovering_highest; /* Highest log position among those responses. */
-    uint64_t recovering_ns;                    /* When the last query was sent. */
+    /* Highest log position reported by the voters in `recovering_responded`. */
+    struct quorum_position recovering_highest;
+    uint64_t recovering_ns; /* When the last query was sent. */
 
     /* Follower state for the promised epoch. */
     int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
@@ -326,10 +332,13 @@ struct consensus {
     int64_t acked;     /* Last durable offset acknowledged to the leader. */
     int64_t acked_buffered; /* Last in-memory offset acknowledged to the leader. */
     bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
-    bool is_diverged_pending; /* Likewise, a response that the logs diverge. */
-    bool is_unknown_pending;  /* Likewise, a response that the logs have not been compared yet. */
-    int64_t prev_offset;      /* Start offset of the last APPEND. */
-    int32_t prev_epoch;       /* Epoch of the batch before that offset in the leader's log. */
+    /* A response that the logs diverge is due once the promised epoch is durable. */
+    bool is_diverged_pending;
+    /* A response that the logs have not been compared yet is due once the promised epoch is
+     * durable. */
+    bool is_unknown_pending;
+    int64_t prev_offset; /* Start offset of the last APPEND. */
+    int32_t prev_epoch;  /* Epoch of the batch before `prev_offset` in the leader's log. */
 
     /* Voter state: a granted vote that waits for the promised epoch to become durable. */
     bool is_vote_pending;
@@ -343,7 +352,8 @@ struct consensus {
     bool is_fast_retry;   /* A pre-vote was rejected, and a fast retry is scheduled. */
     uint32_t fast_retries;  /* Number of fast retries since there was last a leader. */
     int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
-    enum quorum_response responses[QUORUM_MEMBERS_MAX]; /* Also used by the rollback check. */
+    /* Each voter's response to the election or the rollback check. */
+    enum quorum_response responses[QUORUM_MEMBERS_MAX];
 
     /* Leader state. */
     int64_t epoch_start_offset; /* Offset of the epoch-start batch; -1 until it is appended. */
@@ -461,7 +471,7 @@ const struct replica_id *consensus_peer(const struct consensus *consensus, int32
 
 /** Return whether a new configuration may be appended: a joint one, or a final one that changes
  * only learners. The replica must be leader, and both the previous final configuration and a batch
- * of its own epoch must be committed. This allows only one change at a time. */
+ * of its own epoch must be committed. This allows only one membership change at a time. */
 bool consensus_can_reconfigure(const struct consensus *consensus);
 
 /** Return whether the replica accepts proposals: it is leader and is not transferring

@@ -37,8 +37,8 @@ static bool log_has_position(const struct consensus *consensus, struct quorum_po
     return is_present || before.end < consensus->log_start.end;
 }
 
-/* Return whether the leader has a newer @epoch at @offset, below the local log start, than this log
- * committed there. Such a leader lacks committed data. */
+/* Return whether the leader's @epoch at @offset, which is below the local log start, is newer than
+ * the epoch that this log committed there. If so, the leader lacks committed data. */
 static bool conflicts_below_log_start(const struct consensus *consensus,
                                       int64_t offset,
                                       int32_t epoch)
@@ -266,8 +266,8 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
     follow(consensus, event->epoch, event->member,
            event->received_ns > 0 ? event->received_ns : event->now_ns);
     follower_update_commit(consensus, event->committed);
-    /* Ask to be probed if nothing has been matched since startup, or only the batches of an old
-     * message. */
+    /* Ask the leader for a probe if the log is not yet known to match up to the leader's commit
+     * offset. */
     consensus->is_unknown_pending =
         consensus->matched == QUORUM_END_UNKNOWN || consensus->matched < consensus->leader_commit;
     follower_send_responses(consensus);

@@ -57,7 +57,8 @@ static bool contains_node(struct node_id node, const struct node_id *nodes, int3
     return is_there;
 }
 
-/* Return the number of recorded rivals. They are discarded once the local log has changed. */
+/* Return the number of non-voters known to have a log ahead of the local one. The list is discarded
+ * once the local log changes. */
 static int32_t rivals_count(const struct consensus *consensus)
 {
     ASSERT(consensus->rival_count <= QUORUM_VOTERS_MAX);

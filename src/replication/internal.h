@@ -40,11 +40,12 @@ static inline bool peers_is_sole_voter(const struct consensus *consensus)
  * Return whether this replica campaigns on an election timeout.
  *
  * Voters do. So does a replica that was removed by a configuration not yet known to be committed:
- * it may be the only one that has that batch, so that no other can win. It then leads without
- * counting itself.
+ * it may be the only replica with that configuration batch, in which case no other can win. It then
+ * leads without counting itself.
  *
- * A replica does not campaign once it has been told that its removal is committed. Nor does a disk
- * in the wrong machine, which looks like a removed voter and would use up another node's epochs.
+ * A replica does not campaign once it has been told that its removal is committed. Nor does one
+ * whose disk was moved to a node with another id: it looks like a removed voter and would use up
+ * another node's epochs.
  */
 static inline bool peers_can_campaign(const struct consensus *consensus)
 {
@@ -211,9 +212,9 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
 
-/** Return the log position to report to a rollback check, which delays electing any replica that is
- * behind it. This is the log end if this replica can become leader, and otherwise its commit
- * offset, which some voter also has. */
+/** Return the log position to report to a peer's rollback check; the peer will not vote for a log
+ * behind it for a while. This is the log end if this replica can become leader, and otherwise its
+ * commit offset, which some voter also has. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
 /** Return the log position to report to a quorum read: the highest of the log end, the peers' log
@@ -236,7 +237,7 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
 /* A recovering replica queries its peers this many times per minimum election timeout. */
 enum { RECOVERING_QUERIES_PER_TIMEOUT = 4 };
 
-/** Start recovery by assuming that the log may have held all of its last epoch. */
+/** Start crash recovery by assuming that the log may have held every record of its last epoch. */
 void recovering_start(struct consensus *consensus);
 
 /** Clear the bitmasks of responding and excluded voters after the voter indexes have changed. */

@@ -200,7 +200,9 @@ void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
     consensus_commit(consensus,
                      quorum_commit_offset(&consensus->set, consensus->matches,
                                           consensus->epoch_start_offset,
-                                          consensus->committed)); /* W may be lower now. */
+                                          /* The commit offset may advance, because the new write
+                                           * quorum may be smaller. */
+                                          consensus->committed));
     advance_reconfiguration(consensus);
     progress_send(consensus);
     ASSERT(now_ns >= consensus->leader_since_ns);
@@ -277,7 +279,7 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
         return;
     }
     consensus->is_final_config_pending =
-        false; /* Retry: the driver may have been unable to append it. */
+        false; /* Ask for the final configuration again, in case the driver could not append it. */
     advance_reconfiguration(consensus);
     int32_t better = slow_disk_choose_successor(consensus, event);
     if (consensus->successor != QUORUM_NO_MEMBER) {

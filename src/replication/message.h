@@ -44,14 +44,14 @@ enum consensus_message_kind {
     CONSENSUS_MESSAGE_KINDS
 };
 
-/* PREVOTE and VOTE. */
+/* The body of PREVOTE and VOTE. */
 struct consensus_vote_request {
     struct quorum_position log; /* The end of the candidate's log. */
     /* In a leadership transfer, the epoch of the leader that requested it; otherwise EPOCH_NONE. */
     int32_t transfer_epoch;
 };
 
-/* PREVOTE_RESPONSE and VOTE_RESPONSE. */
+/* The body of PREVOTE_RESPONSE and VOTE_RESPONSE. */
 struct consensus_vote_response {
     bool is_granted;
     bool is_removed; /* A committed configuration has removed the candidate. */
@@ -63,7 +63,7 @@ struct consensus_batches {
     /* The offset of the first batch, and the epoch of the batch before it. */
     struct quorum_position before;
     int32_t epoch;      /* The epoch of all the batches. */
-    int64_t offset_end; /* Their end offset; equals before.end in a probe. */
+    int64_t offset_end; /* End offset of the batches; equals before.end in a probe. */
     int64_t committed;  /* The leader's commit offset. */
     int64_t durable;    /* The leader's own durable offset. */
 };
@@ -73,14 +73,15 @@ struct consensus_batches {
 struct consensus_install_snapshot {
     struct quorum_position
         position;      /* The log start offset and the epoch of the batch before it. */
-    uint64_t digest;   /* Digest of all batches up to that offset. */
+    uint64_t digest;   /* Digest of all batches before the log start offset. */
     int64_t committed; /* The leader's commit offset. */
 };
 
 enum consensus_outcome {
     CONSENSUS_OUTCOME_STALE_EPOCH, /* The sender's epoch is stale. */
     CONSENSUS_OUTCOME_MATCHED,     /* The follower has the position that precedes the batches. */
-    CONSENSUS_OUTCOME_DIVERGED,    /* The follower does not have that position. */
+    /* The follower does not have the position that precedes the batches. */
+    CONSENSUS_OUTCOME_DIVERGED,
     /* The follower has not matched its log up to the commit offset and needs a probe. */
     CONSENSUS_OUTCOME_UNKNOWN,
 };
@@ -92,14 +93,15 @@ struct consensus_append_response {
     int64_t durable;  /* If matched: the offset up to which the log matches and is durable. */
     /* If matched: a higher offset that is only in memory (relaxed acknowledgement), or 0. */
     int64_t buffered;
-    /* If diverged: the follower's epochs_end_of for the epoch that it lacked. */
+    /* If diverged: the follower's highest epoch at or below the requested one, and its end
+     * offset. */
     struct quorum_position epoch_end;
 };
 
 /* The request number used by the rollback check, as opposed to a quorum read. */
 #define ROLLBACK_CHECK_REQUEST 0
 
-/* GET_LOG_END and GET_LOG_END_RESPONSE. */
+/* The body of GET_LOG_END and GET_LOG_END_RESPONSE. */
 struct consensus_log_end {
     uint64_t boot_id; /* The requester's nonce; see quorum_read_is_own_response. */
     uint64_t number;  /* The request number. */

@@ -187,7 +187,7 @@ int32_t peers_retain(struct consensus *consensus, int32_t member)
 
 /* -- Configuration changes -- */
 
-/* The peer that each row of the leader's per-peer arrays belongs to. */
+/* Records which peer each element of the leader's per-peer arrays belongs to. */
 struct row_owners {
     struct replica_id members[CONSENSUS_PEERS_MAX];
 };
@@ -219,8 +219,8 @@ static bool remains_peer(const struct consensus *consensus, const struct replica
     return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
 }
 
-/* Give the new @peer an empty row. If the row's owner remains a peer, its state first moves to an
- * unused row; there are at least as many rows as peers. */
+/* Clear the per-peer array elements at the index of the new @peer. If they belong to a replica that
+ * remains a peer, first move its state to an unused index; one always exists. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;

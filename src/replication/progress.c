@@ -256,7 +256,8 @@ static void send_install_snapshot(struct consensus *consensus, int32_t member, u
 
     struct consensus_progress *progress = &consensus->progress[member];
     probe_from(progress, consensus->log_start.end, now_ns);
-    progress->has_sent_request = true; /* Its response is handled like the response to a probe. */
+    /* The response to INSTALL_SNAPSHOT is handled like the response to a probe. */
+    progress->has_sent_request = true;
     struct consensus_message *message =
         effect_send(consensus, member, CONSENSUS_INSTALL_SNAPSHOT, consensus->promised_epoch);
     message->as.install_snapshot =

@@ -29,7 +29,7 @@
  */
 #include "replication/internal.h"
 
-/* The bound reported by a replica whose rollback check is still running. */
+/* "No upper bound known": reported by a replica whose rollback check is still running. */
 static const struct quorum_position unbounded = {INT32_MAX, RECOVERING_END_UNKNOWN};
 
 void recovering_start(struct consensus *consensus)
@@ -46,8 +46,8 @@ void recovering_start(struct consensus *consensus)
 }
 
 /* Return a bitmask of the voters on the node that led the epoch being recovered. It is 0 if that
- * node has been removed, in which case the configuration batches in this log follow everything it
- * acknowledged before fsync. */
+ * node has been removed; this log then has the removing configuration, and so every record that the
+ * node acknowledged before fsync. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));

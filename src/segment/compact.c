@@ -222,7 +222,8 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect history entries from a segment that was never compacted. */
+/* Collect the digest entries that replicas compare from a segment that was never compacted. The
+ * output keeps them as its pre-compaction history. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
@@ -249,7 +250,8 @@ static enum pyr_err collect_history(struct segment_compact *compact,
     return history.err;
 }
 
-/* Copy the history entries of a compacted segment, except its END entry. */
+/* Copy the pre-compaction digest entries that a compacted segment preserves, except the END
+ * entry. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
     ASSERT(view->info.is_cleaned);
@@ -275,7 +277,8 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
-/* Open the inputs, collect their history entries, and initialize the output's metadata. */
+/* Open the input segments, collect their pre-compaction digest entries, and initialize the output's
+ * metadata. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);
@@ -450,7 +453,7 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     case PHASE_FAILED:
         break;
     }
-    ASSERT(false); /* Only steps prepared by next() may run. */
+    ASSERT(false); /* Only steps prepared by segment_compact_next() may run. */
 }
 
 /* -- On the owner's thread -- */
@@ -584,7 +587,8 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Pin the handles for new readers, and wait for readers that will still open the files by name. */
+/* Keep the input segments' files open for new readers, and wait for existing readers that have yet
+ * to open them by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);

@@ -30,10 +30,11 @@ struct segment_compact_options {
     /* Compact only segments that end at or below this. Must not exceed the recovery point or the
      * high watermark. */
     int64_t offset_limit;
-    int64_t purge_horizon; /* Drop tombstones below this, within the map's range; 0: none. */
-    int64_t keyless_end;   /* Drop records without a key below this; 0: none. */
-    uint64_t map_bytes;    /* Memory for the offset map. */
-    uint64_t seed;         /* Random seed for the map's hash. */
+    /* Drop tombstones below this offset if the offset map covers them; 0 drops none. */
+    int64_t purge_horizon;
+    int64_t keyless_end; /* Drop records without a key below this; 0: none. */
+    uint64_t map_bytes;  /* Memory for the offset map. */
+    uint64_t seed;       /* Random seed for the map's hash. */
 };
 
 struct segment_compact_report {

@@ -142,7 +142,8 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     if (err != PYR_OK) {
         return err;
     }
-    rewrite->batches_undecodable = undecodable; /* Counted in the write phase instead. */
+    /* Undecodable batches are counted in the write phase, not here. */
+    rewrite->batches_undecodable = undecodable;
     *ret_is_full = offset_map_space(&rewrite->map) < (uint64_t)header.record_count + 1;
     if (*ret_is_full) {
         return PYR_OK;

@@ -8,7 +8,7 @@ enum {
     BLOCK_POINTS = 64, /* Entries per read; under 4 KiB. */
     BAD_POINTS_MAX = 16,
     PROBE_POINTS = 4, /* Entries read per probe, in case the first is corrupt. */
-    GUESS_SLOTS = 4,  /* Tolerance for a slot hint that is too high. */
+    GUESS_SLOTS = 4,  /* How many slots too high a caller's slot hint may be. */
 };
 
 /* Consecutive encoded digest entries. */

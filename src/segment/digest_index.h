@@ -52,7 +52,7 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* Metadata as of the last valid entry before the limit, which is not yet counted. */
+    /* Metadata as of the last valid entry before the limit. Its counts exclude that entry. */
     struct segment_info shape;
     uint32_t slots;          /* Slots in the file. */
     bool is_valid;           /* All entries read were valid and in order. */

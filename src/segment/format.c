@@ -18,7 +18,7 @@ enum {
     ENTRY_CRC_AT = 56,
     STEP_BYTES = 36,
     SEED_BYTES = 28,
-    BASE64_TEXT_BYTES = 22, /* 16 bytes without padding. */
+    BASE64_TEXT_BYTES = 22, /* Length of 16 bytes in base64 without padding. */
     DECIMAL = 10,
     HEX_DIGITS = 2 * LOG_ID_BYTES,
 };

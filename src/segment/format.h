@@ -60,11 +60,12 @@ enum {
     SEGMENT_DIGEST_HEADER_BYTES = 64,
     DIGEST_ENTRY_BYTES = 60,
     SEGMENT_TAIL_AT = 4096,    /* Position of the two tail block copies. */
-    SEGMENT_TAIL_BYTES = 8192, /* Size of each copy. */
+    SEGMENT_TAIL_BYTES = 8192, /* Size of each tail block copy. */
     DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */
     SEGMENT_METADATA_BYTES_MAX = 256,
     SEGMENT_NAME_DIGITS = 20,
-    SEGMENT_EPOCH_ROW_BYTES_MAX = 34, /* Two numbers, a space and a newline, with slack. */
+    /* One line of the epoch file: two numbers, a space and a newline, with slack. */
+    SEGMENT_EPOCH_ROW_BYTES_MAX = 34,
 };
 
 /* The digest of a log before its first batch. */
@@ -99,11 +100,12 @@ enum segment_suffix {
 
 /* Flags that say why a digest entry was written. */
 enum digest_entry_kind {
-    DIGEST_ENTRY_INDEX = 1 << 0,  /* The .index has an entry for the batch that starts here. */
-    DIGEST_ENTRY_EPOCH = 1 << 1,  /* The batch that starts here is the first of its epoch. */
-    DIGEST_ENTRY_STRIDE = 1 << 2, /* First batch end at or past a multiple of the stride. */
-    DIGEST_ENTRY_START = 1 << 3,  /* First entry of the segment. */
-    DIGEST_ENTRY_END = 1 << 4,    /* Last entry of a sealed segment. */
+    DIGEST_ENTRY_INDEX = 1 << 0, /* The .index has an entry for the batch that starts here. */
+    DIGEST_ENTRY_EPOCH = 1 << 1, /* The batch that starts here is the first of its epoch. */
+    /* The first batch boundary at or past a multiple of SEGMENT_STRIDE_OFFSETS offsets. */
+    DIGEST_ENTRY_STRIDE = 1 << 2,
+    DIGEST_ENTRY_START = 1 << 3, /* First entry of the segment. */
+    DIGEST_ENTRY_END = 1 << 4,   /* Last entry of a sealed segment. */
 };
 
 /* A digest index entry: the log's state at a batch boundary, from which the next batch can be
@@ -132,7 +134,9 @@ struct segment_identity {
 struct segment_digest_header {
     struct segment_identity identity;
     bool is_cleaned;
-    uint32_t history_count; /* History entries before the chain; compacted segments only. */
+    /* Compacted segments only: the number of pre-compaction digest entries stored before the
+     * segment's own. */
+    uint32_t history_count;
 };
 
 /* A batch's input to the running digest: its CRC and the fields that the CRC does not cover. */
@@ -186,7 +190,8 @@ MUST_CHECK enum pyr_err segment_digest_header_get(const uint8_t *data,
                                                   const struct segment_identity *identity,
                                                   struct segment_digest_header *ret_header);
 
-/** Encode @point for slot @slot of segment @identity into DIGEST_ENTRY_BYTES bytes at @data. */
+/** Encode the digest entry @point for slot @slot of segment @identity into DIGEST_ENTRY_BYTES bytes
+ * at @data. */
 void digest_entry_put(uint8_t *data,
                       const struct segment_identity *identity,
                       uint32_t slot,
@@ -204,10 +209,10 @@ int64_t digest_entry_position(uint32_t slot);
 /** Return the number of complete slots in a .digest file of @bytes bytes. */
 uint32_t digest_entry_slots(int64_t bytes);
 
-/** Encode the .index entry for the batch that starts at @point. */
+/** Encode the .index entry for the batch that starts at the digest entry @point. */
 void segment_index_entry_put(uint8_t *data, int64_t offset_base, const struct digest_entry *point);
 
-/** Encode the .timeindex entry for @point. */
+/** Encode the .timeindex entry for the digest entry @point. */
 void segment_time_entry_put(uint8_t *data, const struct digest_entry *point);
 
 /** Format partition.metadata into @text (SEGMENT_METADATA_BYTES_MAX bytes) and return its

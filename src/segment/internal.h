@@ -103,7 +103,8 @@ void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
-/** Return the end of @shape, using the digest from before any compaction. */
+/** Return the end of the segment that @shape describes, using the digest from before any
+ * compaction. */
 struct segment_end segment_end_of(const struct segment_info *shape);
 
 /** Free @log and its segments, which must have no views. */

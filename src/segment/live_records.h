@@ -27,10 +27,10 @@ struct segment_gather {
     bool is_closed;                 /* The map accepts no new keys, so `end` is fixed. */
     bool has_unfiltered_batch;      /* A batch could not be examined, so the map is incomplete. */
     uint64_t records;               /* Records below `end`. */
-    uint64_t unkeyed;               /* Those of them without a key. */
+    uint64_t unkeyed;               /* Records below `end` that have no key. */
 
     /* The batch being built. */
-    int64_t from; /* It holds the live records in [from, offset). */
+    int64_t from; /* The output batch holds the live records in [from, offset). */
     int64_t offset;
     bool is_full;
     bool is_stale;

@@ -293,7 +293,7 @@ void segment_log_detach(struct segment_log *log)
 {
     ASSERT(segment_log_is_idle(log));
 
-    log->has_failed = true; /* SEG-6 then prevents all writes. */
+    log->has_failed = true; /* Mark the log as failed, which blocks all further writes (SEG-6). */
 }
 
 /* -- State -- */
@@ -487,7 +487,7 @@ bool segment_log_view_unopened(struct segment_log *log,
 
     size_t index = segment_log_index_of(log, offset);
     while (index < log->count && log->rows[index]->is_claimed) {
-        index++; /* Its files are about to be renamed. */
+        index++; /* Skip the segment: its files are about to be renamed. */
     }
     if (index == log->count) {
         return false;

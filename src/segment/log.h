@@ -43,11 +43,12 @@ struct segment_guard {
 };
 
 struct segment_log_options {
-    struct io *io;                     /* Must outlive the log. */
-    struct file_cache *files;          /* Must outlive the log; shared by one owner's logs. */
-    const char *dir;                   /* Copied. */
-    struct log_id log;                 /* The expected log id. */
-    int64_t segment_bytes_max;         /* 0 or above SEGMENT_BYTES_MAX: SEGMENT_BYTES_MAX. */
+    struct io *io;            /* Must outlive the log. */
+    struct file_cache *files; /* Must outlive the log; shared by one owner's logs. */
+    const char *dir;          /* Copied. */
+    struct log_id log;        /* The expected log id. */
+    /* Maximum segment size. 0 or a value above SEGMENT_BYTES_MAX means SEGMENT_BYTES_MAX. */
+    int64_t segment_bytes_max;
     int64_t segment_age_max_ms;        /* Measured on the clock passed to append; 0: unlimited. */
     bool use_mmap;                     /* Read through mmap. */
     const struct segment_guard *guard; /* Optional; must outlive the log. */
@@ -77,14 +78,14 @@ struct recovery_point {
 /* Recovery statistics. */
 struct segment_report {
     uint64_t segments;
-    uint64_t batches;         /* Read and found valid. */
-    uint64_t records;         /* Records in those batches. */
+    uint64_t batches;         /* Batches that recovery read and found valid. */
+    uint64_t records;         /* Records in the valid batches. */
     uint64_t bytes_scanned;   /* Bytes of .log files read. */
     uint64_t bytes_truncated; /* Truncated after the last valid batch. */
     uint64_t indexes_rebuilt;
     uint64_t files_removed;    /* Below the start, past the end, or left by interrupted jobs. */
     uint64_t quarantined;      /* Unrecognized files moved to quarantine/. */
-    char quarantined_name[64]; /* Name of the first such file. */
+    char quarantined_name[64]; /* Name of the first quarantined file. */
     uint64_t quarantine_total; /* Total files in quarantine/. */
     char truncate_reason[160]; /* Reason for the truncation; empty if none. */
     uint32_t assignment_epoch; /* Assignment epoch from partition.metadata. */
@@ -346,7 +347,7 @@ struct segment_view {
     struct io *io;
     const char *dir; /* Owned by the log. */
     const struct segment_guard *guard;
-    struct direct_reader *direct_reader; /* If set, reads use direct I/O through it. */
+    struct direct_reader *direct_reader; /* If set, reads use direct I/O through this reader. */
     bool use_mmap;
     bool was_open;
     bool is_cache_only; /* Read only from the page cache; a miss returns PYR_ERR_BUSY. */

@@ -39,7 +39,7 @@ struct reader {
     struct digest_entry next_entry; /* The next stored entry, if the seek found it. */
     bool has_next_entry;
     uint32_t slot;        /* Approximate slot of the last entry passed. */
-    uint32_t slot_before; /* File position of that entry. */
+    uint32_t slot_before; /* Position in the .log of the last digest entry passed. */
     bool is_seeking;
     struct window data_window;
     struct window header_window;
@@ -337,7 +337,7 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 }
 
 /* Verify a batch that appears to be past the offset limit, since its header may be corrupt.
- * Advancing past it makes prove() cover it. */
+ * Advancing past it makes verify_chain() cover it. */
 static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);

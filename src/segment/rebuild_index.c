@@ -703,7 +703,8 @@ static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64
     return probe->error == 0 && got == count;
 }
 
-/* Read the START, END and last history entries of a .digest. */
+/* Read the START and END entries of a .digest and, for a compacted segment, the last pre-compaction
+ * entry. */
 static enum segment_status probe_digest(struct probe *digest, struct segment_info *shape)
 {
     ASSERT(digest->file);

@@ -49,8 +49,8 @@ enum segment_status {
 /**
  * Check the first and last entries and the sizes of a segment's files, without reading its batches.
  *
- * *@ret_info receives the metadata that could be read: all of it if GOOD, the identity and start
- * if OPEN, and the .digest's values for a compacted segment whose .log has the wrong size.
+ * *@ret_info receives the metadata that could be read: all of it if GOOD, the identity and start if
+ * UNSEALED, and the .digest's values for a compacted segment whose .log has the wrong size.
  */
 MUST_CHECK enum pyr_err segment_probe(struct io *io,
                                       const char *dir,

@@ -630,7 +630,7 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
         return;
     }
     if (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= point->offset) {
-        log->epoch_count--; /* That epoch has no records left. */
+        log->epoch_count--; /* The previous epoch has no records left, so drop it. */
     }
     if (epochs->err == PYR_OK) {
         epochs->err = segment_log_reserve_epochs(log, 1);
@@ -641,7 +641,7 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
     }
 }
 
-/* Collect epochs from the history entries of a compacted segment. */
+/* Collect epochs from the pre-compaction digest entries that a compacted segment preserves. */
 static enum pyr_err visit_history(struct segment_log *log,
                                   const struct segment_info *shape,
                                   struct io_file *digest,

@@ -437,8 +437,8 @@ static enum pyr_err apply_action(struct io *io,
     switch (action) {
     case ACTION_KEEP:
         if (entry->kind == IO_KIND_DIR && segment_path_join(path, dir, entry->name)) {
-            report->quarantine_total =
-                count_quarantined(io, path); /* Includes files from earlier runs. */
+            /* The total includes files quarantined at earlier startups. */
+            report->quarantine_total = count_quarantined(io, path);
         }
         return PYR_OK;
     case ACTION_REMOVE:

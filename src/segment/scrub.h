@@ -31,7 +31,7 @@ struct segment_scrub {
     struct pyr_error error;
 
     /* Results of a step. */
-    uint64_t bytes;         /* Read and checked. */
+    uint64_t bytes;         /* Bytes that the step read and checked. */
     uint64_t batches;       /* Batches checked. */
     int64_t segment;        /* Base offset of the segment. */
     int64_t offset_corrupt; /* First unreadable offset, after PYR_ERR_CORRUPT or PYR_ERR_IO. */

@@ -43,9 +43,12 @@ struct segment_info {
     struct digest_entry end;   /* State after the last batch; `position` is the valid size. */
     /* End digest of the original batches; equals end.digest unless compacted. */
     uint64_t history_digest;
-    bool is_stride_due;      /* The last batch crossed a stride boundary, so an entry is due. */
-    uint32_t history_count;  /* History entries in the .digest; compacted segments only. */
-    uint32_t entry_count;    /* Slots of the .digest in use, history included. */
+    /* The last batch crossed a multiple of SEGMENT_STRIDE_OFFSETS offsets, so a digest entry is
+     * due. */
+    bool is_stride_due;
+    /* Pre-compaction entries preserved in the .digest; compacted segments only. */
+    uint32_t history_count;
+    uint32_t entry_count;    /* Slots of the .digest in use, including pre-compaction entries. */
     uint32_t index_count;    /* Entries of the .index. */
     uint32_t time_count;     /* Entries of the .timeindex. */
     int64_t time_last;       /* Last .timeindex timestamp; -1 if none. */
@@ -61,7 +64,7 @@ struct segment {
     uint32_t views;          /* Outstanding views. */
     uint32_t views_unopened; /* Views taken without a handle (SEG-3). */
     bool is_claimed;         /* A job is compacting or removing the segment. */
-    /* Given to new views while claimed, because files may be renamed. */
+    /* The handle that new views get while is_claimed is set, because the files may be renamed. */
     struct segment_handle *pinned;
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct segment *lru_prev;      /* Links in the handle cache's LRU list. */

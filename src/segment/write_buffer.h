@@ -27,7 +27,7 @@ struct write_buffer {
     struct io *io;
     struct io_file *file;   /* Buffered descriptor. */
     struct io_file *direct; /* Direct I/O descriptor, or NULL. */
-    uint8_t *buffer;        /* With direct I/O, starts at a block boundary of the file. */
+    uint8_t *buffer; /* With direct I/O, the buffer starts at a block boundary of the file. */
     size_t buffer_bytes;
     bool is_borrowed;
     size_t lead;      /* Unused bytes at the start of the buffer, for alignment. */

@@ -60,7 +60,8 @@ void segment_writer_set_direct(struct segment_writer *writer,
 MUST_CHECK enum pyr_err segment_writer_create_files(struct segment_writer *writer,
                                                     struct pyr_error *reterr);
 
-/** Write the history entries of a compacted segment. @count must equal shape->history_count. */
+/** Write the pre-compaction digest entries that a compacted segment preserves. @count must equal
+ * the history_count in the segment's metadata. */
 MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
                                                const struct digest_entry *entries,
                                                uint32_t count,

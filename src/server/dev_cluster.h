@@ -13,7 +13,7 @@
 
 #include "base/err.h"
 
-/* Enough to tolerate two failures. */
+/* Five nodes are enough to tolerate two failures. */
 #define DEV_CLUSTER_NODES_MAX 5
 
 struct dev_cluster;

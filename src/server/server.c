@@ -89,7 +89,7 @@ static uint64_t rss_bytes(void)
     char line[64] = "";
     char *end = line;
     if (fgets(line, sizeof line, file)) {
-        (void)strtoull(line, &end, 10); /* Skip the virtual size. */
+        (void)strtoull(line, &end, 10); /* Skip the first field, the virtual memory size. */
         pages = strtoull(end, NULL, 10);
     }
     (void)fclose(file); /* Read-only, so errors do not matter. */
@@ -398,7 +398,9 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         err = worker_start(&server->workers[index], &options, reterr);
         server->worker_count += err == PYR_OK ? 1 : 0;
     }
-    if (err == PYR_OK) { /* Must precede any promise that relies on a shard's WAL. */
+    /* Mark the directory ready before any shard votes or acknowledges a write, since both rely on
+     * its WAL. */
+    if (err == PYR_OK) {
         err = dir_set_ready(&server->dir, reterr);
     }
     if (err != PYR_OK) {
@@ -504,8 +506,8 @@ enum pyr_err server_start(const struct server_options *options,
     const struct io_options io_options = {.backend = (enum io_backend)options->config->node.backend,
                                           .job_threads = SERVER_JOB_THREADS};
     ASSERT(options->failed);
-    kernel_set_time_slice(
-        true); /* Set before any thread starts, so that nng's threads inherit it. */
+    /* Set the scheduler time slice before any thread starts, so that nng's threads inherit it. */
+    kernel_set_time_slice(true);
     enum pyr_err err = io_create(&io_options, &io, reterr);
     if (err != PYR_OK) {
         return err;

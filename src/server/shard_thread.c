@@ -13,8 +13,8 @@
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)
 
-/* While the WAL is busy, sockets are read only this often. It equals a flush or two of a fast disk,
- * so that a slow disk does not delay fetches. */
+/* While a WAL flush is in progress, sockets are read only this often. That is one or two flushes of
+ * a fast disk, and short enough that a slow disk does not delay fetches. */
 #define GATHER_NS UINT64_C(200000)
 
 /* -- Mailboxes -- */
@@ -152,7 +152,7 @@ static void stop_network_reads(struct worker *worker)
     }
 }
 
-/* Report the fatal @error, then only release incoming messages. Never returns. */
+/* Report the fatal @error, then discard all incoming messages. Never returns. */
 static void fail(struct worker *worker, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
@@ -170,7 +170,7 @@ static void fail(struct worker *worker, const struct pyr_error *error)
 static void start_network_reads(struct worker *worker)
 {
     ASSERT(worker->network_fd < 0);
-    /* Fails if the backend cannot watch a descriptor. */
+    /* This call fails if the I/O backend cannot watch descriptors. */
     if (io_loop_watch(worker->loop, -1) == 0) {
         worker->network_fd = worker->options.receive_begin(worker->options.ctx);
     }
@@ -179,8 +179,8 @@ static void start_network_reads(struct worker *worker)
 /* Wait for work until @deadline_ns, then read the sockets. */
 static void wait_and_receive(struct worker *worker, uint64_t deadline_ns)
 {
-    /* While the WAL cannot flush, each request would wake this thread only to wait. Let requests
-     * accumulate in the sockets, but only briefly, for the sake of reads. */
+    /* While the WAL cannot start another flush, waking up for each request gains nothing. Let
+     * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. */
     bool is_watched = shard_can_flush(broker_storage_shard(worker->broker));
     uint64_t gather_ns = io_now_mono_ns(worker->options.io) + GATHER_NS;
     int error = io_loop_watch(worker->loop, is_watched ? worker->network_fd : -1);
@@ -277,7 +277,7 @@ static void worker_close(struct worker *worker)
 /* Run the shard until it is halted. */
 static void work(struct worker *worker)
 {
-    start_network_reads(worker); /* Must precede the first connection. */
+    start_network_reads(worker); /* Must happen before the first connection is opened. */
     set_state(worker, WORKER_RUNNING);
     run_until(worker, WORKER_QUIET);
     broker_stop(worker->broker);

@@ -50,8 +50,8 @@ struct worker_options {
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
     void (*after_iteration)(void *ctx);
-    /** Take over socket reads. Return a descriptor whose readiness triggers `receive`, or -1 to
-     * leave them to the transport. */
+    /** Called to move socket reads to the shard thread. Returns a descriptor whose readiness
+     * triggers `receive`, or -1 to leave the reads to the transport. */
     int (*receive_begin)(void *ctx);
     /** Read and post incoming frames. Return false if the transport has taken the reads back. */
     bool (*receive)(void *ctx);
@@ -62,7 +62,7 @@ struct worker_options {
 struct worker {
     struct worker_options options;
     pthread_t thread;
-    sem_t reached; /* Posted on each state change. */
+    sem_t reached; /* Semaphore posted on each state change. */
     _Atomic int wanted;
     _Atomic int state;
     _Atomic bool has_failed;

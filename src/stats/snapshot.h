@@ -94,7 +94,7 @@ struct stats_follower {
     bool is_live;
     bool is_learner;
     int64_t end;     /* Acknowledged log end offset. */
-    uint64_t lag_ns; /* 0 if in sync. */
+    uint64_t lag_ns; /* How long the follower has been lagging; 0 if it is in sync. */
 };
 
 /* One replica of one partition. */
@@ -102,7 +102,7 @@ struct stats_partition {
     char topic[TOPIC_NAME_BYTES_MAX + 1];
     uint32_t number;
     enum stats_role role;
-    bool is_recovering; /* It may have lost acknowledged records. */
+    bool is_recovering; /* The replica may have lost acknowledged, unsynced records in a crash. */
     bool has_digest;
     int32_t epoch;
     uint32_t leader;      /* Node id; 0 if unknown. */
@@ -120,9 +120,9 @@ struct stats_partition {
 /* A shard's view of a peer node. Traffic counters come from the transport instead. */
 struct stats_peer {
     uint32_t node;
-    bool is_live;           /* According to the failure detector. */
+    bool is_live;           /* The failure detector considers the peer alive. */
     uint64_t silent_ns;     /* Time since its last heartbeat response. */
-    uint64_t round_trip_ns; /* Of the last timed heartbeat; 0 if none. */
+    uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if none. */
 };
 
 /* One consistent snapshot of a shard. */
@@ -131,7 +131,7 @@ struct stats_snapshot {
     struct stats_counters counters;
     struct stats_partition *partitions;
     size_t partition_count;
-    size_t partitions_hidden;                     /* Omitted for lack of memory. */
+    size_t partitions_hidden; /* Number of partitions omitted for lack of memory. */
     char unready_reason[STATS_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
     struct stats_peer *peers;
     size_t peer_count;
@@ -183,7 +183,7 @@ struct stats_partition *stats_add_partition(struct stats_slot *slot);
 /** Add a zeroed peer row, or return NULL if out of memory. */
 struct stats_peer *stats_add_peer(struct stats_slot *slot);
 
-/** Mark the node as not ready, copying the reason @reason. */
+/** Mark the node as not ready. @reason is copied. */
 void stats_set_unready(struct stats_slot *slot, const char *reason);
 
 /** Publish the snapshot. Never blocks. */

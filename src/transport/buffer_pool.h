@@ -39,7 +39,7 @@ struct pool_buffer {
     struct pool_buffer *next;  /* Free list link. */
     _Atomic uint32_t ref_count;
     uint32_t bytes; /* Size charged to the pool. */
-    uint32_t class; /* POOL_CLASSES: oversized and not cached. */
+    uint32_t class; /* Size class; POOL_CLASSES for an oversized buffer, which is not cached. */
     bool is_received;
 };
 
@@ -52,10 +52,10 @@ struct pool {
     struct io *io;
     uint64_t bytes_max;
     uint64_t received_bytes_max;
-    _Atomic uint64_t bytes; /* In use plus cached. */
+    _Atomic uint64_t bytes; /* Total size of all buffers, in use or cached. */
     _Atomic uint64_t bytes_peak;
     _Atomic uint64_t cached_bytes;
-    _Atomic uint64_t received_bytes; /* Receive buffers in use. */
+    _Atomic uint64_t received_bytes; /* Total size of the receive buffers in use. */
     _Atomic uint64_t refused;
     _Atomic uint64_t in_use_count; /* Number of buffers in use. */
     struct pool_class classes[POOL_CLASSES];

@@ -295,7 +295,8 @@ enum pyr_err connection_send(struct connection *connection,
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
     bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;
     if (must_write) {
-        connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
+        /* Assign the flag only when it is false: the writing thread reads it without the lock. */
+        connection->is_writing = true;
     }
     connection_unlock(connection);
 
@@ -313,7 +314,8 @@ void connection_flush(struct connection *connection)
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->send_queue.count > 0;
     if (must_write) {
-        connection->is_writing = true; /* Write only here: its owner reads it without the lock. */
+        /* Assign the flag only when it is false: the writing thread reads it without the lock. */
+        connection->is_writing = true;
     }
     connection_unlock(connection);
 
@@ -420,7 +422,8 @@ static void connection_read(struct connection *connection)
     if (!is_open || atomic_load(&connection->window_used) >= window) {
         connection_end_activity(connection, &connection->is_reading, true);
         if (is_open && atomic_load(&connection->window_used) <= window / 2) {
-            connection_resume(connection); /* The window was freed in the meantime. */
+            /* Space in the receive window was freed in the meantime. */
+            connection_resume(connection);
         }
         return;
     }

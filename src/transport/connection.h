@@ -59,7 +59,7 @@ struct connection {
     struct stream stream;
 
     _Atomic uint64_t window_used; /* Bytes of received buffers not yet released. */
-    _Atomic uint64_t reads;       /* Counts successful reads, as `writes` counts writes. */
+    _Atomic uint64_t reads;       /* Number of successful reads. */
     _Atomic uint64_t writes;
 
     /* Membership in the list of connections that transport_flush must write. */
@@ -72,13 +72,14 @@ struct connection {
     bool is_reading;
     bool is_writing;
     bool is_starved;          /* Reading is waiting for memory; the housekeeper resumes it. */
-    bool is_finishing;        /* A thread is finalizing it. */
+    bool is_finishing;        /* A thread is finalizing the connection. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
     /* Owned by the reading thread. */
-    _Atomic bool is_established; /* Needs no handshake or has passed it, so on_open is called. */
+    /* The handshake has succeeded or is not needed, so on_open is called. */
+    _Atomic bool is_established;
     struct frame_reader reader;
 
     /* Owned by the writing thread. */
@@ -144,8 +145,8 @@ void connection_on_buffer_released(struct connection *connection, uint32_t bytes
  * must hold its lock. */
 const char *connection_check_timeouts(struct connection *connection, uint64_t now_ns);
 
-/** Do the housekeeper's periodic work for @connection: finalize it if closed, resume it if starved,
- * apply timeouts and send heartbeats. May run callbacks. */
+/** Do the housekeeper thread's periodic work for @connection: finalize it if closed, resume reading
+ * if it was waiting for memory, apply timeouts and send heartbeats. May run callbacks. */
 void connection_check(struct connection *connection, uint64_t now_ns);
 
 #endif /* TRANSPORT_CONNECTION_H */

@@ -7,7 +7,8 @@
 #include "base/endian.h"
 #include "transport/buffer_pool.h"
 
-/* After a frame this large, expect another one and read little ahead, to avoid copying it. */
+/* After a frame this large, read only a little ahead: the next frame is probably large too, and
+ * whatever is read ahead must be copied. */
 #define LARGE_FRAME_BYTES (16 * KIB)
 
 /* Release the large read buffer after this many consecutive small reads. */

@@ -34,7 +34,7 @@ struct pool;
 struct frame_reader {
     struct pool *pool;
     struct transport_buffer *frame; /* The partly received frame, or NULL. */
-    uint32_t frame_filled;          /* Bytes of it received so far. */
+    uint32_t frame_filled;          /* Bytes of the partial frame received so far. */
     uint32_t first;                 /* Start of the unparsed bytes in the read buffer. */
     uint32_t end;                   /* End of the unparsed bytes. */
     uint32_t quiet_reads;           /* Consecutive small reads. */

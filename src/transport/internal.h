@@ -49,7 +49,7 @@ struct link {
 
     /* Desired state. Written under the transport's lock. */
     _Atomic bool is_wanted;
-    uint32_t generation; /* Incremented on each change. */
+    uint32_t generation; /* Incremented on each change of the desired state. */
     struct address address_wanted;
     struct transport_buffer *handshake;
 
@@ -60,7 +60,7 @@ struct link {
     enum link_state state;
     uint32_t url_next; /* Index of the next URL to try. */
     uint32_t failures; /* Consecutive failures. */
-    bool is_reported;  /* on_connect_failed has reported these failures. */
+    bool is_reported;  /* on_connect_failed has been called for the current outage. */
     bool is_timed_out; /* The attempt timed out. */
     uint64_t due_ns;   /* Time of the next attempt, or the current one's deadline. */
     uint64_t opened_ns;
@@ -97,11 +97,12 @@ struct transport {
     struct transport_callbacks callbacks;
     struct pool pool;
     struct transport_buffer *heartbeat;
-    struct listener listeners[2]; /* For peers, for clients. */
+    struct listener listeners[2]; /* Index 0 is for peers, 1 for clients. */
     _Atomic(struct link *) links[EPOCH_NODES];
 
-    const struct stream_ops *backends[2]; /* For peer connections, for client connections. */
-    struct poller *poller;                /* NULL if only nng is used. */
+    /* Index 0 is for peer connections, 1 for client connections. */
+    const struct stream_ops *backends[2];
+    struct poller *poller; /* NULL if only nng is used. */
     pthread_t housekeeper;
     struct prng prng; /* Used only by the housekeeper. */
 
@@ -111,10 +112,10 @@ struct transport {
     _Atomic bool is_stopping;
     _Atomic bool
         is_starved;      /* A connection needs memory, so a buffer release wakes the housekeeper. */
-    uint32_t connecting; /* Threads in transport_connect. */
+    uint32_t connecting; /* Number of threads in transport_connect. */
     uint64_t serial;     /* Serial number of the newest connection. */
     uint32_t open_count; /* Connections in use. */
-    uint32_t open_counts[4]; /* The same, by kind. */
+    uint32_t open_counts[4]; /* Connections in use, indexed by enum transport_kind. */
     uint32_t slot_count;     /* Connection structs allocated. */
     uint32_t slots_max;
     uint32_t free_count;

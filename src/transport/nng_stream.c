@@ -53,7 +53,7 @@ static void deinit(struct stream *stream)
 static enum pyr_err open_socket(struct stream *stream)
 {
     if (stream->read) {
-        return PYR_OK; /* Reused from an earlier connection. */
+        return PYR_OK; /* The nng operations were already allocated for an earlier connection. */
     }
     if (nng_aio_alloc(&stream->read, stream_read_done, stream) != 0 ||
         nng_aio_alloc(&stream->write, stream_write_done, stream) != 0 ||
@@ -122,8 +122,9 @@ static int write_now(struct stream *stream,
     spans_set(aio, spans, span_count);
     nng_stream_send(stream->stream_socket.nng, aio);
     if (nng_aio_count(aio) == 0 && nng_aio_result(aio) == 0) {
-        /* Nothing was written, since a partial write also completes. If the write completes
-         * concurrently, canceling may change its result but not its byte count. */
+        /* The write is still pending, so nothing was written: even a partial write would have
+         * completed. If it completes concurrently, canceling may change its result but not its byte
+         * count. */
         nng_aio_cancel(aio);
     }
     nng_aio_wait(aio);

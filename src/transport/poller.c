@@ -30,7 +30,9 @@ struct poller {
     struct watch wake; /* An eventfd that only interrupts epoll_wait. */
     pthread_t thread;
     _Atomic bool is_stopping;
-    _Atomic bool is_asleep; /* Asleep or about to be, so a kick must write the eventfd. */
+    /* The polling thread is asleep or about to be, so queuing a watch must also write the
+     * eventfd. */
+    _Atomic bool is_asleep;
     _Atomic(struct watch *) kicked;
 
     pthread_mutex_t lock; /* Held during poller_poll_once. Guards the fields below. */
@@ -38,7 +40,7 @@ struct poller {
     _Atomic bool is_borrowed;
 };
 
-/* -- Kicks -- */
+/* -- Queuing watches for the polling thread -- */
 
 static void poller_wake(struct poller *poller)
 {
@@ -56,7 +58,7 @@ static void watch_kick(struct watch *watch)
     struct poller *poller = watch->poller;
 
     if (atomic_exchange(&watch->is_kicked, true)) {
-        return; /* Already queued; its state is read after it is dequeued. */
+        return; /* The watch is already queued, and the polling thread will see its new state. */
     }
     struct watch *next = atomic_load(&poller->kicked);
     do {
@@ -87,7 +89,9 @@ static uint32_t watch_next(struct watch *watch)
 static void watch_dispatch(struct watch *watch, uint32_t edges)
 {
     if ((atomic_fetch_or(&watch->state, edges | BUSY) & BUSY) != 0) {
-        return; /* POLL-1: the busy thread sees the edges before it leaves. */
+        /* POLL-1: another thread is serving this watch and will see the new events before it
+         * finishes. */
+        return;
     }
     for (uint32_t turns = 0; turns < TURNS_MAX; turns++) {
         uint32_t due = watch_next(watch);
@@ -201,7 +205,7 @@ static void poller_serve_kicks(struct poller *poller)
     }
 }
 
-/* Wait for events, without sleeping if kicks are queued. Return the event count. */
+/* Wait for events, without sleeping if watches are queued. Return the event count. */
 static uint32_t poller_wait(struct poller *poller, struct epoll_event *events, bool may_sleep)
 {
     atomic_store(&poller->is_asleep, true);
@@ -248,7 +252,7 @@ static void *poller_run(void *arg)
     return NULL;
 }
 
-/* -- Borrowing -- */
+/* -- Polling on another thread -- */
 
 int poller_borrow(struct poller *poller)
 {
@@ -267,7 +271,8 @@ bool poller_poll_once(struct poller *poller)
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
         poller_serve(poller, false);
-        atomic_store(&poller->is_asleep, true); /* From here on, a kick wakes the borrower. */
+        /* From here on, queuing a watch wakes the thread that took over the polling. */
+        atomic_store(&poller->is_asleep, true);
         if (atomic_load(&poller->kicked)) {
             poller_wake(poller);
         }

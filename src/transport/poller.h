@@ -69,7 +69,7 @@ void poller_destroy(struct poller *poller);
 int poller_borrow(struct poller *poller);
 
 /** Handle pending events without blocking. Return false if the poller's thread has taken over
- * again. Borrower only. */
+ * again. Only for the thread that called poller_borrow. */
 bool poller_poll_once(struct poller *poller);
 
 /** Hand polling back to the poller's thread, if it was borrowed. Waits for a running

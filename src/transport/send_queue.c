@@ -66,7 +66,7 @@ enum pyr_err send_queue_push(struct send_queue *send_queue,
 {
     ASSERT((uint32_t)priority < SEND_QUEUE_PRIORITIES);
 
-    /* OUT-2. The lowest priority has no extra share. */
+    /* OUT-2: each priority above the lowest may exceed the queue limit by a small reserve. */
     uint64_t extra = bytes_max / TRANSPORT_PENDING_SHARE * (TRANSPORT_BULK - (uint32_t)priority);
     uint64_t waiting = send_queue->bytes + bytes_in_flight;
     if (waiting > 0 && waiting + frame->count > bytes_max + extra) {

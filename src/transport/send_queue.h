@@ -47,7 +47,7 @@ struct send_queue {
 
 /* Frames dequeued together, and the I/O vectors being written. */
 struct batch {
-    /* Those from frame_next on are not in spans yet. */
+    /* The dequeued frames. Those from frame_next on have no I/O vector yet. */
     struct transport_buffer *frames[BATCH_FRAMES_MAX];
     uint32_t frame_count;
     uint32_t frame_next;

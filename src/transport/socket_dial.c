@@ -22,8 +22,9 @@
 
 struct socket_attempt {
     char url[sizeof((struct address *)0)->urls[0]];
-    pthread_mutex_t lock;         /* Also held during on_dialed. */
-    struct stream_dialer *dialer; /* NULL once notified or closed. */
+    pthread_mutex_t lock; /* Also held during on_dialed. */
+    /* NULL once the dialer has been given the result or was closed. */
+    struct stream_dialer *dialer;
     uint32_t ref_count;
 };
 
@@ -171,7 +172,7 @@ enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url)
     int error = kernel_thread_start(&thread, "pyr-dial", attempt_run, attempt);
     if (error != 0) {
         attempt->ref_count = 1;
-        return PYR_ERR_NO_MEMORY; /* socket_dial_close frees it. */
+        return PYR_ERR_NO_MEMORY; /* socket_dial_close frees the attempt. */
     }
     error = pthread_detach(thread);
     ASSERT(error == 0);

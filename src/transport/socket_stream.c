@@ -291,7 +291,8 @@ static uint16_t listener_port(const struct stream_listener *listener)
     if (name.ss_family != AF_INET && name.ss_family != AF_INET6) {
         return 0;
     }
-    memcpy(&six, &name, sizeof six); /* The port has the same offset in sockaddr_in. */
+    /* This also works for IPv4: the port has the same offset in sockaddr_in and sockaddr_in6. */
+    memcpy(&six, &name, sizeof six);
     return ntohs(six.sin6_port);
 }
 
@@ -306,7 +307,7 @@ static void listener_close(struct stream_listener *listener)
 
     watch_stop(&listener->watch);
     if (listener->path) {
-        (void)unlink(listener->path); /* It may already be gone. */
+        (void)unlink(listener->path); /* Ignore errors: the socket file may already be gone. */
     }
     (void)close(fd);
 }

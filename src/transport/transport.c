@@ -174,7 +174,9 @@ void transport_defer_flush(struct transport *transport, struct connection *conne
     ASSERT(connection->transport == transport);
 
     if (atomic_exchange(&connection->is_listed, true)) {
-        return; /* Already listed; its queue is checked after it is removed. */
+        /* The connection is already on the flush list, and that flush will include the new
+         * frames. */
+        return;
     }
     struct connection *next = atomic_load(&transport->listed);
     do {
@@ -407,7 +409,8 @@ void transport_stop(struct transport *transport)
     }
 
     if (transport->poller) {
-        poller_return(transport->poller); /* Shutdown must not depend on the inline poller. */
+        /* Take polling back from the caller's thread, so that shutdown does not depend on it. */
+        poller_return(transport->poller);
     }
     int error = pthread_join(transport->housekeeper, NULL);
     ASSERT(error == 0);
@@ -439,7 +442,8 @@ void transport_destroy(struct transport *transport)
 
 int transport_enable_inline_poll(struct transport *transport)
 {
-    /* Under the lock, so that a concurrent stop either comes first or takes polling back. */
+    /* Hold the lock, so that a concurrent transport_stop either runs first or undoes the
+     * handover. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
     (void)pthread_mutex_unlock(&transport->lock);

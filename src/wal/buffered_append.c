@@ -106,7 +106,9 @@ void wal_buffered_close(struct wal *wal)
     };
     wal->tail_end = flush->header.position + flush->used;
     wal->is_last_empty = false;
-    wal->repeat_count = 0; /* An open flush never holds state entries. */
+    /* A flush filled by buffered appends never holds state entries, so the next flush has none to
+     * repeat. */
+    wal->repeat_count = 0;
     wal->repeat_list = 1 - wal->repeat_list;
     flush->state = WAL_FLUSH_STATE_WRITTEN;
     wal->open = NULL;

@@ -194,7 +194,7 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
     }
 }
 
-/* Return the last link at or below @position (CHK-1, CHK-2). */
+/* Return the last resume point at or below @position (CHK-1, CHK-2). */
 static struct wal_link find_resume_point(const struct wal *wal, uint64_t position)
 {
     ASSERT(wal->resume.position <= wal->link.position);
@@ -347,7 +347,7 @@ static void mark_append(struct wal *wal)
     }
 }
 
-/* The mark is durable: what the checkpoint covers may be overwritten (WAL-5). */
+/* Free the WAL files that the checkpoint covers, now that its mark entry is durable (WAL-5). */
 static void files_free(struct wal *wal)
 {
     ASSERT(wal->durable_position >= wal->checkpoint.mark_end);
@@ -358,7 +358,8 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            ASSERT(!file->is_unsynced); /* WAL-5: it precedes the durable mark. */
+            /* WAL-5: the file precedes the durable checkpoint mark, so it has been synced. */
+            ASSERT(!file->is_unsynced); /* WAL-5 */
             file->state = WAL_FILE_FREE;
         }
     }

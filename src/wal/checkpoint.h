@@ -47,8 +47,9 @@ struct wal_checkpoint {
 
 struct wal_run {
     uint64_t run;
-    uint64_t random; /* Distinguishes a rolled-back disk that reaches the same run again. */
-    uint64_t files;  /* Finding fewer files at startup means that some are missing. */
+    /* Drawn at each start, to detect a rolled-back disk that reaches the same start count again. */
+    uint64_t random;
+    uint64_t files; /* Finding fewer files at startup means that some are missing. */
 };
 
 /* A checkpoint in progress. */
@@ -56,7 +57,7 @@ struct wal_checkpoint_work {
     int state;       /* enum wal_checkpoint_state. */
     uint64_t number; /* Number of the last checkpoint written. */
     struct wal_link resume;
-    uint64_t mark_end; /* WAL position of the mark's end. */
+    uint64_t mark_end; /* WAL position of the end of the checkpoint's mark entry. */
     struct io_job job;
     struct io *io;
     const char *dir;
@@ -79,14 +80,15 @@ MUST_CHECK enum pyr_err wal_checkpoint_write(struct io *io,
                                              const struct wal_checkpoint *checkpoint,
                                              struct pyr_error *reterr);
 
-/** Replace the file `run`. Blocks. */
+/** Replace the `run` file, which counts the starts of the WAL. Blocks. */
 MUST_CHECK enum pyr_err wal_run_write(struct io *io,
                                       const char *dir,
                                       const struct wal_identity *identity,
                                       const struct wal_run *run,
                                       struct pyr_error *reterr);
 
-/** Read the file `run`; errors as wal_dual_file_read(). @identity may be NULL. Blocks. */
+/** Read the `run` file, which counts the starts of the WAL. @identity may be NULL. Errors are those
+ * of wal_dual_file_read(). Blocks. */
 MUST_CHECK enum pyr_err wal_run_read(struct io *io,
                                      const char *dir,
                                      const struct wal_identity *identity,

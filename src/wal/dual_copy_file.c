@@ -13,7 +13,7 @@
 
 enum {
     DUAL_FILE_MAGIC = 0x544c5750, /* "PWLT" */
-    CHECKED_BYTES = 40,           /* Of the header. */
+    CHECKED_BYTES = 40,           /* Header bytes that the checksum covers. */
     COPIES = 2,
 };
 
@@ -92,7 +92,8 @@ static int write_copies(struct io *io, struct io_file *file, struct bytes image)
         error = io_write_whole(io, file, image, (int64_t)(copy * image.count), false);
     }
     if (error == 0) {
-        error = io_truncate(io, file, bytes); /* The reserved space may be longer. */
+        /* The space reserved for the file may be longer than its new contents. */
+        error = io_truncate(io, file, bytes);
     }
     return error != 0 ? error : io_sync(io, file);
 }

@@ -587,7 +587,8 @@ static int file_extend(struct wal_prepare *prepare)
                            new_bytes - BLOCK_BYTES, true);
     }
     if (error != 0) {
-        int ignored = io_truncate(prepare->io, prepare->file, old_bytes); /* Frees the space. */
+        /* Free the space of the failed extension. */
+        int ignored = io_truncate(prepare->io, prepare->file, old_bytes);
         (void)ignored;
     }
     return error;

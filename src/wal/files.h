@@ -52,7 +52,7 @@ struct wal_file {
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
-    bool is_sync_due;         /* The running sync round has yet to sync it. */
+    bool is_sync_due;         /* The sync round in progress has not synced this file yet. */
     bool has_stale_header;    /* A crash interrupted a header update. */
     uint8_t headers_bad;      /* Header copies that failed validation. */
 };
@@ -138,7 +138,7 @@ struct wal_prepare {
     bool is_direct;
     bool is_recycling;
     const char *dir;
-    uint8_t *zeros;          /* wal_zero_bytes() of them, aligned, borrowed. */
+    uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
     int64_t zeros_end;       /* Fill the file up to here in this job. */
     int64_t zeros_done;      /* Result: bytes filled so far. */

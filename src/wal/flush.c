@@ -102,7 +102,7 @@ static uint64_t space_left(const struct wal *wal,
     return left > WAL_GROWTH_HEADROOM_BYTES ? left - WAL_GROWTH_HEADROOM_BYTES : 0;
 }
 
-/* Make the ready file @next the active one; the caller has asked class_is_allowed(). */
+/* Make the ready file @next the active one. The caller must have checked class_is_allowed(). */
 static void file_roll(struct wal *wal, struct wal_file *next)
 {
     uint32_t ready = wal_files_count(&wal->files, WAL_FILE_READY);
@@ -119,7 +119,7 @@ static void file_roll(struct wal *wal, struct wal_file *next)
         next->generation * wal->identity.file_bytes + (uint64_t)WAL_FILE_DATA_POSITION;
 }
 
-/* Refuse a flush of @bytes for now, and have the files grow far enough for it. */
+/* Reject a flush of @bytes for now, and request that the files grow enough to hold it. */
 static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
 {
     struct wal_growth *growth = &wal->growth;
@@ -143,8 +143,8 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* Data waits for a short file to grow. On a full disk it moves on to the next file instead, so
-     * that a checkpoint can recycle this one. */
+    /* A data append waits for a file that is not full size to grow. On a full disk it moves on to
+     * the next file instead, so that a checkpoint can recycle this one. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
@@ -335,7 +335,8 @@ static enum pyr_err gathering_open(struct wal *wal,
     return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
 
-/* Keep a copy of the state entry @entry, for the next flush to repeat. */
+/* Keep a copy of the state entry @entry. The next flush repeats it, so that a repair can recover
+ * it. */
 static void repeat_add(struct wal *wal, const struct wal_entry *entry)
 {
     struct wal_flush *flush = wal->gathering;
@@ -434,7 +435,8 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     }
     wal->written_position = end;
     if (!flush->needs_durable) {
-        /* A sync will make it durable, or for an open flush may already have. */
+        /* A later sync makes this flush durable. For a flush of buffered appends, that may already
+         * have happened. */
     } else if (wal->unsynced_end == 0) {
         wal->durable_position = end; /* WAL-1 */
     } else {

@@ -12,7 +12,7 @@
 
 enum {
     FILE_CHECKED_BYTES = 48,  /* The file header checksum covers the bytes before it. */
-    FLUSH_CHECKED_BYTES = 64, /* So does the flush header checksum. */
+    FLUSH_CHECKED_BYTES = 64, /* The flush header checksum covers the bytes before it. */
     ENTRY_CHECKED_FROM = 8,   /* An entry checksum covers the bytes after it. */
 };
 

@@ -73,7 +73,8 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    WAL_FLUSH_EMPTY = 1 << 0, /* No new entries; records durable_upto and repeats. */
+    /* No new entries; only records durable_upto and repeats the previous flush's state entries. */
+    WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last flush of a clean shutdown. */
     WAL_FLUSH_OPEN = 1 << 2,  /* Filled by buffered appends; the next header records its end. */
     WAL_FLUSH_CUT = 1 << 3,   /* Written by a repair, which discarded everything after it. */
@@ -105,15 +106,15 @@ struct wal_flush_header {
     uint64_t durable_upto;
     uint64_t previous_checksum;
     uint32_t bytes;         /* A multiple of BLOCK_BYTES. */
-    uint32_t bytes_used;    /* Header and entries. */
+    uint32_t bytes_used;    /* Size of the header and the entries, without padding. */
     uint32_t entry_count;   /* Repeats included. */
     uint32_t previous_used; /* Final bytes_used of the previous flush. */
-    uint64_t checksum;      /* Of this header. */
+    uint64_t checksum;      /* Checksum of this header. */
 };
 
 /* The location of a flush, which its entries' checksums cover. */
 struct wal_flush_location {
-    uint64_t position; /* Of the flush. */
+    uint64_t position; /* WAL position of the flush. */
     uint64_t run;
     uint64_t sequence;
 };
@@ -172,7 +173,7 @@ enum wal_header_status {
     WAL_HEADER_GOOD,
     WAL_HEADER_ZERO,    /* All zeros: never written. */
     WAL_HEADER_BAD,     /* Fails its checksum. */
-    WAL_HEADER_VERSION, /* Good, but newer than this program. */
+    WAL_HEADER_VERSION, /* Valid, but written by a newer version. */
 };
 
 /** Read a file header from @block; *@ret_header is set for WAL_HEADER_GOOD only. */
@@ -219,10 +220,9 @@ struct wal_entry_view {
     uint32_t bytes; /* Distance to the next entry. */
 };
 
-/**
- * Read the entry at @at of @flush, whose entries end at @flush.count, under @seed; return whether
- * it is valid there (WALF-1, WALF-3). *@ret_view borrows from @flush and is set only if so.
- */
+/** Decode the entry at offset @at of @flush with the checksum seed @seed, and return whether it is
+ * valid (WALF-1, WALF-3). The entries end at @flush.count. *@ret_view is set only on success, and
+ * points into @flush. */
 bool wal_entry_decode(struct bytes flush,
                       uint32_t at,
                       uint64_t seed,

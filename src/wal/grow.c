@@ -39,8 +39,10 @@ uint64_t wal_new_file_bytes(const struct wal *wal)
 static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
 {
     uint64_t full = wal->identity.file_bytes;
-    uint64_t ahead = smaller(wal->link.position - full, full / 2); /* Generations start at 1. */
-    /* Twice the waiting flush: it may not fit in the rest of this file and move to the next. */
+    /* Generations start at 1, so position - full is the total written so far. */
+    uint64_t ahead = smaller(wal->link.position - full, full / 2);
+    /* Allow twice the size of the waiting flush, which may not fit in the rest of this file and
+     * then moves to the next. */
     uint64_t needed = 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
     uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
                    (ahead > needed ? ahead : needed);

@@ -16,7 +16,7 @@ struct wal_inspect {
     struct wal_dual_file checkpoint_file;
     struct wal_run run;
     bool is_run_readable;
-    uint64_t run_highest; /* Seen in any header so far. */
+    uint64_t run_highest; /* The highest run number (count of WAL starts) in any header so far. */
     struct wal_replay replay;
     bool is_ended;
     bool is_rest_begun;
@@ -222,7 +222,8 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.cut_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    bool is_silent = err == PYR_OK || !file; /* Otherwise replay's own error is more precise. */
+    /* Replay has no error of its own to report. If it has, that one is more precise. */
+    bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
         if (is_silent) {
@@ -302,7 +303,8 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
 
 /* -- Repair -- */
 
-/* Scan every header past the end, so that the new run number exceeds them all. */
+/* Scan every flush header past the end of the chain, so that the repair can choose a run number
+ * (count of WAL starts) above them all. */
 static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -389,7 +391,8 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     return wal_checkpoint_write(inspect->io, inspect->dir, identity, checkpoint, reterr);
 }
 
-/* Write the flush that ends the chain in a new run. */
+/* Write the empty flush that ends the chain. Its higher run number makes replay ignore all later
+ * flushes. */
 static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
                                        uint64_t run,
                                        struct pyr_error *reterr)

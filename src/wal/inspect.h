@@ -54,7 +54,7 @@ struct wal_inspect_file {
     uint32_t slot;
     uint64_t generation; /* 0 if both headers are bad. */
     uint32_t headers_bad;
-    bool is_needed; /* A replay may read it. */
+    bool is_needed; /* Replay may need to read this file. */
 };
 
 struct wal_inspect_entry {
@@ -67,7 +67,7 @@ struct wal_inspect_entry {
 struct wal_inspect_end {
     bool is_corrupt;       /* Startup would fail. */
     uint64_t position;     /* WAL position of the end. */
-    uint32_t slot;         /* The file that holds it. */
+    uint32_t slot;         /* The file that holds the end position. */
     int64_t in_file;       /* The offset in that file. */
     uint64_t durable_upto; /* Highest position known to have been durable. */
     char reason[PYR_ERROR_MESSAGE_MAX];
@@ -86,7 +86,7 @@ MUST_CHECK enum pyr_err wal_inspect_open(struct io *io,
 /** Close @inspect (NULL does nothing). */
 void wal_inspect_close(struct wal_inspect *inspect);
 
-/** Fill @ret_info with the WAL's identity, checkpoint and run number. */
+/** Fill @ret_info with the WAL's identity, checkpoint and run number (its count of starts). */
 void wal_inspect_info(const struct wal_inspect *inspect, struct wal_inspect_info *ret_info);
 
 /** Fill @ret_file for file @index; return false if there is none. */

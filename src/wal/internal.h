@@ -28,7 +28,7 @@ enum wal_flush_state {
     WAL_FLUSH_STATE_GATHERING, /* Accepts entries; its position is fixed. */
     WAL_FLUSH_STATE_QUEUED,    /* Closed and ready to submit. */
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
-    WAL_FLUSH_STATE_OPEN,      /* Grows by small writes that block (buffered_append.c). */
+    WAL_FLUSH_STATE_OPEN,      /* Being filled by small blocking writes; see buffered_append.c. */
     WAL_FLUSH_STATE_WRITTEN,   /* Complete; waits for earlier flushes. */
 };
 
@@ -42,7 +42,7 @@ struct wal_flush {
     struct wal_file *file;
     struct wal_flush_header header;
     uint64_t seed;        /* Checksum seed of its entries. */
-    uint32_t used;        /* Header, repeats and entries. */
+    uint32_t used;        /* Bytes of the header, the repeated state entries and the new entries. */
     uint32_t entry_count; /* Repeats included. */
     uint32_t state_count; /* State entries, which the next flush repeats. */
     uint32_t written;     /* Open flush only: bytes already in the page cache. */
@@ -63,14 +63,14 @@ struct wal_repeat {
 enum wal_class {
     WAL_CLASS_DATA,  /* Leaves two. */
     WAL_CLASS_STATE, /* Leaves one. */
-    WAL_CLASS_MARK,  /* Checkpoint marks may use the last, since they free files. */
+    WAL_CLASS_MARK,  /* Checkpoint marks may use the last reserved file, since they free files. */
 };
 
 /* A sync round: syncs, one by one, the files that have non-durable writes. */
 struct wal_sync {
     bool is_running;
     struct io_op op;
-    uint64_t upto;         /* Everything written below it is durable when the round ends. */
+    uint64_t upto; /* Everything written below this position is durable when the round ends. */
     struct wal_file *file; /* The file being synced. */
 };
 
@@ -80,7 +80,7 @@ struct wal_growth {
     struct wal_file *file;       /* The file that the running step extends. */
     uint64_t entry_bytes_max;    /* Largest flush that had to wait for growth. */
     bool is_disk_full;           /* The last step failed for lack of space. */
-    struct io_timer retry_timer; /* No step starts while it runs. */
+    struct io_timer retry_timer; /* Delays the next growth step after a failure. */
 };
 
 enum wal_checkpoint_state {
@@ -107,7 +107,7 @@ struct wal {
     struct wal_files files;
     struct wal_file *active; /* Where the next flush goes, if it fits. */
     uint64_t run;
-    bool is_reserve_taken; /* A reserved file was used; data waits until it is replaced. */
+    bool is_reserve_taken; /* A reserved file was used; data appends wait until it is replaced. */
     bool is_prepare_due;   /* Fewer files may be ready than wanted. */
     bool is_disk_full;     /* The last file creation failed for lack of space. */
     bool is_preparing;
@@ -119,15 +119,16 @@ struct wal {
 
     /* Opening. */
     struct wal_dual_file checkpoint_file; /* The loaded checkpoint file. */
-    struct bytes body;                    /* The caller's part of it. */
-    uint64_t replay_durable_upto;         /* The durable position that it records. */
+    struct bytes body;                    /* The caller's part of the checkpoint file. */
+    uint64_t replay_durable_upto;         /* The durable position that the checkpoint records. */
     struct wal_replay replay;
 
     /* Flushes. */
     struct wal_link link; /* The end of the last closed flush. */
     uint64_t entries_end; /* The end of the last entry. */
     struct wal_flush *flushes;
-    uint32_t flush_count;   /* gather_count + 1 for the large buffer. */
+    /* Number of flush buffers: gather_count, plus one for oversized entries. */
+    uint32_t flush_count;
     uint8_t *gather_memory; /* Backs all buffers but the large one. */
     uint8_t *large_memory;
     struct wal_flush *free_first;
@@ -136,13 +137,13 @@ struct wal {
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
-    struct wal_flush *open; /* The open flush, or NULL. */
+    struct wal_flush *open; /* The flush that buffered appends are filling, or NULL. */
     uint32_t extent_bytes;  /* Size of the open flush; the next one doubles it. */
     uint64_t tail_end;      /* End of the last closed flush, as reported to callers. */
     uint32_t in_flight;
     bool is_last_empty;         /* The last flush closed is an empty one. */
     struct wal_repeat *repeats; /* Two alternating lists of WAL_STATE_ENTRIES_MAX. */
-    uint32_t repeat_list;       /* The list that the gathering flush fills. */
+    uint32_t repeat_list;       /* Index of the list in `repeats` that the gathering flush fills. */
     uint32_t repeat_count;      /* State entries in the previous flush. */
 
     /* Positions. */
@@ -156,7 +157,8 @@ struct wal {
     struct io_timer gather_timer;
     struct io_timer idle_timer;
     struct io_timer retry_timer;
-    uint64_t gather_timer_ns; /* IO_TIME_NEVER: not running. */
+    /* Deadline of the gather timer, or IO_TIME_NEVER if it is not running. */
+    uint64_t gather_timer_ns;
     bool is_idle_timed;
     uint64_t idle_position; /* The durable position when the WAL became idle. */
     uint64_t idle_from_ns;  /* When the WAL became idle. */
@@ -231,7 +233,7 @@ MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
                                             uint64_t *ret_position,
                                             struct pyr_error *reterr);
 
-/** Close the open flush. */
+/** Close the flush that buffered appends are filling. */
 void wal_buffered_close(struct wal *wal);
 
 /** Advance the written position over the open flush, if all earlier flushes are complete. */
@@ -255,7 +257,8 @@ void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */
 
-/* Data appends leave this much of a short file to state entries, marks and empty flushes. */
+/* Space that data appends leave free in a file that is still growing, for state entries, checkpoint
+ * marks and empty flushes. */
 #define WAL_GROWTH_HEADROOM_BYTES (32 * KIB)
 
 /** Return the length for a file that is created now. */

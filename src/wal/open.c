@@ -344,7 +344,8 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Read run and checkpoint and open the files; creates them first if need be. */
+/* Read the `run` and `checkpoint` files and open the WAL files, creating the WAL first if
+ * necessary. */
 static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->files.count == 0);
@@ -467,7 +468,8 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* The previous flush's run is not available; this flush's run works as the bound too. */
+    /* A resume point needs a bound on the run number (count of WAL starts). The previous flush's is
+     * not available, and this flush's works as well. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -489,7 +491,7 @@ int64_t wal_replay_locate(const struct wal *wal,
     const struct wal_identity *identity = &wal->files.identity;
     const struct wal_file *file =
         wal_files_find(&wal->files, wal_generation_of(identity, entry->position));
-    ASSERT(file); /* It has just been read. */
+    ASSERT(file); /* Replay has just read from this file. */
     wal_files_path(&wal->files, file->slot, path);
     return wal_file_position_of(identity, entry->position);
 }
@@ -516,7 +518,9 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
             return err;
         }
         if (file->state == WAL_FILE_USED && file->generation > generation) {
-            file->state = WAL_FILE_READY; /* Any flushes in it now belong to older runs. */
+            /* Any flushes left in the file are from earlier starts of the WAL, and replay ignores
+             * them. */
+            file->state = WAL_FILE_READY;
         }
     }
     wal->active = wal_files_find(&wal->files, generation);

@@ -58,7 +58,8 @@ static void prepare_done(struct io_job *job)
 
     wal->is_preparing = false;
     if (wal_prepare_is_partial(prepare)) {
-        wal_growth_start(wal); /* Take turns, or a busy spare would starve growth. */
+        /* Alternate with file growth, which shares the job slot and would otherwise starve. */
+        wal_growth_start(wal);
         if (wal->state == WAL_STATE_OPEN) {
             io_timer_start(wal->loop, &wal->retry_timer,
                            io_now_mono_ns(wal->io) + PREPARE_PAUSE_NS);

@@ -192,8 +192,8 @@ struct scan {
     uint64_t good_end;     /* Durable data past this position has been lost. */
     uint64_t proof_upto;   /* The highest durable_upto found; 0: none. */
     uint64_t proof_where;  /* Position of the flush that recorded it; 0: the checkpoint. */
-    uint64_t cut_bytes;    /* Of flushes of the chain's run or later. */
-    uint64_t leftovers;    /* Flushes of lower runs. */
+    uint64_t cut_bytes; /* Size of the discarded flushes, excluding leftovers of earlier starts. */
+    uint64_t leftovers; /* Flushes left over from earlier starts of the WAL. */
 };
 
 static void scan_record(struct scan *scan,
@@ -303,7 +303,7 @@ enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error
     replay->at = WAL_FLUSH_HEADER_BYTES;
     replay->seed = wal_entry_seed(
         identity, &(struct wal_flush_location){place, replay->header.run, replay->header.sequence});
-    (void)entries_are_good(replay); /* Those before the first bad one can still be read. */
+    (void)entries_are_good(replay); /* The entries before the first bad one can still be read. */
     return PYR_OK;
 }
 
@@ -346,7 +346,7 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Return whether the scan can be skipped: the latest run shut down cleanly, or the WAL was never
+/* Return whether the scan can be skipped: the WAL was last shut down cleanly, or was never
  * started. */
 static bool nothing_follows(const struct wal_replay *replay)
 {
@@ -464,7 +464,7 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
     }
     struct bytes flush = {replay->flush, replay->end};
     bool is_good = wal_entry_decode(flush, replay->at, replay->seed, ret_view);
-    ASSERT(is_good); /* REPL-1: entries_are_good() verified it. */
+    ASSERT(is_good); /* REPL-1: entries_are_good() has verified the entry. */
     entry_fill(replay, ret_view, replay->at);
     replay->at += ret_view->bytes;
     return true;
@@ -505,8 +505,8 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* Repeats exist only for repair. The original was in the previous flush, which was replayed
-         * or is covered by the checkpoint. */
+        /* Repeated state entries exist only for repair. The original was in the previous flush,
+         * which was replayed or is covered by the checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
         *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
     }

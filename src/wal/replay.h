@@ -47,14 +47,14 @@ struct wal_replay_options {
     uint64_t checkpoint_number;
     uint64_t checkpoint_durable_upto;
     bool has_run;         /* `run` is known. */
-    uint64_t run;         /* No flush has a higher run number (WAL-7). */
+    uint64_t run;         /* The number of WAL starts; no flush has a higher run number (WAL-7). */
     wal_verify_fn verify; /* May be NULL. */
     void *verify_ctx;
 };
 
 struct wal_replay {
     struct wal_replay_options options;
-    struct wal_link link; /* Of the last good flush. */
+    struct wal_link link; /* The end of the chain, as of the last good flush. */
     uint64_t good_end;    /* End of the last good flush, or of its valid entries if it is open. */
     bool is_ended;
     bool is_last_empty; /* The last good flush is an empty one. */
@@ -70,7 +70,8 @@ struct wal_replay {
     /* State of the scan past the end of the chain. */
     const struct wal_file *scan_file; /* NULL: done. */
     int64_t scan_position;
-    uint64_t proof_upto; /* The highest durable_upto known at the end. */
+    /* The highest position known to have been durable, once replay has ended. */
+    uint64_t proof_upto;
 };
 
 /** Prepare @replay; it reads nothing yet. */

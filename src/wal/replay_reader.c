@@ -65,7 +65,7 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
 
 /* -- One piece -- */
 
-/* Return whether most of @piece seems to be in memory. */
+/* Return whether most of @piece seems to be in the page cache. */
 static bool piece_is_hosted(const struct wal_piece *piece)
 {
     ASSERT(piece->map);
@@ -80,7 +80,7 @@ static bool piece_is_hosted(const struct wal_piece *piece)
     return hosted > samples / 2;
 }
 
-/* Read @piece, from memory if it is there; touches nothing but @piece and its span. */
+/* Read @piece, from the page cache if it is there. Touches only @piece and its buffer. */
 static void piece_read(struct wal_piece *piece)
 {
     ASSERT(piece->position % BLOCK_BYTES == 0);
@@ -233,7 +233,8 @@ static bool ahead_take(struct wal_window *window, const struct wal_file *file, i
     const struct wal_piece *piece = &window->ahead;
     ASSERT(piece->position == position + (int64_t)kept);
     if (piece->error != 0) {
-        return false; /* The caller rereads it and reports the error. */
+        /* The read-ahead failed; the caller rereads the data and reports the error. */
+        return false;
     }
     uint8_t *begin = piece->span.data - kept;
     memcpy(begin, window->data + (position - window->position), kept);

@@ -62,7 +62,7 @@ struct wal_window {
     const struct wal_file *file;
     int64_t position;
     size_t count;
-    bool is_cached;      /* Some of it came from the page cache. */
+    bool is_cached;      /* Some of the buffered data came from the page cache. */
     bool bypasses_cache; /* All bytes come from the device. */
     uint64_t bytes_read;
     /* The next piece, in the other buffer. */

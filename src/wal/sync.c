@@ -43,7 +43,8 @@ static void sync_end(struct wal *wal)
     uint64_t position = wal->sync.upto;
     if (wal->unsynced_end == wal->sync.upto) {
         wal->unsynced_end = 0;
-        position = wal->written_position; /* What follows was written with the durable flag. */
+        /* Everything after the synced range was written durably. */
+        position = wal->written_position;
     }
     wal->durable_position =
         position > wal->durable_position ? position : wal->durable_position; /* WAL-1 */
@@ -109,7 +110,7 @@ void wal_flush_sync(struct wal *wal)
         /* WAL-2: later appends must not share a block with the synced data. */
         wal_buffered_close(wal);
     }
-    /* Only what has been retired is certainly written; the round covers no more. */
+    /* The sync round covers only flushes whose writes have completed in WAL order. */
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         file->is_sync_due = file->is_unsynced;

@@ -161,9 +161,9 @@ struct wal_need {
 struct wal_replay_entry {
     struct wal_entry entry;  /* parts[0] is the whole payload; parts[1] is empty. */
     uint64_t position;       /* WAL position of its first byte. */
-    uint64_t position_end;   /* As wal_append returned it. */
-    uint64_t flush_position; /* Of the flush that holds it. */
-    uint64_t run;            /* Run number under which it was written. */
+    uint64_t position_end;   /* WAL position of the entry's end, as wal_append() returned it. */
+    uint64_t flush_position; /* WAL position of the flush that holds the entry. */
+    uint64_t run;            /* The run number (count of WAL starts) when the entry was written. */
 };
 
 /** Return whether the payload of @entry passes its own checksum. Replay calls this for each append
@@ -173,7 +173,7 @@ typedef bool (*wal_verify_fn)(void *ctx, const struct wal_replay_entry *entry);
 struct histogram;
 
 struct wal_options {
-    const char *dir; /* <data>/wal/<shard count>.<shard>; the parent must exist. */
+    const char *dir; /* <data>/wal/<generation>.<shard>; the parent must exist. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* ID of the data directory; seeds every checksum. */
     uint32_t shard;
     bool may_create; /* Create the WAL if it is missing, instead of failing. */
@@ -181,19 +181,22 @@ struct wal_options {
      * WAL. */
     uint64_t file_bytes;
     uint64_t
-        file_bytes_initial; /* Length at which the first files start, and the step by which they
-                                    grow: a multiple of 64 KiB; 0: WAL_FILE_BYTES_INITIAL. */
-    uint32_t files_max;     /* Maximum files, excluding the two reserved; 0: the default. */
-    uint32_t depth;         /* Maximum flushes in flight; 0: the default. */
-    uint32_t gather_count;  /* Number of flush buffers; 0: the default. */
+        /* Initial length of the first files, and the step by which they grow. A multiple of 64 KiB;
+         * 0 means WAL_FILE_BYTES_INITIAL. */
+        file_bytes_initial;
+    uint32_t files_max;          /* Maximum files, excluding the two reserved; 0: the default. */
+    uint32_t depth;              /* Maximum flushes in flight; 0: the default. */
+    uint32_t gather_count;       /* Number of flush buffers; 0: the default. */
     uint32_t flush_bytes_target; /* A flush is submitted at this size; 0: the default. */
     uint32_t entry_bytes_max;    /* Largest payload; 0: what fits, at most BATCH_BYTES_MAX. */
     /* Idle time after which an empty flush records that the tail is durable; 0: the default. */
     uint64_t idle_ns;
     struct histogram
-        *flush_ns;        /* Receives flush latencies and must outlive the WAL; may be NULL. */
-    bool without_direct;  /* For tests: use the page cache instead of O_DIRECT. */
-    wal_verify_fn verify; /* May be NULL if every payload is checked whole. */
+        *flush_ns;       /* Receives flush latencies and must outlive the WAL; may be NULL. */
+    bool without_direct; /* For tests: use the page cache instead of O_DIRECT. */
+    /* Verifies payloads that have their own checksum. May be NULL if the entry checksum always
+     * covers the whole payload. */
+    wal_verify_fn verify;
     void *verify_ctx;
 };
 
@@ -210,7 +213,7 @@ struct wal_replay_report {
     uint64_t bytes_scanned;
     uint64_t bytes_cut; /* Bytes of the discarded flushes. */
     uint64_t position;  /* Where the next flush goes. */
-    uint64_t run;       /* Of the last good flush. */
+    uint64_t run;       /* The run number (count of WAL starts) of the last good flush. */
     bool was_clean;     /* The last flush marks a clean shutdown. */
     enum wal_cut cut;
     char cut_reason[160]; /* A message with file and position; empty if nothing was discarded. */
@@ -283,8 +286,8 @@ int64_t wal_replay_locate(const struct wal *wal,
 /** Fill @ret_report with the results of replay. It is complete once replay has ended. */
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report);
 
-/** Durably increment the run number and start accepting appends (WAL-7). Replay must have ended.
- * Blocks. */
+/** Durably increment the run number (the count of WAL starts) and start accepting appends (WAL-7).
+ * Replay must have ended. Blocks. */
 MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
 
 /**

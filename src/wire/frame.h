@@ -55,7 +55,7 @@ struct frame_header {
 
 /* Identifies the sending node, its disk and its process. */
 struct frame_sender {
-    struct wire_uuid cluster; /* Zero until it has joined a cluster. */
+    struct wire_uuid cluster; /* Zero until the node has joined a cluster. */
     struct storage_id storage;
     struct node_id node;
     uint64_t incarnation; /* Incremented at each start. */

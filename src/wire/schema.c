@@ -26,7 +26,7 @@
     ;
 #include "wire/messages.def"
 
-/* fields_<body> and body_<body>, in the table's order. */
+/* Generate fields_<body> and body_<body> for each definition in messages.def. */
 #define FIELD_AT(of, field) .name = #field, .at = offsetof(struct wire_##of, field)
 #define WIRE_BODY(of, text) static const struct wire_field fields_##of[] = {
 #define WIRE_ROW(of, text)  static const struct wire_field fields_##of[] = {

@@ -20,7 +20,7 @@ enum { STATUS_UNSAFE = 4 };
 /* The effect of stopping one node on its partitions. */
 struct stop_check {
     uint32_t replica_count;      /* Replicas on the node. */
-    uint32_t counts[IMPACT_END]; /* Indexed by enum parting. */
+    uint32_t counts[IMPACT_END]; /* Partition counts, indexed by enum stop_impact. */
     const struct view_partition *first[IMPACT_END];
 };
 

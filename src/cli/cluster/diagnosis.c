@@ -135,7 +135,7 @@ struct group {
     const struct view_partition *first;
     char names[4 * LOG_NAME_BYTES_MAX]; /* "orders-0, orders-1" */
     uint32_t count;
-    uint64_t since_ms; /* Longest time that any of them has been leaderless. */
+    uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
     uint32_t failed_elections;
 };
 
@@ -203,7 +203,7 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_response && !its->is_joining && is_available(view, its)) {
-            /* That node may itself be waiting for another. */
+            /* The awaited node may itself be waiting for another node. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;
@@ -413,7 +413,7 @@ static void report_group(const struct diagnosis *diagnosis,
     ASSERT(trouble_of(view, one) != TROUBLE_NONE);
     for (uint32_t other = diagnosis->first; other < index; other++) {
         if (has_same_problem(view, one, &view->partitions[other])) {
-            return; /* Already reported with that partition. */
+            return; /* Already reported together with an earlier partition. */
         }
     }
     for (; index < diagnosis->first + diagnosis->count; index++) {

@@ -54,10 +54,10 @@ void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
 
 /* The effect on a partition of stopping one node. */
 enum stop_impact {
-    IMPACT_NONE,       /* It stays available. */
-    IMPACT_NO_LEADER,  /* It could not elect a leader. */
-    IMPACT_NO_APPENDS, /* It would reject appends. */
-    IMPACT_CATCH_UP,   /* It would reject appends until another replica catches up. */
+    IMPACT_NONE,       /* The partition stays available. */
+    IMPACT_NO_LEADER,  /* The partition could not elect a leader. */
+    IMPACT_NO_APPENDS, /* The partition would reject appends. */
+    IMPACT_CATCH_UP,   /* The partition would reject appends until another replica catches up. */
     /* A membership change is in progress; the old configuration may lose its quorum. */
     IMPACT_RECONFIGURING,
     IMPACT_END,

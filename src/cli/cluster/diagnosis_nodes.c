@@ -11,9 +11,9 @@
 #include "cli/common/format.h"
 
 /* Thresholds for reporting a problem. */
-#define HANG_MS       UINT64_C(1000)     /* Duration of one WAL write. */
-#define FLUSH_NS      UINT64_C(50000000) /* Median fsync latency. */
-#define ROUND_TRIP_NS UINT64_C(50000000) /* Heartbeat round-trip time. */
+#define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is hung. */
+#define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
+#define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN   20                 /* Minimum sample count for FLUSH_NS. */
 #define CACHE_PERCENT 90
 #define CLOCK_MS      UINT64_C(60000) /* Skew from the median clock. */
@@ -388,7 +388,7 @@ struct problem {
     const char *kind;
     bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
     const char *before; /* Text before the partition names. */
-    const char *behind; /* Text after them. */
+    const char *behind; /* Text after the partition names. */
     const char *why;
 };
 
@@ -479,8 +479,8 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         report_full_cache(node, findings);
         report_clock_skew(view, node, findings);
         report_slow_links(view, node, findings);
-        if (!has_unreachable_peer && node->full_ms == 0 &&
-            node->flushing_ms < HANG_MS) { /* Otherwise the cause of the lag is already reported. */
+        /* With a hung disk, the cause of the lag is already reported. */
+        if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < HANG_MS) {
             report_lag(diagnosis, node, findings);
         }
     }

@@ -121,7 +121,8 @@ static uint32_t plan_step(struct cli_session *reach,
         }
         over += row_is_finished(row, *is_late);
     }
-    *is_late = moving == 0; /* Counts as stuck only if this persists. */
+    /* No reassignment is in progress; the plan counts as stuck only if this persists. */
+    *is_late = moving == 0;
     return over;
 }
 

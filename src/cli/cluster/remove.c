@@ -25,7 +25,7 @@ struct remove_options {
 /* Replicas remaining on a node. */
 struct remaining {
     uint32_t held;    /* Total. */
-    uint32_t deleted; /* Those of deleted topics that can still be restored. */
+    uint32_t deleted; /* Replicas of deleted topics that can still be restored. */
 };
 
 /* Ask the controller to start or cancel the decommission of @node. */

@@ -203,7 +203,7 @@ uint32_t view_merge_status(struct view *view,
 
 enum {
     IN_FLIGHT_MAX = 256,  /* Concurrent requests; below the client's limit. */
-    CONTROLLER_MS = 3000, /* Timeout for the controller. */
+    CONTROLLER_MS = 3000, /* Timeout for the metadata request to the controller. */
 };
 
 /* -- Metadata -- */

@@ -21,7 +21,7 @@
 struct view_peer {
     struct node_id node;
     bool is_live;       /* Every shard receives heartbeats from the peer. */
-    uint64_t silent_ms; /* Longest time since any shard heard from it. */
+    uint64_t silent_ms; /* Longest time since any shard heard from the peer. */
     uint64_t round_trip_ns;
 };
 
@@ -41,16 +41,16 @@ struct view_node {
     const struct wire_node *row;
     bool is_up; /* The node responded. */
     bool is_stopping;
-    char trouble[160];            /* The error, if it did not. */
+    char trouble[160];            /* The error, if the node did not respond. */
     uint32_t shards;              /* Total number of shards. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
-    uint32_t leads;               /* Partitions in this snapshot that it leads. */
-    uint32_t replicas;            /* Partitions in this snapshot that it hosts. */
+    uint32_t leads;               /* Partitions in this snapshot that the node leads. */
+    uint32_t replicas;            /* Partitions in this snapshot that the node hosts. */
     uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
     uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
     uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
     uint64_t cache_bytes;         /* Usage of the fullest shard cache. */
-    uint64_t cache_bytes_max;     /* Capacity of that cache. */
+    uint64_t cache_bytes_max;     /* Capacity of the fullest shard cache. */
     uint64_t waiting;             /* Pending requests. */
     uint64_t quarantined;         /* Entries in its quarantine/ directory. */
     struct view_peer peers[CONFIG_NODES_MAX];
@@ -85,7 +85,7 @@ struct view_replica {
     int64_t committed;
     int64_t end;
     uint64_t since_ms;         /* Time since the leader last changed or was lost. */
-    uint32_t failed_elections; /* Since the last successful election. */
+    uint32_t failed_elections; /* Failed elections since the last successful one. */
     uint64_t quarantined;      /* Number of quarantined files. */
     char error[160];           /* Why it failed; empty if healthy. */
 };
@@ -108,7 +108,7 @@ struct view {
     bool hides_internal;     /* Listings leave out internal topics. */
     bool has_controller;     /* The metadata came from the controller. */
     uint64_t time_ns;        /* Local time of the snapshot. */
-    struct view_node *nodes; /* Has answer->node_count entries. */
+    struct view_node *nodes; /* Has response->node_count entries. */
     struct view_partition *partitions;
     uint32_t partition_count;    /* Excludes the metadata log. */
     struct view_partition *meta; /* The metadata log. */

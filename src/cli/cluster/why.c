@@ -22,8 +22,8 @@ enum { STATUS_PROBLEMS = 4 };
 struct stats {
     uint64_t appends;
     uint64_t p50_ns;  /* Append p50 of the slowest node. */
-    uint64_t p99_ns;  /* Its append p99. */
-    uint64_t disk_ns; /* Its fsync p50. */
+    uint64_t p99_ns;  /* Append p99 of the slowest node. */
+    uint64_t disk_ns; /* Fsync p50 of the slowest node. */
 };
 
 static bool node_leads(const struct diagnosis *diagnosis, const struct view_node *node)

@@ -98,7 +98,7 @@ void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
     }
 }
 
-/* Print what to offer for a value called @value. */
+/* Print the zsh file or directory completion for an option whose placeholder is @value. */
 static void put_files(const char *value, FILE *out)
 {
     if (strcmp(value, "DIR") == 0) {
@@ -132,8 +132,8 @@ static void put_option(const struct args_option *option, FILE *out)
     (void)fputs("' \\\n", out);
 }
 
-/* Print what to offer for operands of the given @kinds. The blank before the
- * function keeps zsh from adding arguments of its own. */
+/* Print the zsh completions for operands of the given @kinds. The space before the function name
+ * keeps zsh from adding arguments of its own. */
 static void put_operands(const char *kinds, FILE *out)
 {
     int number = 0;

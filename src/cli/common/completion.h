@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * cli/common/completion - generates bash and zsh completion scripts from option tables.
+ * Generates bash and zsh completion scripts from option tables.
  *
  * Each program prints its own scripts. The build runs the programs to produce the installed files.
  */

@@ -106,7 +106,8 @@ int connect_fail(const struct args_command *command,
         return args_fail(command, error);
     }
     if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, CONNECT_ADDRESS) == 0) {
-        size_t used = strlen(error->message); /* New users see this error first. */
+        /* Add a hint, because this is often the first error that a new user sees. */
+        size_t used = strlen(error->message);
         (void)snprintf(error->message + used, sizeof error->message - used,
                        "; start a cluster with pyralog dev, or name one with --server");
     } else { /* Say where the addresses came from. */

@@ -20,7 +20,7 @@
 #define PAUSE_MS 10 /* Sleep when no partition has records. */
 
 enum {
-    TURN_RECORDS = 1000, /* Maximum per partition before moving to the next. */
+    TURN_RECORDS = 1000, /* Records to print from one partition before moving to the next. */
     NUMBER_BYTES = 16,
 };
 

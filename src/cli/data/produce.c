@@ -77,7 +77,7 @@ struct partition_queue {
     uint64_t line_first;              /* First input line in the open batch. */
     uint64_t records;                 /* Records in the open batch. */
     uint64_t records_done;
-    struct adaptive adaptive; /* Skips compression while it does not pay. */
+    struct adaptive adaptive; /* Skips compression while the data compresses poorly. */
     /* Combined receipt; replica counts are the minimum over all batches. */
     struct client_receipt receipt;
 };
@@ -538,7 +538,9 @@ static enum pyr_err produce_open(struct produce_state *produce_state, struct pyr
                        "--partition: topic '%s' has partitions 0 to %" PRIu32,
                        produce_state->topic_name, produce_state->queue_count - 1);
     }
-    if (err == PYR_OK) { /* Otherwise every short run would write to partition 0. */
+    /* Start keyless records at a random partition; otherwise every short input would go to
+     * partition 0. */
+    if (err == PYR_OK) {
         produce_state->keyless_partition =
             (uint32_t)(io_random_seed(produce_state->reach.io) % produce_state->queue_count);
     }

@@ -14,7 +14,7 @@
 #include "cli/common/format.h"
 
 #define SHOW_NS           UINT64_C(200000000)
-#define PROGRESS_DELAY_NS NS_PER_S /* Shorter runs show no progress. */
+#define PROGRESS_DELAY_NS NS_PER_S /* Progress is shown only after this delay. */
 /* Minimum sleep, so that high rates still form batches. */
 #define BURST_NS UINT64_C(10000000)
 

@@ -118,7 +118,7 @@ static bool segment_advance(struct cursor *cursor)
     file_unmap(cursor->offline->io, &cursor->file);
     while (cursor->base_next + 1 < cursor->base_count &&
            cursor->bases[cursor->base_next + 1] <= cursor->log->offset_start) {
-        cursor->base_next++; /* Retention is about to remove this one. */
+        cursor->base_next++; /* Skip this segment: retention is about to remove it. */
     }
     if (cursor->fault[0] != '\0' || cursor->base_next == cursor->base_count) {
         return false;
@@ -166,7 +166,7 @@ static bool segment_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     return false;
 }
 
-/* After the last segment, check that the segments end where and how the checkpoint says. */
+/* After the last segment, check the end offset and digest against the checkpoint. */
 static void recovery_point_check(struct cursor *cursor)
 {
     const struct offline_log *log = cursor->log;

@@ -24,7 +24,7 @@ struct cursor_batch {
     bool is_damaged;   /* The checksum does not match. */
     struct bytes data; /* Valid until the next batch is read. */
     const char *path;  /* The file that holds the batch. Valid as long as data. */
-    size_t position;   /* In that file. */
+    size_t position;   /* Byte position in the file `path`. */
 };
 
 /* A memory-mapped file. */
@@ -44,11 +44,11 @@ struct cursor {
     size_t batch_next; /* Index into log->batches. */
     bool is_past_segments;
     struct cursor_file file;
-    size_t position; /* In the current segment. */
+    size_t position; /* Byte position in the current segment. */
     bool is_cleaned; /* Compaction has rewritten the current segment. */
     bool has_digest;
     uint64_t digest;                  /* Running digest of all batches before `offset`. */
-    int64_t offset;                   /* Of the next batch; -1 until it is known. */
+    int64_t offset;                   /* Offset of the next batch; -1 until it is known. */
     char fault[PATH_BYTES_MAX + 256]; /* Why iteration stopped early; empty if it did not. */
 };
 

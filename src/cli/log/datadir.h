@@ -23,7 +23,7 @@
 struct offline_batch {
     int64_t offset;
     int64_t offset_end;
-    uint64_t position; /* In the WAL, or in the log's checkpoint_batches. */
+    uint64_t position; /* Byte position in the WAL, or in the log's checkpoint_batches. */
     bool is_in_wal;
 };
 
@@ -35,7 +35,7 @@ struct offline_log {
     bool has_dir;
     bool is_deleted;   /* Its directory is awaiting removal. */
     bool has_row;      /* Has saved state in a checkpoint or in a deleted log's directory. */
-    bool is_misplaced; /* Its row is in the checkpoint of the wrong shard. */
+    bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */
     /* The name in its checkpoint row, if different from `name`. */
     char name_wanted[LOG_NAME_BYTES_MAX];
     char name_deleted[LOG_NAME_BYTES_MAX]; /* The original name of a deleted log, or empty. */
@@ -43,9 +43,9 @@ struct offline_log {
     int64_t offset_segments;  /* End of the synced segments, according to the checkpoint. */
     int64_t offset_end;       /* Log end offset after WAL replay. */
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
-    int32_t epoch;            /* Of the last batch; -1 if none. */
+    int32_t epoch;            /* Epoch of the last batch; -1 if none. */
     uint64_t segments;        /* Number of .log files. */
-    uint64_t bytes;           /* Their total size. */
+    uint64_t bytes;           /* Total size of the .log files. */
     uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t wal_records;
     uint64_t wal_bytes;
@@ -53,13 +53,14 @@ struct offline_log {
     uint64_t entry_checkpointed; /* The checkpoint row covers entries up to this number. */
     bool has_gap;                /* Its WAL entries have a gap. */
     bool is_replicated;
-    struct segment_epoch *epochs; /* A replica's epoch history since its checkpoint row. */
+    /* A replica's leader epochs and their start offsets, since the checkpoint. */
+    struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
     bool has_digest;
     uint64_t digest; /* Running digest at offset_segments. */
 
-    /* Filled only if keeps_batches is set. */
+    /* `batches` and `checkpoint_batches` are filled only if this is set. */
     bool keeps_batches;
     struct offline_batch *batches; /* In offset order. */
     size_t batch_count;

@@ -113,7 +113,7 @@ enum pyr_err dump_records_decompress(uint8_t **memory,
     uint8_t *workspace = malloc(workspace_bytes > 0 ? workspace_bytes : 1);
     if (!*memory || !workspace) {
         free(workspace);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress %zu bytes",
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing %zu bytes",
                        capacity);
     }
     size_t bytes = 0;

@@ -38,13 +38,14 @@ struct outcome {
     uint32_t damaged; /* Number of corrupt WALs. */
     bool moves_aside; /* Move the data aside instead of truncating. */
     bool is_done;
-    char aside[PATH_BYTES_MAX]; /* Where it was moved. */
+    char aside[PATH_BYTES_MAX]; /* Where the data was moved. */
 };
 
 /* What one log loses by the truncation. */
 struct loss {
     const struct offline_log *log;
-    /* One past the last readable lost record, allowing for later truncate entries; -1 if none. */
+    /* End offset of the records that are readable but will be lost, after applying later truncate
+     * entries; -1 if none. */
     int64_t offset_end;
     uint64_t batches; /* Readable batches after the corruption. */
     uint64_t records;

@@ -156,7 +156,8 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->digest = state->digest;
     enum pyr_err err = checkpoint_batches_keep(log, state->cached, reterr);
     if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Truncation never goes below the row's end offset. */
+        /* Seed the epoch table with the last checkpointed record; truncation never goes below
+         * it. */
         err = epoch_add(log, log->epoch, log->offset_end - 1, reterr);
     }
     struct bytes batches = state->cached;

@@ -101,7 +101,7 @@ static enum pyr_err log_verify(struct verification *verification,
     struct segment_verify_result *verdict = verification->verdict;
     char dir[PATH_BYTES_MAX];
     if (log->is_deleted && !log->has_row) {
-        return PYR_OK; /* Already partly removed. */
+        return PYR_OK; /* The deleted log's directory is already partly removed. */
     }
     dir_path(&verification->offline->dir, log->name, dir);
     verify_placement(verification, log);

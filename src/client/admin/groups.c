@@ -409,7 +409,7 @@ static size_t rows_max(const struct description *description)
     return count;
 }
 
-/* Add a row, if @topic, which may be NULL, has such a partition. */
+/* Add a row for the partition, unless @topic is NULL or does not have that partition. */
 static void row_add(struct description *description, const struct wire_topic *topic, struct row row)
 {
     ASSERT(description->rows);

@@ -77,7 +77,7 @@ static const struct wire_fetch_response *probe_result(const struct probes *probe
                : NULL;
 }
 
-/* Return the index of the leader, or findings->count if no leader responded. */
+/* Return the index of the leader, or probes->count if no leader responded. */
 static uint32_t leader_find(const struct probes *probes)
 {
     uint32_t leader = probes->count;
@@ -116,7 +116,8 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
     for (uint32_t index = 0; index < probes->count; index++) {
         const struct client_call *call = &probes->requests[index].call;
         const struct wire_fetch_response *status = probe_result(probes, index);
-        bool has_none = call->error.code == PYR_ERR_NOT_FOUND; /* Still being created. */
+        /* The replica is still being created. */
+        bool has_none = call->error.code == PYR_ERR_NOT_FOUND;
         rows[index] = (struct pyr_replica){.node = call->node.value,
                                            .is_leaving = index >= probes->row->replica_count,
                                            .offset_end = status     ? status->offset_end

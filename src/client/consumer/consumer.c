@@ -192,7 +192,7 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     source->offset_to_commit = -1;
     source->is_started = false;
     if (!source->reader) {
-        return PYR_OK; /* The next poll starts there. */
+        return PYR_OK; /* The next poll starts at the new position. */
     }
     enum pyr_err err =
         position_resolve_offset(consumer->client->client, partition, place, &offset, reterr);

@@ -21,7 +21,7 @@
 struct membership {
     struct pyr_consumer *consumer;
     struct client_group *group;
-    struct pyr_group_options options; /* Its string pointers must not be used. */
+    struct pyr_group_options options; /* A shallow copy; its string pointers must not be used. */
     uint32_t added;                   /* Assigned partitions added as sources so far. */
     bool is_assignment_pending;  /* The application has not been notified of the new assignment. */
     uint64_t commit_ns;          /* Time of the next auto-commit. */
@@ -40,7 +40,7 @@ void pyr_group_options_init(struct pyr_group_options *options)
 
 /* -- Commits -- */
 
-/* Mark all processed offsets for the next commit. */
+/* Mark all processed offsets to be included in the next commit. */
 static void offsets_mark_for_commit(struct pyr_consumer *consumer)
 {
     for (uint32_t index = 0; index < consumer->source_count; index++) {
@@ -79,7 +79,8 @@ static void commit_done(struct client_commit *commit)
         atomic_store(&membership->has_failed, true);
     }
     atomic_store(&membership->is_committing, false);
-    consumer_notify(membership->consumer); /* The consumer stays valid until this returns. */
+    /* The consumer is not freed until this callback returns. */
+    consumer_notify(membership->consumer);
 }
 
 /* Wait for the background commit, which ends by its deadline at the latest. */
@@ -102,7 +103,7 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
     struct membership *membership = consumer->membership;
     uint32_t count = 0;
     if (!is_blocking && atomic_load(&membership->is_committing)) {
-        return PYR_OK; /* The next commit covers it. */
+        return PYR_OK; /* The next commit will include these offsets. */
     }
     commit_wait(membership);
     struct client_commit_offset *rows = rows_make(consumer, &count);
@@ -110,7 +111,8 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
         rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     ASSERT(!atomic_load(&membership->is_committing));
     if (count > 0 && is_blocking) {
-        membership->commit.error.code = PYR_OK; /* This commit supersedes it. */
+        /* This commit supersedes a failed background commit. */
+        membership->commit.error.code = PYR_OK;
         err = client_group_commit(membership->group, rows, count, timeout_ms, reterr);
     } else if (count > 0) {
         membership->commit = (struct client_commit){.done = commit_done,
@@ -161,7 +163,7 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
     source->offset_processed = offset;
     source->offset_to_commit = offset;
     if (atomic_load(&membership->is_committing)) {
-        return PYR_ERR_TIMEOUT; /* The next commit includes it. */
+        return PYR_ERR_TIMEOUT; /* The next commit will include the start offset. */
     }
     if (source->offset_last_commit == offset && !atomic_load(&membership->has_failed)) {
         return PYR_OK;
@@ -265,8 +267,8 @@ static void on_revoked(void *ctx,
         offsets_mark_for_commit(consumer);
     }
     if (!is_lost) {
-        /* This includes commits requested while another was in flight. If it fails, the next owner
-         * rereads some records. */
+        /* Commit all marked offsets, including those deferred while another commit was in flight.
+         * If this fails, the next owner rereads some records. */
         (void)offsets_commit(consumer, true, CONSUMER_REVOKE_COMMIT_MS_MAX, NULL);
     }
     commit_wait(membership);
@@ -325,7 +327,8 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     if (err == PYR_OK && membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
         offsets_mark_for_commit(consumer);
-        (void)offsets_commit(consumer, false, 0, NULL); /* The next commit covers it. */
+        /* The next commit will include these offsets. */
+        (void)offsets_commit(consumer, false, 0, NULL);
     }
     return err;
 }

@@ -35,9 +35,9 @@ void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, in
 /** Return the epoch of the record before @offset, or 0 if unknown. */
 int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset);
 
-/** Drop the diverged entries, given that the log's newest epoch not above
- * epoch_history_epoch_before(@offset) is @epoch and ends at @end. Return the offset to resume from,
- * at most @offset. */
+/** Drop the entries that diverge from the leader's log, and return the offset to resume from, at
+ * most @offset. @epoch and @end come from the leader: its newest epoch that is not above the
+ * consumer's last epoch, and that epoch's end offset. */
 int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int64_t offset,
                                int32_t epoch,

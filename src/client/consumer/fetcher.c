@@ -18,7 +18,7 @@ struct client_reader {
     int64_t committed;
     int64_t start;
     struct epoch_history history;
-    struct log_id log;   /* The log that `trail` describes; changes if the topic is recreated. */
+    struct log_id log;   /* The log that `history` describes; changes if the topic is recreated. */
     int64_t diverged_at; /* Divergence offset from the last response; -1: none. */
     /* First fetch at this position: no long poll, to learn the log's bounds at once. */
     bool is_fresh;
@@ -36,7 +36,7 @@ struct client_reader {
     bool has_ended; /* `fetch` has completed. */
 
     struct transport_buffer *frame; /* The current response. */
-    struct bytes rest;              /* Its unread batches. */
+    struct bytes rest;              /* Unread batches of the current response. */
     struct record_iter walk;
     bool is_walking;
     void *decompressed; /* Decompressed records of the current batch. */
@@ -52,7 +52,8 @@ static void fetch_done(struct client_call *call)
     ASSERT(!reader->has_ended);
     reader->has_ended = true;
     (void)pthread_cond_signal(&reader->ended);
-    if (reader->options.on_response) { /* Under the lock, so that a close cannot overtake it. */
+    /* Call back under the lock, so that the reader cannot be closed meanwhile. */
+    if (reader->options.on_response) {
         reader->options.on_response(reader->options.on_response_ctx);
     }
     (void)pthread_mutex_unlock(&reader->lock);
@@ -221,8 +222,8 @@ static bool divergence_check(struct client_reader *reader)
 
     reader->diverged_at = -1;
     if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
-        struct epoch_history history =
-            reader->history; /* A copy: report it again until the caller rewinds. */
+        /* Work on a copy, so that the divergence is reported again until the caller rewinds. */
+        struct epoch_history history = reader->history;
         reader->diverged_at = epoch_history_truncate(
             &history, reader->offset_next, response->divergence.epoch, response->divergence.end);
     }
@@ -319,7 +320,7 @@ static enum pyr_err records_decompress(struct client_reader *reader,
     void *workspace = io_alloc_raw(io, workspace_bytes + 1, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!reader->decompressed || !workspace) {
         io_free(io, workspace);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to decompress a batch");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
     }
     err = compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
                           (struct bytes_mut){reader->decompressed, bytes}, &bytes, reterr);

@@ -15,7 +15,7 @@
 enum { MEMBER_ID_BYTES = 64 };
 
 enum group_phase {
-    GROUP_PHASE_UNJOINED, /* No member ID that the coordinator knows. */
+    GROUP_PHASE_UNJOINED, /* The coordinator does not know this member yet. */
     GROUP_PHASE_JOINING,  /* Waiting for the next generation. */
     GROUP_PHASE_SYNCING,  /* Waiting for the assignment. */
     GROUP_PHASE_STABLE,   /* Has its assignment. */
@@ -45,9 +45,10 @@ struct client_group {
     /* Used only by the thread that calls client_group_step. */
     enum group_phase phase;
     char id[MEMBER_ID_BYTES];
-    bool is_new;             /* The coordinator has not yet responded to this ID. */
-    bool is_leader;          /* This member computes the assignment. */
-    struct client_call join; /* Its response holds the member IDs that `computed` points to. */
+    bool is_new;    /* The coordinator has not yet responded to this ID. */
+    bool is_leader; /* This member computes the assignment. */
+    /* The join request. `computed` points to member IDs in its response. */
+    struct client_call join;
     struct group_assignments computed;
     struct client_assignment *assignments; /* Sorted by topic and partition. */
     uint32_t assignment_count;
@@ -60,8 +61,8 @@ struct client_group {
     pthread_cond_t idle;  /* Broadcast when a heartbeat or commit completes. */
     int32_t generation;   /* 0: not joined. */
     bool must_join;       /* The coordinator has started a rebalance. */
-    bool is_lost;         /* Its partitions may have been reassigned. */
-    bool is_fenced;       /* Another member has taken its instance ID. */
+    bool is_lost;         /* The member's partitions may have been reassigned. */
+    bool is_fenced;       /* Another member has taken this member's instance ID. */
     bool is_closing;
     bool is_heartbeat_in_flight; /* A heartbeat is in flight. */
     bool is_committing;

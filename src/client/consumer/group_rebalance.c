@@ -143,7 +143,7 @@ static enum pyr_err join_send(struct client_group *group,
     size_t bytes = 0;
     uint8_t *data = subscription_make(group, &bytes);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory to join a group");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while joining a group");
     }
     struct wire_group_protocol protocols[PROTOCOLS];
     for (uint32_t index = 0; index < PROTOCOLS; index++) { /* Preferred assignor first. */
@@ -258,7 +258,9 @@ static uint32_t assignment_read(struct client_group *group,
         struct client_topic *topic =
             index < group->options.topic_count ? group->topics[index].topic : NULL;
         if (!topic || part.number >= client_topic_partitions(group->client, topic)) {
-            continue; /* Our metadata is older than the leader's; a later rebalance fixes it. */
+            /* This client's metadata is older than the group leader's; a later rebalance assigns
+             * the partition again. */
+            continue;
         }
         if (assignments && owned) {
             assignments[count] = (struct client_assignment){
@@ -355,7 +357,7 @@ static void revoke_if_needed(struct client_group *group, uint64_t now_ns)
     }
     if (must_join || (group->is_leader && has_grown(group))) {
         group_revoke(group, is_lost);
-        /* Keep the ID; the coordinator reports if it has expired. */
+        /* Keep the member ID; the coordinator reports it if the ID has expired. */
         group->phase = GROUP_PHASE_JOINING;
     }
 }

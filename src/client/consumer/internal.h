@@ -15,7 +15,7 @@ struct membership;
 
 /* A start position: an offset or a timestamp. */
 struct position {
-    int64_t offset; /* Or PYR_READ_FIRST or PYR_READ_END. */
+    int64_t offset; /* An offset, PYR_READ_FIRST or PYR_READ_END. */
     bool is_time;   /* Use timestamp_ms instead of offset. */
     int64_t timestamp_ms;
 };

@@ -109,7 +109,7 @@ static size_t records_collect(struct pyr_consumer *consumer,
     } while (count < consumer->options.records_max &&
              headers_reserve(consumer, used, NULL) == PYR_OK &&
              client_reader_more(source->reader, view));
-    /* Growing the header array may have moved it. */
+    /* Set the header pointers last, because growing the header array may have moved it. */
     const struct pyr_header *headers = consumer->headers;
     for (size_t index = 0; index < count; index++) {
         struct pyr_record *record = &consumer->records[index];
@@ -135,7 +135,7 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     int64_t next = is_deleted ? start : committed;
 
     if (!is_deleted && committed >= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* Back in range; retry. */
+        return PYR_ERR_OUT_OF_RANGE; /* The offset is in range again; the caller retries. */
     }
     client_reader_seek(source->reader, next);
     batch->gap = is_deleted ? PYR_GAP_DELETED : PYR_GAP_LOST;
@@ -230,7 +230,8 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* If the last unfinished partition was paused or unassigned, another must report the end. */
+    /* If the last partition with unread records was paused or unassigned, another partition must
+     * report is_end. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;

@@ -11,7 +11,7 @@ enum { SUBSCRIPTION_VERSION = 2, ASSIGNMENT_VERSION = 0 };
 /* -- Writing -- */
 
 struct writer {
-    uint8_t *data; /* NULL: only count. */
+    uint8_t *data; /* NULL: only compute the size. */
     size_t count;
 };
 

@@ -211,7 +211,8 @@ static void batch_on_done(struct client_append *append)
     ASSERT(queue->in_flight > 0);
     queue->in_flight--;
     queue_send_ready(queue);
-    batch_free(pending); /* Last, because pyr_producer_close waits for it. */
+    /* Free the batch last, because pyr_producer_close waits until no batch is left. */
+    batch_free(pending);
     producer_unlock(producer);
 }
 

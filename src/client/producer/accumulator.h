@@ -76,7 +76,7 @@ struct pyr_producer {
     char *name; /* Topic name. */
     struct pyr_producer_options options;
     struct client_producer_id number;
-    atomic_uint partition_count; /* Last known count. */
+    atomic_uint partition_count; /* Last known partition count of the topic. */
 
     pthread_mutex_t lock;            /* Guards the fields below. */
     pthread_cond_t ended;            /* Broadcast when a batch completes or a send finishes. */
@@ -89,7 +89,8 @@ struct pyr_producer {
     struct producer_batch *first;    /* Oldest pending batch. */
     struct producer_batch *last;
     struct producer_batch *failed; /* Failed before sending; the timer runs their callbacks. */
-    struct pyr_error first_error;  /* First error without a callback since the last flush. */
+    /* First error since the last flush among records without a callback. */
+    struct pyr_error first_error;
     /* Reports failed batches and sends those whose linger has expired. */
     struct client_timer timer;
 };

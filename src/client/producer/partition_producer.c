@@ -237,7 +237,8 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     if (!is_empty) {
         return err_set(reterr, PYR_ERR_BUSY, "batches after a failed batch are still in flight");
     }
-    if (producer->stamp.producer_epoch == INT16_MAX) { /* After 32,767 failures. */
+    /* The epoch is exhausted after 32,767 failed batches. */
+    if (producer->stamp.producer_epoch == INT16_MAX) {
         return producer->owns_id
                    ? producer_id_renew(producer, reterr)
                    : err_set(reterr, PYR_ERR_FAILED,

@@ -44,8 +44,9 @@ struct client_producer_id {
 struct client_producer_options {
     struct client_partition *partition;
     enum client_acks acks;
-    bool is_plain; /* Not idempotent: no ID or sequence, and no retry after a lost response. */
-    /* Copied. NULL: request an ID. If set, starting an append never blocks. */
+    /* Disable idempotence: no producer ID or sequence, and no retry after a lost response. */
+    bool is_plain;
+    /* Producer ID, copied; NULL: request one. If set, starting an append never blocks. */
     const struct client_producer_id *number;
     const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
     uint32_t lane;        /* See client_call.lane. */
@@ -58,8 +59,8 @@ struct client_receipt {
     int32_t epoch;  /* Leader epoch. */
     int64_t offset; /* First record; -1: unknown, as with CLIENT_ACKS_NONE. */
     int64_t offset_end;
-    uint32_t copies_memory;  /* Replicas that have it at least in memory. */
-    uint32_t copies_durable; /* Replicas that have it on stable storage. */
+    uint32_t copies_memory;  /* Replicas that have the batch at least in memory. */
+    uint32_t copies_durable; /* Replicas that have the batch on stable storage. */
 };
 
 /* A batch being built. */

@@ -8,7 +8,8 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* A node that joins later starts its incarnation at the Unix time divided by this period. */
+/* A node that joins an existing cluster takes the Unix time divided by this period as its first
+ * incarnation number. */
 #define START_MS 8000
 
 /* -- Persistent state -- */
@@ -29,7 +30,8 @@ static bool persist_identity(struct broker_shard *broker, const struct identity 
     kept->initial_voter_count = identity->initial_voter_count;
     memcpy(kept->initial_voters, identity->initial_voters, sizeof kept->initial_voters);
     kept->incarnation = identity->incarnation;
-    kept->state = identity->state; /* Written last: it publishes the fields to other threads. */
+    /* Write the state last, because it publishes the other fields to other threads. */
+    kept->state = identity->state;
     return true;
 }
 
@@ -71,7 +73,7 @@ static void form_send(struct broker_shard *broker, struct node_id to, enum wire_
     broker_send(broker, to, BROKER_PRIORITY_DATA, &message);
 }
 
-/* Accept the proposal of @to, or reject it with @error. */
+/* Tell node @to that its bootstrap proposal is accepted, or rejected with @error. */
 static void send_form_response(struct broker_shard *broker,
                                struct node_id to,
                                const struct pyr_error *error)
@@ -320,7 +322,7 @@ static void on_form_response(struct bootstrap *bootstrap, const struct wire_mess
     struct broker_shard *broker = bootstrap->broker;
     const struct identity *identity = broker->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
-    if (outcome->error != PYR_OK) { /* Log the rejection of any proposal. */
+    if (outcome->error != PYR_OK) { /* Log the rejection, even if it concerns an older proposal. */
         broker_log(broker, "bootstrap_rejected", "node %d: %.*s", message->sender.node.value,
                    (int)outcome->message.count, (const char *)outcome->message.data);
         return;

@@ -157,7 +157,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
                                                   .rules = rules_of(&create->settings),
                                                   .settings = settings_of(&create->settings)};
         apply_topic_defaults(manager->broker->node, &create->settings, &creation);
-        /* Created for the first consumer group, with fixed settings. */
+        /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
         if (strcmp(name, OFFSETS_TOPIC) == 0) {
             creation = (struct cluster_create_request){.request = creation.request,
                                                        .name = name,
@@ -244,7 +244,8 @@ static enum pyr_err complete_reassignments(struct metadata_manager *manager,
     uint32_t count = manager->completed_move_count;
     ASSERT(count <= COMPLETED_MOVES_MAX);
 
-    manager->completed_move_count = 0; /* If this change fails, the leaders report again. */
+    /* If this change fails, the partition leaders repeat their reports. */
+    manager->completed_move_count = 0;
     return cluster_complete_reassignments(&ctx, manager->completed_moves, count, &manager->change,
                                           reterr);
 }
@@ -342,7 +343,8 @@ static bool poll_pending_change(struct metadata_manager *manager)
     if (request && fate == COMMIT_STATUS_COMMITTED) {
         send_topic_response(manager, request);
     } else if (request) {
-        queue_push(&manager->admin_requests, request); /* Evaluate it again, or reject it. */
+        /* The change did not commit. Requeue the request, to be evaluated again or rejected. */
+        queue_push(&manager->admin_requests, request);
     }
     return true;
 }
@@ -376,7 +378,7 @@ static bool process_next_request(struct metadata_manager *manager)
     struct wire_message message;
     struct pyr_error error;
     bool is_read = broker_decode(broker, &request->frame, &message);
-    ASSERT(is_read); /* It was decoded successfully before. */
+    ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
     enum pyr_err err = evaluate_request(manager, &message, &error);
     bool is_early = false;
     if (err != PYR_OK && !image_is_current(manager, request)) {
@@ -397,7 +399,8 @@ static bool process_next_request(struct metadata_manager *manager)
     } else if (manager->has_pending_change) {
         manager->pending_request = request;
     } else {
-        send_topic_response(manager, request); /* Already applied earlier. */
+        /* There is nothing to append: the change is already in effect. */
+        send_topic_response(manager, request);
     }
     return true;
 }

@@ -12,13 +12,14 @@
 #include "group/offsets.h"
 
 enum {
-    ACTS_MAX = 256,          /* Partitions examined per step. */
-    READ_BYTES_MAX = 8 << 10 /* Applied per step: a few dozen records. */
+    ACTS_MAX = 256, /* Partitions examined per step. */
+    /* Maximum bytes of the metadata log applied per step: a few dozen records. */
+    READ_BYTES_MAX = 8 << 10
 };
 
 /* A producer id consists of node id (10 bits), incarnation (25) and counter (28), so it repeats
- * only after 33 million restarts or 268 million ids in one run. A lost or restored disk may reuse
- * an incarnation, so the counter starts at a random value. */
+ * only after 33 million restarts or 268 million ids without a restart. A lost or restored disk may
+ * reuse an incarnation, so the counter starts at a random value. */
 #define PRODUCER_NODE_SHIFT  53
 #define PRODUCER_START_SHIFT 28
 #define PRODUCER_START_MASK  UINT64_C(0x1ffffff)
@@ -45,8 +46,7 @@ static int64_t applied_end(void *ctx)
     return metadata_image_end(manager->meta);
 }
 
-/* Reset the image. Shards find deletions that were missed through their stray checks
- * (SHARD_MSG_CHECK_STRAY). */
+/* Reset the metadata image. Shards learn of any missed deletions through SHARD_MSG_CHECK_STRAY. */
 static void reset_image(void *ctx, int64_t offset)
 {
     struct metadata_manager *manager = ctx;
@@ -143,7 +143,8 @@ static void fill_start_msg(const struct metadata_manager *manager,
 
     const struct cluster_settings *settings = &topic->settings;
     msg->options = (struct partition_options){
-        /* Readers see only synced records, and policy `os` would never sync. */
+        /* Replace sync policy `os` with `batch`: consumers see only synced records, and `os` would
+         * never sync. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,
@@ -195,7 +196,7 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
         fill_start_msg(manager, topic, partition, holder, msg);
     }
     msg->options.assignment_epoch =
-        is_over   ? partition->reassignments /* Covers all earlier assignments. */
+        is_over   ? partition->reassignments /* Stop the replicas of all earlier assignments too. */
         : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
                   : 0;
     msg->has_moved = is_over;
@@ -275,7 +276,8 @@ static bool start_next_change(struct metadata_manager *manager)
     uint64_t end = metadata_image_changes_end(manager->meta);
     if (manager->seen == end) {
         bool becomes_current = !manager->is_current && image_is_current(manager);
-        /* Rescan, because log creations and targets were withheld until now. */
+        /* The metadata is now up to date. Rescan all partitions, because creating logs and starting
+         * reassignments had to wait for that. */
         if (becomes_current) {
             manager->is_current = true;
             manager->known_end = 0;
@@ -391,13 +393,13 @@ void manager_on_leader_changed(struct metadata_manager *manager, const struct sh
     struct bytes value = {(const uint8_t *)&lead, sizeof lead};
     struct pyr_error error;
     if (kv_map_put(&manager->leaders, key, value, 0, &error) != PYR_OK) {
-        /* Clients then find the leader by asking the replicas. */
+        /* Not fatal: clients can find the leader by asking the replicas. */
         broker_log(manager->broker, "leader_table_full", "%s", error.message);
     }
 }
 
-/* Return whether log @id was reassigned away from this node. All assignments up to *@ret_stay have
- * then ended. */
+/* Return whether log @id was reassigned away from this node. If so, all assignment epochs up to
+ * *@ret_stay have ended. */
 static bool has_left(const struct metadata_manager *manager,
                      const struct log_id *id,
                      uint32_t *ret_stay)
@@ -424,8 +426,9 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     struct cluster_topic topic;
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
-    bool is_gone = metadata_image_topic(manager->meta, &id, &topic) &&
-                   topic.state == CLUSTER_TOPIC_PURGED; /* An unknown topic may be new. */
+    /* Keep the log of an unknown topic, which may have just been created. */
+    bool is_gone =
+        metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;
     msg->has_moved = !is_gone && has_left(manager, &msg->log, &msg->options.assignment_epoch);
     is_gone = is_gone || msg->has_moved;
@@ -457,7 +460,8 @@ static void handle_producer_id(struct metadata_manager *manager,
 
     struct broker_shard *broker = manager->broker;
     if (broker->node->identity->state != IDENTITY_FORMED) {
-        /* Until it has joined, a new disk could reuse an old incarnation. */
+        /* Until the node has joined a cluster, its incarnation number may repeat one used on a lost
+         * disk. */
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not joined a cluster yet"};
         request_fail(broker, request, &error, (struct node_id){0});

@@ -48,8 +48,8 @@ struct metadata_manager {
     struct bootstrap bootstrap;
     struct metadata_image *meta;
     struct hosted_partition *log; /* The replica of __meta; NULL before the cluster is formed. */
-    struct applier applier;       /* Applies that log to the image. */
-    struct kv_map leaders;        /* Log id to struct known_leader. */
+    struct applier applier;       /* Applies the metadata log to the metadata image. */
+    struct kv_map leaders;        /* Maps a log id to its struct known_leader. */
 
     /* Progress of notifying the shards (OFC-2). */
     uint64_t seen; /* Changes below this number were handled, apart from the current scan. */
@@ -62,18 +62,20 @@ struct metadata_manager {
 
     /* Controller state. */
     struct request_queue admin_requests; /* Admin requests in arrival order. */
-    bool has_pending_change;         /* A change is appended but not yet committed and applied. */
-    struct request *pending_request; /* The request waiting for that change, or NULL. */
+    bool has_pending_change; /* A change is appended but not yet committed and applied. */
+    /* The request waiting for the pending metadata change, or NULL. */
+    struct request *pending_request;
     struct controller_result change;
     struct replica_response append_result; /* Result of appending the change. */
     uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
     bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
     bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ns. */
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
-    bool has_down_timers; /* The timers above were started during this controller's tenure. */
-    uint64_t producers;   /* Producer ids allocated since startup. */
-    uint64_t periodic_ns; /* When periodic tasks run next. */
-    bool was_periodic;    /* The last change came from a periodic task. */
+    /* The times in `unreachable_ns` were recorded since this node became controller. */
+    bool has_down_timers;
+    uint64_t producers;            /* Producer ids allocated since startup. */
+    uint64_t periodic_ns;          /* When periodic tasks run next. */
+    bool was_periodic;             /* The last change came from a periodic task. */
     uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
     struct cluster_reassignment_done completed_moves[COMPLETED_MOVES_MAX];
     uint64_t open_ns; /* Earliest retry after the log failed to open. */
@@ -94,8 +96,8 @@ void manager_on_partition_closed(struct metadata_manager *manager,
 /** Run pending work. Return whether polling is needed because no event will trigger the rest. */
 bool manager_step(struct metadata_manager *manager);
 
-/** Return the metadata log configuration for @count @members. The voters are taken from the first
- * @staying members. */
+/** Return the metadata log's configuration for the @count @members. Only the first @staying members
+ * can be voters; the rest become learners. */
 struct quorum_config manager_config(const struct replica_id *members,
                                     uint32_t count,
                                     uint32_t staying);

@@ -55,7 +55,7 @@ void failure_detector_on_heartbeat(struct failure_detector *failure_detector, ui
     failure_detector->heard_ns = now_ns;
     failure_detector->paused_ns = 0;
     if (interval_ns > failure_detector->bounds.max_ns) {
-        return; /* An outage is not a heartbeat interval. */
+        return; /* The gap was an outage, so do not count it as a heartbeat interval. */
     }
     if (!failure_detector->has_mean) {
         failure_detector->has_mean = true;

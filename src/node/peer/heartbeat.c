@@ -3,10 +3,11 @@
 
 #include <string.h>
 
-/* Half of the row buffer holds led logs; the rest holds removals. */
+/* Half of the row buffer holds the logs that this shard leads, and half the logs that it no longer
+ * leads. */
 enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 
-/* Replicas poll rarely after this many timeouts without a late heartbeat. */
+/* After this many timeouts without a late heartbeat, replicas check on their leader less often. */
 enum { STEADY_TIMEOUTS = 4 };
 
 /* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every
@@ -19,7 +20,7 @@ static bool is_steady(const struct broker_shard *broker)
     return broker->now_ns > broker->late_ns + STEADY_TIMEOUTS * broker->node->timeout_ns;
 }
 
-/* -- Pairs -- */
+/* -- Per-peer-shard state -- */
 
 /* Return the state for the peer shard that hosts @hosted_partition's log. */
 static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
@@ -78,7 +79,7 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record a late heartbeat and make all replicas resume polling. */
+/* Record a late heartbeat and make all replicas check on their leader frequently again. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     ASSERT(broker->late_ns <= broker->now_ns);
@@ -204,7 +205,8 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
-/* Mark the log as an exception if @hosted_partition no longer follows @peer. */
+/* If @hosted_partition no longer follows @peer as leader, report that in future heartbeat
+ * responses. */
 static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 {
     struct heartbeats_in *in = &pair_of(hosted, peer)->in;
@@ -276,7 +278,8 @@ static void heartbeat_send(struct broker_shard *broker,
     broker_send(broker, peer->member.node, BROKER_PRIORITY_LIVE, &message);
 }
 
-/* Send the pending response of @pair, if any, with the current exceptions. */
+/* Send the pending heartbeat response of @pair, if any. It lists the logs for which this shard does
+ * not follow the peer. */
 static void send_response(struct broker_shard *broker,
                           struct node_id node,
                           struct heartbeat_pair *pair,
@@ -364,8 +367,9 @@ static void notify_follower(struct broker_shard *broker,
     bool is_known = led->committed <= hosted->partition->offset_committed;
     bool is_followed = (is_known && replica_follows(hosted->replica, &leader, led->epoch)) ||
                        replica_on_heartbeat(hosted->replica, &leader, led->epoch, led->committed);
-    /* Leaders count nodes. An old leader must not count a replica that was assigned here again and
-     * has not yet seen that in its own log. */
+    /* Heartbeat responses identify only the node. If the partition was reassigned back to this
+     * node, an old leader must not count the new replica until that replica's own log lists it as a
+     * member. */
     bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
     heartbeats_in_follow(in, &led->log, led->epoch, is_followed && is_member,
                          replica_consensus(hosted->replica)->promised_epoch_durable);
@@ -385,7 +389,8 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
     return is_there ? &peer->pairs[message->correlation] : NULL;
 }
 
-/* Wake the replicas whose leader stepped down in @heartbeat; they may be polling rarely. */
+/* Wake the replicas whose leader stepped down in @heartbeat, because their next timer may be far
+ * off. */
 static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
 {
     ASSERT(heartbeat->unleds || heartbeat->unled_count == 0);
@@ -422,7 +427,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
-    /* Let them read the leader's last heartbeat time before its row is removed. */
+    /* Wake the followers first, so that they can read the leader's last heartbeat time before it is
+     * removed from the list. */
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
@@ -445,7 +451,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!can_defer_response(broker, pair, &heartbeat)) {
         send_response(broker, from.node, pair, (uint32_t)message->correlation);
     } else if (broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
-        broker->heartbeat_ns = broker->now_ns; /* Send early, since the shard is already awake. */
+        /* Send this shard's own heartbeat early, since its thread is already awake. */
+        broker->heartbeat_ns = broker->now_ns;
     }
 }
 

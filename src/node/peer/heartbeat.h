@@ -33,10 +33,10 @@ struct heartbeat_pair {
     struct heartbeats_out out;
     struct heartbeats_in in;
     struct failure_detector detector;
-    uint64_t heard_ns; /* When that shard's last heartbeat arrived. */
+    uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
     /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
     uint64_t deferred_sequence;
-    uint64_t deferred_sent_ns; /* Send time of that heartbeat. */
+    uint64_t deferred_sent_ns; /* Send time of the heartbeat whose response is deferred. */
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */

@@ -9,7 +9,8 @@
  * heartbeat, but the peer still knows its epoch if an untruncated heartbeat carried that epoch. A
  * truncated heartbeat proves nothing about rows that have since moved past its version.
  *
- * Sequence numbers and versions start from the boot id, so values from another run are recognized.
+ * Sequence numbers and versions start from the boot id, so values from before a restart are
+ * recognized.
  */
 #include "node/peer/heartbeat_list.h"
 
@@ -100,7 +101,9 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        restart_list(out); /* Reclaim removals that an unresponsive peer never acknowledged. */
+        /* Restart the list to free the removed rows that an unresponsive peer never
+         * acknowledged. */
+        restart_list(out);
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX) {
@@ -219,7 +222,8 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
         return;
     }
     if (out->version_sent == out->version_first) {
-        unchain(out, number); /* Nothing has been sent yet. */
+        /* The peer has not been sent any row yet, so it need not be told of the removal. */
+        unchain(out, number);
         free_row(out, number);
         return;
     }
@@ -386,7 +390,7 @@ static void drop_list(struct heartbeats_in *in)
     in->version = 0;
 }
 
-/* Ensure capacity for one more exception. */
+/* Ensure capacity for one more entry in the array of logs whose leader is not followed. */
 static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
 {
     ASSERT(in->exception_count <= in->exception_capacity);
@@ -455,7 +459,7 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     row.led = *led;
     enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
-        /* BEA-2: an exception until the replica follows. */
+        /* BEA-2: report a new row as not followed until the local replica follows its leader. */
         err = begin_exception(in, &row, reterr);
     }
     return err == PYR_OK ? put(in, &row, reterr) : err;

@@ -17,9 +17,10 @@
  * version 0 and receives the whole list. Long lists are split over several heartbeats in version
  * order.
  *
- * A response confirms a leader's lease as of the heartbeat's send time, if the acknowledged list
- * has the row at its current epoch and the row is not an exception. A new row is an exception until
- * the receiving replica follows that leader.
+ * A response lists the "exceptions": the logs for which the receiver does not follow the sender. A
+ * new row is an exception until the receiving replica follows that leader. For every other row that
+ * the acknowledged list has at its current epoch, the response confirms the leader's lease as of
+ * the heartbeat's send time.
  *
  * Replicas are not notified of unchanged heartbeats. A follower calls heartbeats_in_heard at its
  * deadline and before granting a PREVOTE or VOTE; skipping that call would violate the lease. A
@@ -28,8 +29,8 @@
  * Invariants:
  *   BEA-1  After a heartbeat is applied, the receiver's rows equal the sender's at the version it
  *          names
- *   BEA-2  A row is confirmed only by a heartbeat whose receiver followed it in that epoch
- *   BEA-3  A heartbeat or response that is late, duplicated or from another process run changes
+ *   BEA-2  A row is confirmed only by a heartbeat whose receiver followed its leader in that epoch
+ *   BEA-3  A heartbeat or response that is late, duplicated or from before a restart changes
  *          nothing
  *
  * Threads: the shard's thread only. Memory: up to SHARD_PARTITIONS_MAX rows.
@@ -65,7 +66,9 @@ struct heartbeat {
 /* A log for which the receiver does not follow the listed leader. */
 struct heartbeat_exception {
     struct log_id log;
-    int32_t promise; /* If above the listed epoch, the leader must step down. */
+    /* The receiver's promised epoch. If it is above the leader's epoch, the leader must step
+     * down. */
+    int32_t promise;
 };
 
 struct heartbeat_response {
@@ -81,26 +84,30 @@ struct heartbeat_response {
 /* A log in the list; the fields are private. */
 struct heartbeats_out_row {
     struct heartbeat_led led;
-    uint64_t version;  /* Version of the last change; rows are linked in this order. */
-    uint64_t since;    /* Version at which the epoch last changed. */
-    uint64_t excepted; /* Number of the last response that listed it as an exception. */
+    uint64_t version; /* Version of the last change; rows are linked in this order. */
+    uint64_t since;   /* List version at which the log's leader epoch last changed. */
+    /* Number of the last response in which the peer reported not following this log. */
+    uint64_t excepted;
     uint32_t previous;
     uint32_t next;
-    bool is_led; /* False for a removal that the peer has not acknowledged. */
+    /* False if the log was removed from the list and the peer has not acknowledged that yet. */
+    bool is_led;
 };
 
 /* Fields are private. */
 struct heartbeats_out {
     struct io *io;
     uint64_t boot_id;
-    uint64_t sequence_first; /* Sequence numbers of this run start above this. */
+    /* Heartbeats sent since this process started have sequence numbers above this. */
+    uint64_t sequence_first;
     uint64_t sequence;
     uint64_t version_first;
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    uint64_t covered;       /* The peer has all epoch changes up to this version. */
-    /* First version sent since the last truncated heartbeat; UINT64_MAX if none. */
+    uint64_t covered;       /* The peer knows all leader epoch changes up to this list version. */
+    /* List version of the first heartbeat that fit all pending changes since one last overflowed;
+     * UINT64_MAX if none has yet. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -138,8 +145,8 @@ void heartbeats_out_build(struct heartbeats_out *out,
                           uint32_t count_max,
                           struct heartbeat *ret_heartbeat);
 
-/** Process @response and return false if it is stale. Otherwise the caller must notify the leaders
- * listed as exceptions. */
+/** Process @response and return false if it is stale. Otherwise the caller must notify the leader
+ * of each log that the peer reports not following. */
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct heartbeat_response *response);
 
@@ -156,7 +163,8 @@ struct heartbeats_in_row {
     struct heartbeat_led led;
     int32_t promise; /* The local replica's promised epoch, if it does not follow. */
     bool is_followed;
-    uint32_t exception_index; /* Index in the exceptions array. */
+    /* Index in `exceptions`, the array of logs whose leader is not followed. */
+    uint32_t exception_index;
 };
 
 /* Fields are private. */
@@ -199,20 +207,21 @@ MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                             struct pyr_error *reterr);
 
 /** Record whether the local replica of @log follows the leader of @epoch, and its durable promised
- * epoch. Call for new rows, for exceptions, and before granting a higher epoch. Unknown rows are
- * ignored. */
+ * epoch. Call for newly listed logs, for logs not yet followed, and before granting a vote for a
+ * higher epoch. Unlisted logs are ignored. */
 void heartbeats_in_follow(struct heartbeats_in *in,
                           const struct log_id *log,
                           int32_t epoch,
                           bool is_followed,
                           int32_t promise);
 
-/** Return exception @index, to be retried on each heartbeat. Iterate from last to first, because
- * heartbeats_in_follow may remove the current one. */
+/** Return entry @index of the logs whose leader is not followed; the caller retries them on each
+ * heartbeat. Iterate from last to first, because heartbeats_in_follow may remove the current
+ * entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
-/** Build the response to @heartbeat. If there are more than @count_max exceptions, it confirms
- * nothing. */
+/** Build the response to @heartbeat. It lists the logs whose leader is not followed; if there are
+ * more than @count_max, it confirms no lease at all. */
 void heartbeats_in_build_response(const struct heartbeats_in *in,
                                   const struct heartbeat *heartbeat,
                                   struct heartbeat_exception *exceptions,

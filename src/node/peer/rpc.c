@@ -18,7 +18,9 @@ static enum broker_priority priority_of(enum consensus_message_kind kind)
     case CONSENSUS_INSTALL_SNAPSHOT:
     case CONSENSUS_REPAIR:
     case CONSENSUS_REPAIR_RESPONSE:
-    case CONSENSUS_TIMEOUT_NOW: /* Must follow the appends that catch the successor up. */
+    case CONSENSUS_TIMEOUT_NOW:
+        /* Same priority as appends, so that it does not overtake those that bring the next leader
+         * up to date. */
         return BROKER_PRIORITY_DATA;
     case CONSENSUS_APPEND_RESPONSE:
     case CONSENSUS_GET_LOG_END:
@@ -105,7 +107,7 @@ void rpc_retry_deferred(struct hosted_partition *hosted)
         struct peer_msg msg;
         bool is_read = broker_decode(hosted->broker, &hosted->deferred_first->frame, &message) &&
                        peer_msg_from_wire(&message, &msg);
-        ASSERT(is_read); /* It was decoded successfully before. */
+        ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
         if (msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
             return;
         }

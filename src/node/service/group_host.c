@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-/* Applied per step: a few thousand offsets, which takes 1 to 2 ms. */
+/* Maximum bytes of the log applied per step: a few thousand offsets, which takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
 /* -- Applying the log -- */
@@ -85,7 +85,7 @@ void groups_close(struct groups *groups)
     while (*place && *place != groups) {
         place = &(*place)->next;
     }
-    if (*place) { /* Not listed if opening failed. */
+    if (*place) { /* The struct is not in the shard's list if opening it failed. */
         *place = groups->next;
     }
     coordinator_destroy(groups->coordinator);
@@ -227,7 +227,7 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     enum pyr_err err = offsets_store_members(
         group_name(group), (struct bytes){memory, bytes}, partition_now_ms(hosted->partition),
         (struct bytes_mut){memory + bytes, space}, &batch, &error);
-    ASSERT(err == PYR_OK); /* The buffer was sized for it. */
+    ASSERT(err == PYR_OK); /* Cannot fail: the buffer was sized for the record. */
     err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &save->response, &error);
     io_free(io, memory);
     return err == PYR_OK;
@@ -281,8 +281,9 @@ static bool group_is_joining(const struct groups *groups, struct bytes name)
     return group && group_get_description(group).state == GROUP_STATE_PREPARING_REBALANCE;
 }
 
-/* Handle the result @err of an append that expires an idle group. Steady offset commits would
- * always conflict with it, so after a conflict they are paused briefly. */
+/* Handle the result @err of an append that expires an idle group. A steady stream of offset commits
+ * would make that conditional append fail forever, so commits are paused briefly after a
+ * conflict. */
 static void on_expiry_result(struct groups *groups, enum pyr_err err)
 {
     uint64_t now_ns = groups->hosted->broker->now_ns;
@@ -453,7 +454,8 @@ bool groups_poll(struct groups *groups)
         }
         expire_idle_group(groups);
         schedule_poll(groups, groups->waiting_ns);
-        if (groups->pause_ns == 0) { /* While commits are paused, it is polled anyway. */
+        /* While commits are paused, the partition is polled anyway and needs no timer. */
+        if (groups->pause_ns == 0) {
             schedule_poll(groups, groups->expiry_ns);
         }
     }

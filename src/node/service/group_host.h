@@ -26,7 +26,7 @@ struct group_save {
 
 struct groups {
     struct hosted_partition *hosted;
-    struct groups *next; /* Next group host on this shard. */
+    struct groups *next; /* Next `__offsets` partition on this shard. */
     struct offsets *offsets;
     struct coordinator *coordinator;
     struct applier applier;
@@ -34,11 +34,12 @@ struct groups {
     int32_t epoch;      /* Leader epoch of the running coordinator; 0 if none. */
     uint64_t since_ns;  /* When leadership was first observed. */
     uint64_t expiry_ns; /* Next check for expired groups. */
-    uint64_t pause_ns;  /* Commits are paused until then, so that a group can be deleted. */
-    uint64_t due_ns;    /* Earliest deadline. */
+    /* Offset commits are paused until this time, so that an expired group can be deleted. */
+    uint64_t pause_ns;
+    uint64_t due_ns;                 /* Earliest deadline. */
     struct request_queue queued;     /* Requests waiting to be processed or retried. */
     struct request_queue waiting;    /* Requests waiting for other group members. */
-    uint64_t waiting_ns;             /* Earliest deadline among those requests. */
+    uint64_t waiting_ns;             /* Earliest deadline of the requests in `waiting`. */
     struct request_queue committing; /* Requests whose records are appended but not committed. */
     struct group_save saves[GROUP_SAVES_MAX];
     uint32_t save_count;

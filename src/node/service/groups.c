@@ -169,7 +169,7 @@ void group_respond(struct groups *groups, struct request *request)
     bool is_member = request->kind == WIRE_GROUP_JOIN || request->kind == WIRE_GROUP_SYNC;
     if (is_member && verdict == WIRE_VERDICT_DONE) {
         bool is_read = broker_decode(broker, &request->frame, &args);
-        ASSERT(is_read); /* It was decoded successfully before. */
+        ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
         if (request->kind == WIRE_GROUP_JOIN) {
             fill_join_response(groups, &args.as.group_join, &response.as.group_join_response);
         } else {
@@ -310,7 +310,8 @@ static void group_row_fill(const struct groups *groups,
                group_record_head(record, &head, NULL) == PYR_OK) {
         row->type = head.type;
         row->state = head.state;
-        row->members = head.members; /* Zero unless loading the group ran out of memory. */
+        /* Normally 0: a group with members is loaded in the coordinator, unless memory ran out. */
+        row->members = head.members;
     }
 }
 
@@ -375,7 +376,8 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     ASSERT(request->kind == WIRE_GROUP_DELETE);
 
     if (group && group_get_description(group).member_count == 0) {
-        return false; /* The last member just left, and the record is being written. */
+        /* Retry later: the last member just left, and the group's record is being written. */
+        return false;
     }
     if (group) {
         wait->verdict = WIRE_VERDICT_HAS_MEMBERS;
@@ -542,7 +544,7 @@ bool group_process(struct groups *groups, struct request *request)
     struct wire_message message;
     struct pyr_error error;
     bool is_read = broker_decode(broker, &request->frame, &message);
-    ASSERT(is_read); /* It was decoded successfully before. */
+    ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
 
     if (message.kind == WIRE_GROUP_LIST) {
         groups_list(groups, request, message.as.group_list.after);

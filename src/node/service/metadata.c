@@ -21,8 +21,8 @@ struct rows {
     uint32_t replica_count;
 };
 
-/* Carve @count elements of @bytes from *@place and add their size to *@total. If *@place is NULL,
- * only count. */
+/* Allocate @count elements of @bytes each from *@place, and add their size to *@total. If *@place
+ * is NULL, only add the size. */
 static void *rows_carve(uint8_t **place, size_t *total, size_t count, size_t bytes)
 {
     size_t taken = (size_t)align_up(count * bytes, _Alignof(max_align_t));
@@ -220,8 +220,8 @@ void handle_metadata(struct metadata_manager *manager,
     ASSERT(request->kind == WIRE_METADATA);
 
     struct broker_shard *broker = manager->broker;
-    if (broker->node->identity
-            ->is_metadata_stale) { /* NOD-6: its metadata will never be updated. */
+    /* NOD-6: this node's metadata replica has halted and will never be updated. */
+    if (broker->node->identity->is_metadata_stale) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message =
                                             "this node's disk has lost metadata; ask another node"};

@@ -61,7 +61,8 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         return;
     }
     bool is_rejected = request->kind == WIRE_PRODUCE && response->result == REPLICA_REFUSED;
-    /* Unlike a sequence gap, this consumed its sequence numbers. */
+    /* The batch failed its condition but, unlike an out-of-order batch, used up its sequence
+     * numbers. */
     if (is_rejected && err == PYR_ERR_CONDITION) {
         struct wire_message refusal = {
             .kind = WIRE_PRODUCE_RESPONSE,
@@ -90,7 +91,7 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
     struct replica_receipt reached = {0};
     if (proposal->offset >= 0 &&
         replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
-        /* At least the leader's. */
+        /* The leader always has a copy, so report at least one. */
         receipt->replicas_in_memory = reached.copies > 0 ? reached.copies : 1;
         receipt->replicas_durable = reached.copies_durable;
     } else if (request->as.produce.args.acks == ACKS_ALL) {
@@ -138,7 +139,7 @@ static void respond_to_committed(struct hosted_partition *hosted)
         const struct pyr_error late = {
             .code = PYR_ERR_TIMEOUT,
             .message = "timed out waiting for the commit; the write may still succeed"};
-        /* A duplicate may well be in the log; only the old leader's confirmation is lost. */
+        /* Do not report a retried batch as lost: its first copy may still be in the log. */
         bool is_lost = fate == COMMIT_STATUS_LOST && !is_duplicate(&request->as.produce.response);
         request_fail(hosted->broker, request, is_lost ? &lost : &late, hosted_leader(hosted));
     }
@@ -232,7 +233,8 @@ static enum pyr_err log_trim(struct hosted_partition *hosted,
     struct replica_proposal proposal;
     enum pyr_err err = replica_delete_before(hosted->replica, request->as.produce.args.expected_end,
                                              &proposal, reterr);
-    if (err == PYR_OK) { /* If the log already starts there, there is nothing to wait for. */
+    /* If the log already starts at the trim offset, there is no commit to wait for. */
+    if (err == PYR_OK) {
         request->as.produce.response = (struct replica_response){.result = REPLICA_APPENDED,
                                                                  .proposal = proposal,
                                                                  .depends_on = proposal};

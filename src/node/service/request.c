@@ -330,8 +330,8 @@ static void dispatch_to_partition(struct hosted_partition *hosted,
     }
 }
 
-/* Return whether a client request would write to an internal log. A foreign or missing record would
- * permanently break its state machine on all replicas. */
+/* Return whether a client request would write to an internal log. Adding or trimming records there
+ * would permanently break the log's state machine on all replicas. */
 static bool writes_internal_log(enum wire_kind kind, const struct hosted_partition *hosted)
 {
     ASSERT(hosted->partition);

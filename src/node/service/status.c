@@ -18,7 +18,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 
-enum { BUCKET_BITS = 4 }; /* Significant bits of a bucket's bound. */
+enum { BUCKET_BITS = 4 }; /* Significant bits kept in a histogram bucket's upper bound. */
 
 /* Return the upper bound of the bucket that contains @ns. */
 static uint64_t bucket_last(uint64_t ns)
@@ -117,7 +117,8 @@ static bool is_joining(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
     const struct metadata_manager *manager = broker->manager;
-    /* It may be a permanent learner. */
+    /* With more seed nodes than voters, a replica of the metadata log may stay a learner
+     * permanently. */
     bool may_learn =
         manager && manager->log == hosted && broker->node->seed_count > METADATA_VOTERS_MAX;
     ASSERT(hosted->replica);

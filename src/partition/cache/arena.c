@@ -174,7 +174,7 @@ static uint32_t units_within(const struct arenas *arenas, size_t bytes)
     return units;
 }
 
-/* Find an aligned range of @units touched units in @block. */
+/* Find an aligned range of @units units in @block whose pages are already faulted in. */
 static bool block_find_touched(struct arena_block *block, uint32_t units, struct spot *spot)
 {
     ASSERT(block->is_free);
@@ -191,7 +191,8 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
     return false;
 }
 
-/* Find @units touched units, preferring the smallest and then the most recently freed block. */
+/* Find @units free units whose pages are already faulted in, preferring the smallest and then the
+ * most recently freed block. */
 static struct spot find_touched(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
@@ -206,7 +207,7 @@ static struct spot find_touched(const struct arenas *arenas, uint32_t units)
     return spot;
 }
 
-/* Find @units free units, touched or not. */
+/* Find @units free units, whether or not their pages are faulted in. */
 static struct spot find_any(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));

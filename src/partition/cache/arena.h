@@ -33,7 +33,7 @@
 #include "base/limits.h"
 #include "io/io.h"
 
-/* The smallest block, and the maximum number of them per arena. */
+/* The size of the smallest block (one unit), and the maximum number of units per arena. */
 #define ARENA_UNIT_BYTES CACHE_CHUNK_BYTES_MAX
 #define ARENA_UNITS_MAX  8
 
@@ -55,15 +55,15 @@ struct arena_block {
 struct arena {
     uint8_t *data;
     size_t bytes;
-    bool is_unsplittable;                       /* Never split. */
-    uint32_t touched;                           /* One bit per unit. */
+    bool is_unsplittable; /* Never split. */
+    uint32_t touched;     /* One bit per unit, set once its memory has been written to. */
     struct arena_block blocks[ARENA_UNITS_MAX]; /* Indexed by the block's first unit. */
 };
 
 /* The arenas of one cache. */
 struct arenas {
     struct io *io;
-    size_t arena_bytes;  /* Size of a splittable arena; 0 disables them. */
+    size_t arena_bytes;  /* Size of a splittable arena; 0 disables splittable arenas. */
     uint64_t bytes;      /* Total size of all arenas. */
     uint64_t bytes_used; /* Total size of allocated blocks. */
     uint64_t bytes_cold; /* Free bytes that were never touched. */

@@ -95,7 +95,7 @@ static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max
     return used + cache_free_bytes(cache) <= limit;
 }
 
-/* Return whether the one-batch exception of CCH-6 applies. */
+/* Return whether one batch may exceed the memory limit because nothing can be evicted (CCH-6). */
 static bool cache_may_grow_once(const struct cache *cache)
 {
     ASSERT(!cache->evictable_first);
@@ -123,7 +123,8 @@ static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
     return most > needed ? most : needed;
 }
 
-/* Allocate a block of between @needed and @wanted bytes, following the steps above. */
+/* Allocate a block of between @needed and @wanted bytes, evicting chunks or adding an arena as
+ * necessary. */
 static enum pyr_err block_alloc(struct cache *cache,
                                 size_t needed,
                                 size_t wanted,
@@ -330,7 +331,8 @@ void cache_chunk_release(struct cache_chunk *chunk)
     }
 }
 
-/* Add @chunk to the eviction list or remove it, as CCH-2 requires. */
+/* Add @chunk to the eviction list if it is fully flushed and has no reservation, or else remove it
+ * (CCH-2). */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);

@@ -56,8 +56,8 @@ struct cache_mark {
 /* One piece of a partition's tail. */
 struct cache_chunk {
     struct cache *cache;
-    uint64_t serial;          /* Changes on truncation, which invalidates cursors. */
-    atomic_uint references;   /* The list holds one while the chunk is in it. */
+    uint64_t serial;        /* Changes on truncation, which invalidates cursors. */
+    atomic_uint references; /* The log's chunk list holds one reference while the chunk is in it. */
     struct cache_chunk *next; /* Next chunk of the log, or next spare descriptor. */
     struct cache_chunk *prev;
     struct arena_block *block;      /* NULL if the data is on the heap. */

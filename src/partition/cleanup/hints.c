@@ -95,7 +95,7 @@ void hints_load(struct shard *shard)
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
     shard->hints.may_list_live_logs =
-        shard->hints.may_exist; /* Until it has been read successfully. */
+        shard->hints.may_exist; /* Assume the worst until the file has been read successfully. */
     if (error != 0) {
         return;
     }
@@ -123,7 +123,8 @@ static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
 {
     struct shard_hints *hints = &shard->hints;
     uint32_t rows = shard->deleted_count;
-    rows = rows < HINTS_ROWS_MAX ? rows : HINTS_ROWS_MAX; /* Omitted logs just wait longer. */
+    /* A deleted log that is left out only gets a longer grace period. */
+    rows = rows < HINTS_ROWS_MAX ? rows : HINTS_ROWS_MAX;
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {

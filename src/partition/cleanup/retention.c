@@ -129,7 +129,7 @@ static void retention_advance_clock(struct partition *partition)
     if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
-    } /* On failure, the next check retries. */
+    } /* If the clock record could not be appended, the next retention check retries. */
 }
 
 /* Return the log start offset that age and size retention call for, capped at @limit. */

@@ -133,7 +133,7 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     scrub->report.passes++;
     shard->hints.has_position = false;
     shard->hints.is_stale = shard->hints.may_exist;
-    /* Keep passes that find nothing to read from spinning. */
+    /* Delay the next pass, so that a scrub with nothing to read does not busy-loop. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
     scrub_schedule(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
 }

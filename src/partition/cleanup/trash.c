@@ -219,7 +219,8 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     (void)snprintf(deleted->name, sizeof deleted->name, "%s", name);
     deleted->since_ns = io_now_mono_ns(shard->io);
     deleted->checkpoint = shard->checkpoints + 1;
-    deleted->position = shard->position_end; /* All its WAL entries precede this position. */
+    /* All WAL entries of the deleted log precede this position. */
+    deleted->position = shard->position_end;
     deleted->next = shard->deleted;
     shard->deleted = deleted;
     shard->deleted_count++;
@@ -470,7 +471,8 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
-    deleted->since_ns = now_ns + TRASH_RETRY_NS; /* The next startup also retries. */
+    /* Retry the removal later; the next startup also retries it. */
+    deleted->since_ns = now_ns + TRASH_RETRY_NS;
 }
 
 /* The timer only wakes the event loop; shard_step() does the work. */

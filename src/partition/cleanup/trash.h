@@ -43,11 +43,13 @@ struct deleted {
     uint32_t assignment_epoch; /* Assignment epoch, as in struct partition. */
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];
-    uint64_t since_ns;   /* Time of deletion, or of the startup that found it. */
-    uint64_t waited_ns;  /* Grace period elapsed before since_ns; see hints.h. */
-    uint64_t checkpoint; /* Removable once this many checkpoints have completed... */
-    uint64_t position;   /* ...and WAL replay starts at or after this position (DEL-2). */
-    bool is_expired;     /* The grace period was ended early. */
+    uint64_t since_ns;  /* Time of deletion, or of the startup that found it. */
+    uint64_t waited_ns; /* Grace period elapsed before since_ns; see hints.h. */
+    /* The directory may be removed only after this many checkpoints have completed. */
+    uint64_t checkpoint;
+    /* Removal also waits until WAL replay starts at or after this position (DEL-2). */
+    uint64_t position;
+    bool is_expired; /* The grace period was ended early. */
     bool is_removing;
     struct deleted *next;
 };

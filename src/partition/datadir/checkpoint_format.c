@@ -7,7 +7,7 @@
 enum {
     STATE_VERSION = 4,
     STATE_HEADER_BYTES = 16,
-    ROW_FIXED_BYTES = 96, /* Without the epochs, the name and the tail. */
+    ROW_FIXED_BYTES = 96, /* Size of an entry without its epochs, name and tail. */
     ROW_END_BYTES = 32,   /* The fixed-size fields after the tail. */
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,

@@ -77,7 +77,7 @@ struct log_state {
         has_relaxed_acks;
     bool is_replicated;
     uint32_t
-        /* Set only for a log being created; others store it in their directory. */
+        /* Set only for a log being created; an existing log stores it in partition.metadata. */
         assignment_epoch;
     /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
     struct bytes peer_acks;
@@ -85,7 +85,8 @@ struct log_state {
         previous_log_end; /* Log end before a tail was lost; see partition/log/lost_tail.c. */
     /* When encoding: size of the batches that the caller appends to the entry. */
     size_t cached_bytes;
-    struct bytes cached; /* After decoding: those batches. Borrowed. */
+    /* After decoding: the uncommitted batches stored in the entry. Borrowed. */
+    struct bytes cached;
 };
 
 /** Return the encoded size of @state. */

@@ -56,7 +56,7 @@ uint32_t dir_shard_key(const char *name)
     }
     ASSERT(dash >= name);
     struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
-    /* Always on shard 0: a node reads it before any other log. */
+    /* The metadata log is always on shard 0, because a node reads it before any other log. */
     static const char metadata[] = "__meta";
     bool is_metadata =
         bytes_equal(topic, (struct bytes){(const uint8_t *)metadata, strlen(metadata)});
@@ -365,7 +365,8 @@ static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
     }
     io_close(dir->io, file);
     if (error == 0) {
-        /* The process that wrote it may have been killed before syncing the directory (FLD-4). */
+        /* The process that wrote the marker file may have been killed before syncing the directory
+         * (FLD-4). */
         error = io_sync_dir(dir->io, dir->path);
     }
     if (error != 0) {

@@ -43,8 +43,8 @@ struct dir {
     uint8_t storage_id[DIR_STORAGE_ID_BYTES];
     uint32_t shards;         /* One WAL per shard. */
     uint32_t wal_generation; /* The current WAL generation; raised when the shard count changes. */
-    bool is_new;             /* The WALs have not all been created yet, so missing ones may be. */
-    uint64_t quarantined;    /* Entries quarantined since opening. */
+    bool is_new; /* Not all WALs have been created yet, so a missing one is not an error. */
+    uint64_t quarantined;        /* Entries quarantined since opening. */
     uint64_t quarantined_before; /* Entries that were already in quarantine. */
 };
 

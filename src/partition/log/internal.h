@@ -10,7 +10,8 @@
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
 
-/** Return the commit lag to store in the WAL entry for @offset. */
+/** Return the commit lag (the distance from the commit offset to @offset) to store in a WAL
+ * entry. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
 /** Start tracking the previous log end of @partition, which was opened without the tail that @state

@@ -54,7 +54,7 @@ void lost_tail_on_append(struct partition *partition,
 
     int32_t last = epochs_last(epochs)->epoch;
     if (offset != epochs->offset_end || epoch < last) {
-        return; /* Already accounted for. */
+        return; /* The tracked log already includes this batch. */
     }
     /* Table full: merge the two oldest epochs into the newer one. */
     if (epoch > last && !epochs_has_space(epochs)) {
@@ -70,8 +70,9 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    if (!partition
-             ->lost_tail) { /* The leader that ordered the truncation had all committed data. */
+    /* The leader that ordered the truncation had all committed data, so the previous log end no
+     * longer matters. */
+    if (!partition->lost_tail) {
         partition->previous_log_end = (struct quorum_position){0};
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {
         epochs_truncate(&partition->lost_tail->epochs, offset);
@@ -108,7 +109,7 @@ void lost_tail_finish(struct partition *partition)
     lost_tail_free(partition);
     if (quorum_position_compare(partition->previous_log_end, current_end) <= 0) {
         partition->previous_log_end =
-            (struct quorum_position){0}; /* The WAL restored everything. */
+            (struct quorum_position){0}; /* WAL replay restored the whole lost tail. */
     }
     partition->is_previous_end_unsaved = true;
     shard_checkpoint_request(partition->shard);

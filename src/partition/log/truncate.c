@@ -88,7 +88,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    if (partition->clock_only_end > offset) { /* Costs at most one extra clock record. */
+    /* Forget the range that holds only clock records; this costs at most one extra clock record. */
+    if (partition->clock_only_end > offset) {
         partition->clock_only_start = 0;
         partition->clock_only_end = 0;
     }

@@ -144,7 +144,8 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
     partition->epoch = state->promised_epoch;
-    partition->epoch_durable = state->promised_epoch; /* It was read from stable storage. */
+    /* The promised epoch was read from stable storage. */
+    partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;
     partition->entry_checkpointed = state->entry_number;
     partition->clock_ms = state->clock_ms;

@@ -65,20 +65,20 @@ MUST_CHECK enum pyr_err log_load_now(struct shard *shard,
                                      struct partition **ret_partition,
                                      struct pyr_error *reterr);
 
-/** Start @log_load on the thread pool. Its shard, state and look fields must be set, and it must
- * not move while is_running is true. */
+/** Start @load on the thread pool. Its `shard`, `state` and optional `prepare` fields must be set,
+ * and it must not move while is_running is true. */
 void log_load_start(struct log_load *load);
 
-/** Free the resources of @log_load, which must not be running. */
+/** Free the resources of @load, which must not be running. */
 void log_load_deinit(struct log_load *load);
 
-/** Add the log that @log_load opened to the shard, and its statistics to @report. Errors are those
- * of log_load_now(). */
+/** Add the log that @load opened to the shard, and its statistics to @report. Errors are those of
+ * log_load_now(). */
 MUST_CHECK enum pyr_err log_load_add_to_shard(struct log_load *load,
                                               struct shard_report *report,
                                               struct pyr_error *reterr);
 
-/** Initialize @log_loader, whose shard, report and take fields must be set. Finish with
+/** Initialize @loader, whose `shard`, `report` and `on_loaded` fields must be set. Finish with
  * log_loader_finish(). */
 MUST_CHECK enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr);
 

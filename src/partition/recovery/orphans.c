@@ -154,7 +154,7 @@ static enum pyr_err orphan_restore(struct shard *shard,
 static bool orphan_start(struct log_loader *loader, const char *name)
 {
     ASSERT(loader->shard->orphans.rows);
-    ASSERT(strlen(name) < LOG_NAME_BYTES_MAX); /* File names are always shorter. */
+    ASSERT(strlen(name) < LOG_NAME_BYTES_MAX); /* A directory entry's name always fits. */
 
     struct log_load *load = log_loader_next(loader);
     if (!load) {

@@ -66,7 +66,7 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = batch_header_read(batch, &header, NULL);
-    ASSERT(err == PYR_OK); /* The caller has validated it. */
+    ASSERT(err == PYR_OK); /* The caller has validated the batch. */
     ASSERT(header.bytes == batch.count);
 
     memcpy(space, batch.data, batch.count);
@@ -232,7 +232,8 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
     }
     err = open_checkpoint_logs(&loader, body, count, reterr);
     enum pyr_err end_err = log_loader_finish(&loader, reterr);
-    err = end_err != PYR_OK ? end_err : err; /* That error happened first. */
+    /* The loader's error happened first, so it takes precedence. */
+    err = end_err != PYR_OK ? end_err : err;
     /* The log existed when the checkpoint was written, so this is corruption. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
     return is_broken ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
@@ -294,7 +295,8 @@ static enum pyr_err recover_truncate(struct partition *partition,
     }
     struct shard *shard = partition->shard;
     if (partition->is_replicated) {
-        /* The truncation predates that commit. */
+        /* A replayed truncation may predate the recovered commit offset; never truncate below that
+         * offset. */
         bool is_below = offset < partition->offset_committed;
         truncate_cache(partition, is_below ? partition->offset_committed : offset);
         return PYR_OK;
@@ -357,7 +359,7 @@ static enum pyr_err recover_append(struct partition *partition,
     if (partition->lost_tail) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(entry->parts[0], &header, reterr);
-        ASSERT(err == PYR_OK); /* recovery_verify has accepted it. */
+        ASSERT(err == PYR_OK); /* recovery_verify() has already validated the batch. */
         lost_tail_on_append(partition, entry->epoch, entry->offset, batch_offset_end(&header));
     }
     bool is_past = partition->is_replicated &&
@@ -410,7 +412,7 @@ static uint64_t entry_records(const struct wal_entry *entry)
 {
     struct batch_header header;
     enum pyr_err err = batch_header_read(entry->parts[0], &header, NULL);
-    ASSERT(err == PYR_OK); /* recovery_verify has accepted it. */
+    ASSERT(err == PYR_OK); /* recovery_verify() has already validated the batch. */
     return (uint64_t)header.record_count;
 }
 
@@ -438,7 +440,8 @@ static enum pyr_err recover_entry(struct shard *shard,
     }
     if (partition->is_replicated && entry->entry.number <= partition->entry_checkpointed &&
         !MUTANT(covered_entries_replayed)) {
-        /* The checkpoint covers it. Replaying it could undo a later truncation or append. */
+        /* The checkpoint covers this entry. Replaying it could undo a later truncation or
+         * append. */
         return PYR_OK;
     }
     if (entry->entry.kind == WAL_ENTRY_RESTART) {

@@ -30,10 +30,10 @@ enum copy_phase {
 struct copy_forward {
     struct replica *replica;
     enum copy_phase phase;
-    int32_t epoch; /* The leader epoch in which it started. */
+    int32_t epoch; /* The leader epoch in which the compaction started. */
     bool has_map;  /* `gather` is initialized. */
     struct segment_gather gather;
-    struct bytes batch; /* To be appended. */
+    struct bytes batch; /* The collected live records, waiting to be appended. */
     int64_t end;        /* The new log start offset. */
 
     /* The job. */
@@ -180,7 +180,8 @@ static void take_step(struct copy_forward *copy)
         return;
     }
     copy->err = segment_gather_seal(gather, &copy->batch);
-    /* CMP-3: otherwise some record fits in no batch. */
+    /* CMP-3: if collection stopped early, a record fits in no batch, and the log start must not
+     * pass it. */
     bool is_all = gather->offset >= gather->end;
     copy->phase = is_all ? COPY_MOVE : COPY_DONE;
     copy->phase = copy->batch.count > 0 ? COPY_APPEND : copy->phase;

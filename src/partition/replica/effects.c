@@ -37,8 +37,8 @@ void replica_send_to(struct replica *replica,
     const struct peer_msg msg = {.envelope = replica->consensus.self,
                                  .message = *message,
                                  .batches = batches};
-    bool is_former =
-        node_id_equal(to->node, replica->options.self.node); /* This node's previous, lost disk. */
+    /* The target is a replica on this node's previous disk, which no longer exists. */
+    bool is_former = node_id_equal(to->node, replica->options.self.node);
     if (!replica->is_stopping && !is_former) {
         replica->options.send(replica->options.ctx, to, &msg);
     }
@@ -148,7 +148,8 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        replica_notify_owner(replica); /* Before sending anything that depends on the promise. */
+        /* Notify the owner before sending any message that depends on the promised epoch. */
+        replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
         err = run_truncate(replica, effect->offset, reterr);
@@ -245,8 +246,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     }
 }
 
-/* Raise the cache limit if all commits depend on the effect that failed with @err. Returns whether
- * to retry it. */
+/* Raise the cache limit if the log cannot commit until the effect that failed with @err succeeds.
+ * Returns whether to retry the effect. */
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;
@@ -301,7 +302,7 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     commit_early(replica);
 }
 
-/* Resume the deferred effects at once if all commits depend on them. */
+/* Resume the deferred effects at once if the log cannot commit without them. */
 static void resume_if_forced(struct replica *replica, enum pyr_err err)
 {
     ASSERT(is_retryable(err));

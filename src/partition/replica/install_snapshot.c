@@ -38,7 +38,7 @@ void install_snapshot_send(struct replica *replica,
         data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
                                       &count);
     }
-    if (data) { /* Otherwise the follower's next rejection triggers a retry. */
+    if (data) { /* If no snapshot could be built, the follower's next rejection triggers a retry. */
         head.as.install_snapshot.digest = base.digest;
         replica->counts.snapshots_sent++;
         replica_send(replica, number, &head, (struct bytes){data, count});

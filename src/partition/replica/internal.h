@@ -22,9 +22,11 @@ enum { REPLICA_DEFERRED_MAX = 8 };
 
 /* Replication state for one follower; see replicator.c. */
 struct follower_stream {
-    struct replica_id owner;    /* Identifies the follower across renumbering. */
+    /* Identifies the follower when a reconfiguration changes the peer numbers. */
+    struct replica_id owner;
     struct cache_cursor cursor; /* Cache position of the last batches sent. */
-    bool is_sent;               /* A SENT event is due, with the next three fields. */
+    /* Batches were sent but not yet reported to the core; the next three fields describe them. */
+    bool is_sent;
     int32_t epoch;
     int64_t offset_end;
     uint64_t bytes;
@@ -84,7 +86,7 @@ struct replica {
     uint32_t reads;        /* Segment reads in flight. */
     uint32_t streams_busy; /* One bit per follower with pending work. */
     int64_t timed_end;     /* Leader: the offset whose commit latency is being measured, or 0. */
-    uint64_t timed_ns;     /* When that measurement started. */
+    uint64_t timed_ns;     /* When the commit latency measurement started. */
     struct replica_read *quorum_reads; /* Quorum reads in progress. */
     uint64_t quorum_read_count;        /* Quorum read requests issued so far. */
     struct partition_state state;      /* State derived by applying the log. */
@@ -101,11 +103,12 @@ struct replica {
     /* The configuration is unreadable because of damage. The replica does not participate until it
      * is repaired. */
     bool is_config_unknown;
-    bool lacks_snapshot; /* The damage is in the snapshot, not in the log. */
-    /* The peer, presumably the leader, that sends batches meanwhile. */
+    /* The damage that hides the configuration is in the snapshot, not in the log. */
+    bool lacks_snapshot;
+    /* The peer, presumably the leader, that sends batches while the configuration is unknown. */
     struct replica_id presumed_leader;
     int64_t damage;     /* An unreadable offset, or -1. */
-    uint64_t repair_ns; /* When to start repairing it; see repair.c. */
+    uint64_t repair_ns; /* When to start repairing the damaged offset; see repair.c. */
     struct replica_repair *repair;
     struct peer_read *repair_source;
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
@@ -129,7 +132,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 
 /* -- scheduler.c -- */
 
-/** Schedule @replica for the next wake_unled_replicas(). */
+/** Schedule @replica for the next shard_replicas_step(). */
 void replica_schedule(struct replica *replica);
 
 /** Pass any unreported heartbeats to the core, unless effects are deferred. */
@@ -361,7 +364,7 @@ void repair_free(struct replica *replica);
 /** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
 bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 
-/** Record that the durable snapshot is now at @cursor, which the log has not reached yet. */
+/** Record that a durable snapshot exists at a position that the log has not reached yet. */
 void replica_snapshot_await(struct replica *replica, struct quorum_position cursor);
 
 /** Rebuild the state from the snapshot or the log start. Blocks. On failure the state is unknown

@@ -114,7 +114,8 @@ enum pyr_err replica_append(struct replica *replica,
     *ret_proposal = (struct replica_proposal){.epoch = replica->partition->epoch,
                                               .offset = offset,
                                               .offset_end = replica->partition->offset_end};
-    replica_schedule(replica); /* It is sent with the other appends of this loop iteration. */
+    /* The batch is sent to followers with the other appends of this loop iteration. */
+    replica_schedule(replica);
     return PYR_OK;
 }
 

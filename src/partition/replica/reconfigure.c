@@ -100,9 +100,9 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
 /* -- Reporting to the core -- */
 
-/* If @row completes a change whose departing voters may still have led, return that change's joint
- * configuration; otherwise NULL. A departing leader stays until shortly after @row commits, so they
- * are ruled out only once @row is committed under a remaining voter. */
+/* Return the joint configuration that @row completes if one of its departing voters may still be
+ * the leader; otherwise NULL. A departing leader stays until shortly after @row commits, so that is
+ * ruled out only once @row is committed under a remaining voter. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -256,7 +256,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
     membership->is_known = true;
     replica->configured = membership->changes;
-    /* A truncation may make any of them current again. */
+    /* Reserve peers for every configuration in the history: a truncation may make any of them
+     * current again. */
     for (uint32_t index = 0; index < membership->count; index++) {
         if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica",
@@ -288,7 +289,8 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    /* An order that only ends a wait keeps the previous log end. */
+    /* If the forced reconfiguration only ended a wait, the core still has the previous log end, so
+     * keep it. */
     if (replica->consensus.previous_log_end.end == 0) {
         partition->previous_log_end = (struct quorum_position){0};
     }
@@ -468,8 +470,8 @@ static enum pyr_err catch_up_check(struct replica *replica,
                        replica->partition->name, caught_up, least);
     }
     bool is_soon = now_ns - replica->catch_up_ns <= consensus->timeout_ns;
-    replica->catch_up_ns =
-        is_soon ? replica->catch_up_ns : 0; /* The round was too slow; start another. */
+    /* The learners took too long to catch up; start another catch-up round. */
+    replica->catch_up_ns = is_soon ? replica->catch_up_ns : 0;
     return is_soon
                ? PYR_OK
                : err_set(reterr, PYR_ERR_BUSY, "log '%s': its future voters have nearly caught up",

@@ -42,7 +42,7 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
         return;
     }
     relaxed_ack->is_wanted = is_wanted;
-    relaxed_ack->is_written = false; /* HST-1: the next checkpoint may lack the flag. */
+    relaxed_ack->is_written = false; /* HST-1: the next checkpoint may lack the relaxed-ack flag. */
     relaxed_ack->is_saved = false;
     shard_checkpoint_request(partition->shard);
 }
@@ -55,8 +55,8 @@ int64_t replica_relaxed_ack_end(const struct replica *replica)
     if (consensus->role != CONSENSUS_LEADER) {
         return 0;
     }
-    int64_t end =
-        consensus_quorum_buffered_offset(consensus); /* This decreases when a follower fails. */
+    /* The offset that a quorum holds in memory can decrease when a follower fails. */
+    int64_t end = consensus_quorum_buffered_offset(consensus);
     return end > replica->relaxed_ack_max ? end : replica->relaxed_ack_max;
 }
 

@@ -35,7 +35,7 @@
 
 enum {
     REQUESTS_PER_PEER = 3,
-    SEEK_BYTES = 8 << 20,        /* More than any single read covers. */
+    SEEK_BYTES = 8 << 20,        /* Bytes to scan for damage; more than any single read covers. */
     RESPONSE_BYTES = 256 * 1024, /* Maximum response size, unless a single batch is larger. */
 };
 
@@ -256,8 +256,8 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Return whether the log will not be written until it is repaired, so that even its last block can
- * be. That holds for a fully flushed replica without a configuration. */
+/* Return whether nothing will write to the log before it is repaired, so that its last block can be
+ * repaired too. That holds for a fully flushed replica without a configuration. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -300,7 +300,8 @@ static void repair_on_seek_done(struct replica *replica)
     if (repair->repaired_end > 0) {
         repair_record_success(replica);
     }
-    if (!is_found || /* Or only the index files are damaged; the next open rebuilds them. */
+    /* No damaged batch was found. If only index files are damaged, the next open rebuilds them. */
+    if (!is_found ||
         segment_log_view_retained(segments, repair->offset, &repair->view, NULL) != PYR_OK) {
         repair_finish(replica);
         return;
@@ -481,8 +482,8 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
         return;
     }
-    if (is_valid &&
-        !replica->repair_source) { /* Otherwise the requester retries or asks another peer. */
+    /* Serve one request at a time. An ignored requester retries or asks another peer. */
+    if (is_valid && !replica->repair_source) {
         replica->repair_source = peer_read_create(replica, &msg->message, wanted->offset,
                                                   wanted->offset_end, RESPONSE_BYTES);
         if (replica->repair_source) {

@@ -17,9 +17,12 @@
 #include "record/batch.h"
 
 enum {
-    TIMER_TICKS = 32,   /* Timer granularity, in ticks per election timeout. */
-    IDLE_TIMEOUTS = 64, /* An idle, watched replica extends its timer by this many timeouts... */
-    IDLE_TICK_TIMEOUTS = 2, /* ...rounded to a multiple of this many. */
+    TIMER_TICKS = 32, /* Timer granularity, in ticks per election timeout. */
+    /* An idle replica whose owner monitors its peers extends its timer by this many election
+     * timeouts. */
+    IDLE_TIMEOUTS = 64,
+    /* An idle replica's deadline is rounded to a multiple of this many election timeouts. */
+    IDLE_TICK_TIMEOUTS = 2,
 };
 
 /* -- Opening and closing -- */
@@ -366,7 +369,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
-    replica_sync_core(replica); /* MEM-1: the event may end its leadership. */
+    /* MEM-1: report the leader's latest appends first, because the event may end its leadership. */
+    replica_sync_core(replica);
     if (replica->failure.code == PYR_OK) {
         core_step(replica, &event, batches);
     }

@@ -58,7 +58,7 @@ struct replica_options {
     const struct quorum_config *config;
     struct replica_id self;
     uint64_t incarnation; /* The node's incarnation. */
-    uint64_t boot_id;     /* Identifies this run of the process. */
+    uint64_t boot_id;     /* Identifies this start of the process. */
     uint64_t timeout_ns;  /* The minimum election timeout. */
     uint64_t seed;
     /* How long advancing the log start waits for the slowest voter; 0 means START_WAIT_NS. */
@@ -111,7 +111,7 @@ struct replica_counts {
     uint64_t segment_reads;
     uint64_t segment_read_errors;
     uint64_t forced_reconfigurations; /* Forced reconfigurations. */
-    uint64_t missing;                 /* Records known to be lost through them. */
+    uint64_t missing;                 /* Records known to be lost in forced reconfigurations. */
     uint64_t repairs;                 /* Damaged ranges repaired. */
     uint64_t configs_recovered;       /* Configurations recovered from a peer's snapshot. */
     uint64_t repairs_failed;          /* Repair attempts that failed. */
@@ -255,12 +255,14 @@ MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
 
 /* The conditions of an append. */
 struct replica_request {
-    /* Fencing token: the log's must not be higher. CONDITION_NONE skips the check. */
+    /* Fencing token; the append is refused if the log's token is higher. CONDITION_NONE skips the
+     * check. */
     int64_t token;
     int64_t
         /* No data batch may exist from this offset onward. CONDITION_NONE skips the check. */
         expected_end;
-    uint64_t since_ns; /* As for partition_append; 0: now. */
+    /* Arrival time of the first record, as for partition_append(); 0 means now. */
+    uint64_t since_ns;
 };
 
 enum replica_append_result {
@@ -268,7 +270,7 @@ enum replica_append_result {
     REPLICA_REPEATED, /* A duplicate; the response has the original offsets. */
     /* The token or end condition failed. The producer's sequence numbers are still consumed. */
     REPLICA_REFUSED,
-    REPLICA_OLD, /* This and the following values are as in enum producer_result. */
+    REPLICA_OLD, /* This and the following values mean the same as in enum producer_result. */
     REPLICA_GAP,
     REPLICA_FENCED,
     REPLICA_LOST,
@@ -284,8 +286,9 @@ struct replica_response {
 
     /* The remaining fields determine when the response may be sent; see
      * replica_response_status(). */
-    struct replica_proposal depends_on; /* Must be committed first, unless its offset_end is 0. */
-    bool needs_barrier;                 /* Leadership must also be confirmed after validated_ns. */
+    /* The batch that must commit before the response is sent; none if its offset_end is 0. */
+    struct replica_proposal depends_on;
+    bool needs_barrier; /* Leadership must also be confirmed after validated_ns. */
     int32_t epoch;
     uint64_t validated_ns;
 };
@@ -335,7 +338,7 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  * be too expensive. Replicas then poll the last_heartbeat_ns and confirmed_ns callbacks on a
  * timeout, before a vote, and for a lease. For each log in a heartbeat, the owner does nothing if
  * replica_follows() is true and the commit offset is unchanged. Otherwise it calls
- * replica_on_heartbeat(), and if that returns false, lists the log as an exception in its response.
+ * replica_on_heartbeat(), and if that returns false, lists the log as unconfirmed in its response.
  *
  * The `changed` callback runs when replica_follows() may have become false, before any message that
  * depends on it is sent. last_heartbeat_ns must include every confirmed heartbeat (MEM-5), because

@@ -204,7 +204,7 @@ static void send_or_read(struct replica *replica, int32_t number)
     if (!is_led || replica->is_stopping) {
         return;
     }
-    /* Include appends made since it was queued. */
+    /* Include appends made since the message was queued. */
     if (message.as.batches.epoch == consensus->promised_epoch) {
         message.as.batches.offset_end = consensus->epochs.offset_end;
     }
@@ -242,7 +242,8 @@ static void send_read_result(struct replica *replica, int32_t number)
     if (read->log.err == PYR_ERR_CORRUPT) {
         partition_report_damage(replica->partition, place);
     }
-    /* Otherwise `next` holds the request of a newer epoch. */
+    /* Send only if this replica still leads in the read's epoch. A newer epoch's request is kept in
+     * `next`. */
     bool is_wanted = is_led && !replica->is_stopping;
     if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
         send_batches(replica, number, message, run->data, run->offset_next);
@@ -377,7 +378,7 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to the event @sent, if it was sent the same range. */
+/* Add peer @number to the event @sent if the peer was sent the same range of batches. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

@@ -13,8 +13,8 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Shorter suspends fit in the lease's allowance for clock drift, and cannot be told apart from
- * preemption. */
+/* The shortest machine suspend that is detected. Shorter ones fit in the lease's allowance for
+ * clock drift, and cannot be told apart from preemption. */
 #define SLEPT_NS_MIN UINT64_C(10000000)
 
 /* -- Scheduling -- */

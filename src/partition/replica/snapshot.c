@@ -92,7 +92,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
                     !log_contains(replica, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
-        /* The local log differs from its peers' there. */
+        /* The local log may differ from its peers' at the snapshot's position, so start the
+         * configuration history past both. */
         int64_t end = replica->consensus.epochs.offset_end;
         end = position.position.end > end ? position.position.end : end;
         bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
@@ -124,8 +125,8 @@ static enum pyr_err snapshot_load(struct replica *replica)
                                      &replica->consensus.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < partition->offset_start) {
-        partition_state_clear(
-            &replica->state); /* Only a manually placed file can be this old (STR-2). */
+        /* The snapshot is below the log start, which only a manually placed file can be (STR-2). */
+        partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
     if (err == PYR_OK) {
@@ -152,7 +153,7 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
     while (run.count > 0 && state->is_known) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(run, &header, NULL);
-        ASSERT(err == PYR_OK); /* The reader has verified it. */
+        ASSERT(err == PYR_OK); /* The reader has verified the batch. */
         if (header.base_offset >= state->conditions.offset_end) {
             partition_state_append(state, (struct bytes){run.data, header.bytes}, &header);
         }
@@ -328,7 +329,8 @@ static void save_start(struct replica *replica)
         data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
                                       &save->count);
     }
-    replica->state.bytes_since_snapshot = 0; /* Also on failure: retry after another interval. */
+    /* Reset even if the save failed, so that it is retried after another interval. */
+    replica->state.bytes_since_snapshot = 0;
     if (!data) {
         io_free(io, save);
         return;

@@ -105,7 +105,7 @@ static struct replica_response response_of(const struct replica *replica,
         .depends_on = batch_before(replica, producer->offset_end),
         .epoch = replica->consensus.promised_epoch,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
-    /* It is below the log start, and therefore committed. */
+    /* The batch is below the log start, and therefore committed. */
     if (response.depends_on.epoch == EPOCH_NONE) {
         response.depends_on = (struct replica_proposal){0};
     }

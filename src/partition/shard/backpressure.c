@@ -24,8 +24,8 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the second half of the allowance for @partition. Returns false if a log with a lower id
- * holds it. */
+/* Claim the turn to use the extra cache allowance for catching up, which one log gets at a time.
+ * Returns false if a log with a lower id has the turn. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -67,7 +67,7 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    if (is_old) { /* Every commit of this log depends on these batches. */
+    if (is_old) { /* The log cannot commit anything until it has these batches of earlier epochs. */
         most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
@@ -101,7 +101,8 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        wanted = held; /* Mostly empty chunks take up the space. */
+        /* The cache is full of mostly empty chunks, so size the limit by allocated bytes. */
+        wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
     wanted = wanted < most ? wanted : most;
@@ -124,7 +125,8 @@ void uncommitted_shrink_cache(struct shard *shard)
     }
     while (cache->bytes > bytes_max && cache_evict_one(cache)) {
     }
-    if (cache->bytes <= bytes_max) { /* CCH-1: if readers hold more, retry after the next flush. */
+    /* CCH-1: if readers keep the cache above the lower limit, retry after the next flush. */
+    if (cache->bytes <= bytes_max) {
         cache->bytes_max = bytes_max;
     }
 }

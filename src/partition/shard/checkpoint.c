@@ -44,7 +44,8 @@ static void checkpoint_start(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_requested = false;
-    /* After the last append the WAL holds only its own markers, which it may also discard. */
+    /* Past the last append the WAL holds only its own bookkeeping, so the checkpoint can cover that
+     * too. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint_position =

@@ -181,7 +181,7 @@ static size_t clock_record_position(struct bytes span, bool takes_first)
         struct batch_header header;
         int64_t clock_ms = 0;
         enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* Validated before it entered the cache. */
+        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
         if ((position > 0 || !takes_first) &&
             clock_read((struct bytes){rest.data, header.bytes}, &header, &clock_ms)) {
             return position;
@@ -373,7 +373,8 @@ static void append_apply(struct partition *partition, struct work *work)
         return;
     }
     if (err == PYR_ERR_NO_MEMORY) {
-        shard->needs_check = true; /* Still dirty: tried again at the next step. */
+        /* The log is still dirty, so the flush is retried at the next step. */
+        shard->needs_check = true;
         return;
     }
     if (err != PYR_OK) {
@@ -395,7 +396,8 @@ static void append_apply(struct partition *partition, struct work *work)
         /* The remainder of a write that was cut short keeps its age and continues at once. */
         partition->dirty_since_ns =
             is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
-        /* Put it first, or the timer would follow a later deadline. */
+        /* Move the log to the front of the dirty list; otherwise the timer would follow a later
+         * deadline. */
         partition->flush_continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->is_large);
     }
@@ -444,12 +446,13 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* The files have been renamed; a second run, or the next open, deletes them. */
+/* The files have been renamed; a second run of the job, or the next open, deletes them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
     if (err != PYR_OK) {
-        partition->has_removal = false; /* Tried again when the start moves, or at the next open. */
+        /* The removal is retried when the log start advances, or at the next open. */
+        partition->has_removal = false;
         return;
     }
     work_run_now(work);

@@ -25,10 +25,11 @@ enum shard_checkpoint_state {
 /* A log directory that the checkpoint does not list; see partition/recovery/orphans.c. */
 struct shard_orphan {
     struct log_id id;
-    bool is_known;     /* Already opened or quarantined. */
-    bool is_invalid;   /* Not a valid log directory. */
-    bool has_state;    /* Has a deleted.state file from a restore. */
-    bool has_segments; /* Without deleted.state, only WAL replay can explain them. */
+    bool is_known;   /* Already opened or quarantined. */
+    bool is_invalid; /* Not a valid log directory. */
+    bool has_state;  /* Has a deleted.state file from a restore. */
+    /* The directory has segments. Without deleted.state, only WAL replay can open it. */
+    bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
 };
 
@@ -62,7 +63,7 @@ struct shard_hints {
     bool is_stale;           /* The file is out of date. */
     bool may_list_live_logs; /* The file may list logs that are not deleted. */
     bool is_running;         /* The file is being written. */
-    uint64_t due_ns;         /* When to write it next; 0 if there is nothing to write. */
+    uint64_t due_ns; /* When to write the hints file next; 0 if there is nothing to write. */
     struct io_timer timer;
 
     /* The scrub position, loaded from the file or set by the current pass. */
@@ -102,7 +103,7 @@ struct shard {
     bool is_flush_requested; /* An append is waiting for cache space; flush now. */
     struct io_timer flush_timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
-    uint64_t appended_ns;   /* When it last changed. */
+    uint64_t appended_ns;   /* When `position_end` last changed. */
 
     enum shard_checkpoint_state checkpoint_state;
     uint64_t checkpoint_position;
@@ -140,9 +141,10 @@ struct shard {
 
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
-        /* The log whose turn it is to catch up; see partition/shard/backpressure.c. */
+        /* The one log that may use the extra cache allowance to catch up; see
+         * partition/shard/backpressure.c. */
         catch_up_log;
-    uint64_t catch_up_ns; /* When it last asked for space; 0 if no log has the turn. */
+    uint64_t catch_up_ns; /* When catch_up_log last asked for space; 0 if no log has the turn. */
     bool is_disk_full;    /* Appends are rejected until a flush or checkpoint succeeds. */
     char disk_full_reason[256];
     uint64_t disk_retry_ns;
@@ -151,7 +153,7 @@ struct shard {
     uint64_t woke_ns;  /* When a suspend was last detected, or 0. */
 
     bool is_stopping;
-    struct pyr_error failure; /* Its code is PYR_OK while the shard is healthy. */
+    struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
     char describe[192];
 };
 
@@ -190,7 +192,8 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** Release the catch-up turn of @partition, which has reached its leader's epoch. */
+/** Let another log use the extra catch-up allowance, now that @partition has reached its leader's
+ * epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit for a batch of @bytes that commits of @partition depend on. Returns false

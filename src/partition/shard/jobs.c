@@ -43,7 +43,7 @@ static void work_tail_read(struct work *work)
     }
 }
 
-/* On a pool thread: touches only what the plan put into the slot. */
+/* Runs on the thread pool, and touches only the job's own slot. */
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;

@@ -74,11 +74,12 @@ struct work {
     struct work_parts parts;
     uint8_t tail[BLOCK_BYTES]; /* WORK_SYNC output: the partial last block below the synced end. */
     uint32_t tail_bytes;
-    int tail_error; /* The errno from reading it, or 0. */
+    int tail_error; /* The errno from reading `tail`, or 0. */
 
     /* Callbacks for the kinds of job that cleanup/ implements. */
     void (*run)(struct work *work); /* WORK_CLEAR and WORK_HINTS; called on a pool thread. */
-    void (*apply)(struct shard *shard, struct work *work); /* Those two and WORK_SCRUB. */
+    /* Applies the result of WORK_CLEAR, WORK_HINTS and WORK_SCRUB on the shard's thread. */
+    void (*apply)(struct shard *shard, struct work *work);
 
     union {
         struct segment_append append;
@@ -92,10 +93,10 @@ struct work {
     } as;
 };
 
-/** Start the planned piece of @work as a job on @loop. */
+/** Start the planned @work as a job on @loop. */
 void work_start(struct work *work, struct io_loop *loop);
 
-/** Carry out the planned piece of @work here and now. Blocks. For recovery and for closing. */
+/** Run the planned @work on the calling thread, for recovery and shutdown. Blocks. */
 void work_run_now(struct work *work);
 
 #endif /* SHARD_JOBS_H */

@@ -57,7 +57,7 @@ struct partition_scrub {
     uint64_t passes; /* Completed passes over the log. */
     uint64_t bytes;
     uint64_t damages;       /* Corrupt segments found, counted again in each pass. */
-    uint64_t errors;        /* Unreadable segments, counted likewise. */
+    uint64_t errors;        /* Unreadable segments, counted again in each pass. */
     int64_t damage_segment; /* Segment of the first damage or error, or -1. */
     int64_t damage_offset;
 };
@@ -67,8 +67,8 @@ struct partition_scrub {
 struct partition_relaxed_ack {
     bool is_wanted;  /* Relaxed acks are enabled, or the replica is still recovering from them. */
     bool was_wanted; /* is_wanted when the newest checkpoint started. */
-    bool is_written; /* The newest checkpoint has the flag. */
-    bool is_saved;   /* That checkpoint is durable. */
+    bool is_written; /* The newest checkpoint has the relaxed-ack flag. */
+    bool is_saved;   /* The checkpoint with the relaxed-ack flag is durable. */
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
@@ -118,7 +118,7 @@ struct partition {
     /* The log's clock, see clock.c. */
     int64_t clock_ms;         /* The newest clock record. */
     int64_t clock_written_ms; /* Replicated: the newest clock record that has been flushed. */
-    int64_t clock_synced_ms;  /* Replicated: the newest one below `offset_synced`. */
+    int64_t clock_synced_ms;  /* Replicated: the newest clock record below `offset_synced`. */
     int64_t clock_base_ms;    /* The clock's value at clock_mono_ns. */
     uint64_t clock_mono_ns;   /* Monotonic time. */
     /* [clock_only_start, clock_only_end) is the newest range that holds only clock records. */
@@ -146,15 +146,15 @@ struct partition {
     int64_t purge_durable; /* The same, in the newest durable checkpoint. */
     int64_t purged_to;     /* Tombstones may be gone below this offset. */
     int64_t keyless_end;   /* Records without a key may be dropped below this offset. */
-    int64_t keyless_done;  /* The last compaction dropped them below this offset. */
+    int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
     uint64_t round; /* The purge round: 1 plus the number of times purge_written has advanced. */
-    uint64_t round_durable; /* The round of purge_durable. */
-    uint64_t round_purged;  /* The round of purged_to. */
+    uint64_t round_durable; /* The purge round in which purge_durable was set. */
+    uint64_t round_purged;  /* The purge round in which purged_to was set. */
 
     /* The persisted log start offset; see partition/cleanup/retention.c. */
-    int64_t start_written; /* In the newest checkpoint. */
-    int64_t start_durable; /* In the newest durable checkpoint. */
-    bool has_removal;      /* Segments below it may be removed. */
+    int64_t start_written; /* The log start offset in the newest checkpoint. */
+    int64_t start_durable; /* The log start offset in the newest durable checkpoint. */
+    bool has_removal;      /* There may be segments below start_durable to remove. */
 
     /* Replicated: encoded peer acknowledgements; see partition/replica/peer_acks.c. */
     uint8_t *peer_acks;
@@ -163,8 +163,8 @@ struct partition {
     /* Replicated: the log end before recovery dropped a damaged segment, or zero; see
      * partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
-    bool is_previous_end_unsaved; /* Not yet in a durable checkpoint. */
-    bool is_previous_end_written; /* Included in the checkpoint being written. */
+    bool is_previous_end_unsaved; /* previous_log_end is not yet in a durable checkpoint. */
+    bool is_previous_end_written; /* previous_log_end is in the checkpoint being written. */
     struct lost_tail *lost_tail;  /* Used only during recovery. */
 
     struct partition_relaxed_ack relaxed_ack;

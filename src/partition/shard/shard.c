@@ -131,7 +131,8 @@ void shard_fail(struct shard *shard, const struct pyr_error *error)
                    "the log has failed and takes no appends: %s", error->message);
     shard->progress++;
     for (const struct partition *at = shard->partitions; at; at = at->next) {
-        shard_wake_replica(at); /* So that it stops leading. */
+        /* Wake the replica so that it notices the failure and stops leading. */
+        shard_wake_replica(at);
     }
 }
 

@@ -36,13 +36,14 @@ struct shard_options {
     /* This and the next field are as in struct file_cache; 0: the default. */
     uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
-    uint64_t scrub_bytes_per_s;   /* See partition/cleanup/scrub.c; 0: never. */
+    /* Scrub rate; 0 disables the scrub. See partition/cleanup/scrub.c. */
+    uint64_t scrub_bytes_per_s;
     uint64_t scrub_interval_ns;   /* Time between the starts of two scrub passes. */
     uint64_t delete_grace_ns;     /* How long a deleted log can be restored. */
-    uint32_t segment_handles_max; /* Open segments, two files each; 0: the default. */
+    uint32_t segment_handles_max; /* Maximum open segments, with two files each; 0: the default. */
     /* Optional: records append-to-durable latency. Must outlive the shard. */
     struct histogram *append_ns;
-    struct histogram *flush_ns; /* Likewise, for WAL write latency. */
+    struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
     bool accepts_clock_step;    /* The operator has confirmed a jump of the wall clock. */
     bool without_direct;        /* Disable direct I/O, to test the fallback. */
 };
@@ -119,7 +120,8 @@ uint32_t shard_partitions(const struct shard *shard);
  * deleted. */
 const struct partition *shard_partition_first(const struct shard *shard);
 
-/** Return PYR_OK, or PYR_ERR_DISK_FULL with the reason while writes to segments find no space. */
+/** Return PYR_OK, or PYR_ERR_DISK_FULL with the reason while the disk is too full to write
+ * segments. */
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
 
 /** Return the WAL position up to which everything has been written to the kernel. */

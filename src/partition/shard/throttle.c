@@ -12,13 +12,14 @@ enum {
     STEPS_MAX = STEP_PARTS / 2,
     BASELINE_SLOWDOWN = 4, /* The baseline moves this many times more slowly than the pause. */
     GAIN = 2,              /* Minimum records sent per record appended. */
-    DEBT_PIECES = 16,      /* The initial and maximum debt, in messages. */
+    /* The initial and maximum value of a follower's throttle_debt, in messages. */
+    DEBT_PIECES = 16,
 };
 
 /* When commits are rare, this much time counts as one commit. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* From a lower value, the pause would take too long to grow again. */
+/* The minimum pause. From a lower value, it would take too long to grow again. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
 /* Return the next estimate: raise @value_ns if @is_late, else lower it by @steps / @parts. */

@@ -38,7 +38,8 @@ struct throttle {
     uint64_t scheduled_ns; /* Send time of the last scheduled message. */
 };
 
-/* Per follower: records sent, to be compared with twice the leader's log end. */
+/* Tracks the records sent to one follower, to ensure that it gets at least two per record
+ * appended. */
 struct throttle_debt {
     int64_t paid;
 };

@@ -21,7 +21,7 @@ int64_t clock_after_batches(struct bytes batches, int64_t clock_ms)
         struct batch_header header;
         int64_t stamp_ms = 0;
         enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK); /* Validated before it entered the cache. */
+        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
         struct bytes batch = {batches.data, header.bytes};
         bool is_stamp = clock_read(batch, &header, &stamp_ms);
         clock_ms = is_stamp && stamp_ms > clock_ms ? stamp_ms : clock_ms;

@@ -32,7 +32,7 @@ enum { CONDITION_NONE = -1 };
 /* Undo record: the state before one batch. */
 struct condition_undo {
     int64_t offset_end; /* End offset of the batch. */
-    int64_t before;     /* The log's end before it. */
+    int64_t before;     /* The log end before that batch. */
     int64_t last_data_offset;
     int64_t token;
     int64_t start;
@@ -60,7 +60,7 @@ struct condition_request {
 
 enum condition_action {
     CONDITION_APPEND, /* Append the batch. */
-    /* Append a control batch that consumes its sequence numbers, and refuse it. */
+    /* Refuse the batch, and append a control batch that consumes its sequence numbers. */
     CONDITION_REFUSE,
     CONDITION_RESPONSE, /* Respond without appending anything. */
 };
@@ -99,7 +99,7 @@ struct condition_response conditions_validate(const struct conditions *condition
 struct condition_batch {
     bool is_control;
     int64_t token; /* The token that a control batch sets, or CONDITION_NONE. */
-    int64_t start; /* The log start that it sets, or CONDITION_NONE. */
+    int64_t start; /* The log start that a control batch sets, or CONDITION_NONE. */
     int64_t offset_end;
 };
 

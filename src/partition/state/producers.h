@@ -70,7 +70,8 @@ struct producer_entry {
 /* The state of one producer. */
 struct producer_row {
     int64_t id; /* PRODUCER_NO_ID: the row is empty. */
-    /* The log's clock at its last batch; -1 if there was none, so that it never expires. */
+    /* The log's clock at the producer's last batch; -1 if the log had no clock, in which case the
+     * producer never expires. */
     int64_t stamp_ms;
     int32_t chain;     /* The next row in its hash chain. */
     int16_t epoch;     /* Producer epoch of its last batch. */
@@ -88,14 +89,14 @@ struct producer_lost {
 
 /* The log's clock. */
 struct producer_clock {
-    int64_t stamp_ms;   /* -1: none yet. */
-    int64_t offset_end; /* End offset of that clock record. */
+    int64_t stamp_ms;   /* Time of the newest clock record; -1 if there is none. */
+    int64_t offset_end; /* End offset of the newest clock record. */
 };
 
 /* Undo record: the state before one batch. */
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
-    int64_t before;     /* End offset of the batch applied before it. */
+    int64_t before;     /* End offset of the previously applied batch. */
     int32_t row;        /* PRODUCER_NO_ROW for a clock record. */
     int64_t id;
     int64_t stamp_ms;
@@ -125,7 +126,7 @@ struct producers {
 struct producers_options {
     struct producer_row *rows; /* Borrowed for the life of the state, as are heads and undos. */
     int32_t row_count;         /* May be 0, but must grow before a producer is applied. */
-    int32_t *heads;            /* As many as rows. */
+    int32_t *heads;            /* Hash buckets, one per row. */
     struct producer_undo *undos;
     uint32_t undo_count; /* One per uncommitted batch. May be 0, but must grow before use. */
     int64_t expiry_ms;
@@ -153,7 +154,7 @@ void producers_copy(const struct producers *producers,
 /** Return whether a batch of @id would evict a live producer unless the table grows. */
 bool producers_wants_row(const struct producers *producers, int64_t id);
 
-/** Return whether both hold the same state, regardless of row order. */
+/** Return whether @left and @right hold the same state, regardless of row order. */
 bool producers_equal(const struct producers *left, const struct producers *right);
 
 enum producer_result {

@@ -218,7 +218,9 @@ void partition_state_append(struct partition_state *state,
     ASSERT(header->bytes <= batch.count);
 
     if (state->membership && membership_append(state->membership, batch, header) != PYR_OK) {
-        ASSERT(!state->membership->is_known); /* Otherwise config_admit() has reserved space. */
+        /* Only an unknown history can run out of memory: for a known one, config_admit() has
+         * reserved space. */
+        ASSERT(!state->membership->is_known);
         partition_state_clear(state);
     }
     if (!state->is_known) {

@@ -61,14 +61,14 @@ struct partition_state {
     struct conditions conditions;
 };
 
-/** Initialize @partition_state as unknown. */
+/** Initialize @state as unknown. */
 void partition_state_init(struct partition_state *state, struct io *io);
 
-/** Free the memory of @partition_state and mark it unknown. Accepts a zeroed struct. */
+/** Free the memory of @state and mark it unknown. Accepts a zeroed struct. */
 void partition_state_clear(struct partition_state *state);
 
-/** Reset @partition_state to the empty state, to apply the log from @offset_start. Nothing below
- * @committed will be truncated. */
+/** Reset @state to empty, to apply the log from @offset_start. Nothing below @committed will be
+ * truncated. */
 void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed);
 
 /** Return whether @header belongs to an idempotent producer, and if so fill in @ret_batch. */
@@ -99,9 +99,9 @@ bool partition_state_equal(const struct partition_state *left, const struct part
 /** Return the maximum size of a snapshot. */
 size_t partition_state_encoded_bytes_max(void);
 
-/** Encode a snapshot of @partition_state as of its commit offset, and store its size in
- * *@ret_count. The caller must free it with io_free(). Returns NULL if out of memory or if the undo
- * records do not reach the commit offset. */
+/** Encode a snapshot of @state as of its commit offset, and store its size in *@ret_count. The
+ * caller must free it with io_free(). Returns NULL if out of memory or if the undo records do not
+ * reach the commit offset. */
 uint8_t *partition_state_encode(const struct partition_state *state,
                                 const struct log_id *log,
                                 const struct epoch_table *epochs,
@@ -110,7 +110,7 @@ uint8_t *partition_state_encode(const struct partition_state *state,
 /* The log position, clock and configuration of a snapshot. */
 struct snapshot_info {
     struct quorum_position position; /* Its end offset, and the epoch of the batch before it. */
-    int64_t clock_ms;                /* The log's clock there, or 0. */
+    int64_t clock_ms;                /* The log's clock at the snapshot's position, or 0. */
     bool has_members;                /* `members` is set. */
     struct membership_row members;
 };
@@ -122,8 +122,8 @@ MUST_CHECK enum pyr_err partition_state_inspect(struct bytes data,
                                                 struct snapshot_info *ret_info);
 
 /**
- * Initialize @partition_state from the untrusted snapshot @data, like partition_state_start(). The
- * caller then applies the log from conditions.offset_end.
+ * Initialize @state from the untrusted snapshot @data, like partition_state_start(). The caller
+ * then applies the log from conditions.offset_end.
  *
  * On error the state is unknown. Errors: those of partition_state_inspect(), PYR_ERR_OUT_OF_RANGE
  * (@epochs does not contain its position, FOL-2), PYR_ERR_NO_MEMORY.
