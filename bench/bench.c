@@ -121,28 +121,28 @@ void bench_print(const struct bench_result *figure)
     ASSERT(figure->unit);
 
     char line[LINE_BYTES_MAX];
-    struct text text = text_of(line, sizeof line);
-    text_put(&text, "{\"case\":");
-    text_put_json_string(&text, bytes_of_text(figure->name));
-    text_format(&text, ",\"value\":%.6g,\"unit\":", figure->value);
-    text_put_json_string(&text, bytes_of_text(figure->unit));
+    struct strbuf text = strbuf_of(line, sizeof line);
+    strbuf_put(&text, "{\"case\":");
+    strbuf_put_json_string(&text, bytes_of_text(figure->name));
+    strbuf_format(&text, ",\"value\":%.6g,\"unit\":", figure->value);
+    strbuf_put_json_string(&text, bytes_of_text(figure->unit));
     if (figure->sync) {
-        text_put(&text, ",\"sync\":");
-        text_put_json_string(&text, bytes_of_text(figure->sync));
+        strbuf_put(&text, ",\"sync\":");
+        strbuf_put_json_string(&text, bytes_of_text(figure->sync));
     }
     if (figure->latency && figure->latency->count > 0) {
-        text_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
-                    (double)histogram_percentile(figure->latency, 50) / NS_A_US,
-                    (double)histogram_percentile(figure->latency, 99) / NS_A_US,
-                    (double)histogram_percentile(figure->latency, 99.9) / NS_A_US,
-                    (double)figure->latency->max / NS_A_US);
+        strbuf_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
+                      (double)histogram_percentile(figure->latency, 50) / NS_A_US,
+                      (double)histogram_percentile(figure->latency, 99) / NS_A_US,
+                      (double)histogram_percentile(figure->latency, 99.9) / NS_A_US,
+                      (double)figure->latency->max / NS_A_US);
     }
     if (figure->against) {
-        text_put(&text, ",\"against\":");
-        text_put_json_string(&text, bytes_of_text(figure->against));
-        text_format(&text, ",\"against_value\":%.6g", figure->against_value);
+        strbuf_put(&text, ",\"against\":");
+        strbuf_put_json_string(&text, bytes_of_text(figure->against));
+        strbuf_format(&text, ",\"against_value\":%.6g", figure->against_value);
     }
-    text_put(&text, "}");
+    strbuf_put(&text, "}");
     ASSERT(!text.is_truncated);
     (void)puts(line);
     (void)fflush(stdout);

@@ -160,17 +160,17 @@ enum pyr_err parse_choice(const char *text,
     ASSERT(name_count > 0);
 
     char buffer[PYR_ERROR_MESSAGE_MAX];
-    struct text list = text_of(buffer, sizeof buffer);
+    struct strbuf list = strbuf_of(buffer, sizeof buffer);
     for (size_t index = 0; index < name_count; index++) {
         if (strcmp(names[index], text) == 0) {
             *ret_index = index;
             return PYR_OK;
         }
-        text_format(&list, "%s%s",
-                    index == 0               ? ""
-                    : index + 1 < name_count ? ", "
-                                             : " or ",
-                    names[index]);
+        strbuf_format(&list, "%s%s",
+                      index == 0               ? ""
+                      : index + 1 < name_count ? ", "
+                                               : " or ",
+                      names[index]);
     }
     return err_set(reterr, PYR_ERR_INVALID, "'%s' is not one of %s", text, list.data);
 }

@@ -7,27 +7,27 @@
 
 #include "base/assert.h"
 
-struct text text_of(char *data, size_t capacity)
+struct strbuf strbuf_of(char *data, size_t capacity)
 {
     ASSERT(capacity > 0);
 
     data[0] = '\0';
-    return (struct text){.data = data, .capacity = capacity};
+    return (struct strbuf){.data = data, .capacity = capacity};
 }
 
-void text_clear(struct text *text)
+void strbuf_clear(struct strbuf *text)
 {
     ASSERT(text->data);
 
-    *text = text_of(text->data, text->capacity);
+    *text = strbuf_of(text->data, text->capacity);
 }
 
-void text_put(struct text *text, const char *more)
+void strbuf_put(struct strbuf *text, const char *more)
 {
-    text_put_bytes(text, bytes_of_text(more));
+    strbuf_put_bytes(text, bytes_of_text(more));
 }
 
-void text_put_bytes(struct text *text, struct bytes more)
+void strbuf_put_bytes(struct strbuf *text, struct bytes more)
 {
     ASSERT(text->count < text->capacity); /* TXT-1 */
     ASSERT(more.data || more.count == 0);
@@ -43,7 +43,7 @@ void text_put_bytes(struct text *text, struct bytes more)
     text->is_truncated = taken < more.count;
 }
 
-void text_format(struct text *text, const char *format, ...)
+void strbuf_format(struct strbuf *text, const char *format, ...)
 {
     ASSERT(text->count < text->capacity); /* TXT-1 */
 
@@ -88,7 +88,7 @@ static size_t utf8_bytes(struct bytes bytes)
     return count;
 }
 
-bool text_is_utf8(struct bytes bytes)
+bool strbuf_is_utf8(struct bytes bytes)
 {
     for (size_t done = 0; done < bytes.count;) {
         size_t count = utf8_bytes((struct bytes){bytes.data + done, bytes.count - done});
@@ -101,63 +101,63 @@ bool text_is_utf8(struct bytes bytes)
 }
 
 /* Append the first character of @rest, escaped. Return the number of input bytes consumed. */
-static size_t put_json_character(struct text *text, struct bytes rest)
+static size_t put_json_character(struct strbuf *text, struct bytes rest)
 {
     size_t count = utf8_bytes(rest);
     uint8_t lead = rest.data[0];
     if (count == 0) {
-        text_put(text, "\\ufffd");
+        strbuf_put(text, "\\ufffd");
         return 1;
     }
     if (lead == '"' || lead == '\\') {
-        text_format(text, "\\%c", lead);
+        strbuf_format(text, "\\%c", lead);
     } else if (lead == '\n') {
-        text_put(text, "\\n");
+        strbuf_put(text, "\\n");
     } else if (lead == '\t') {
-        text_put(text, "\\t");
+        strbuf_put(text, "\\t");
     } else if (lead < 0x20 || lead == 0x7F) {
-        text_format(text, "\\u%04x", lead);
+        strbuf_format(text, "\\u%04x", lead);
     } else {
-        text_put_bytes(text, (struct bytes){.data = rest.data, .count = count});
+        strbuf_put_bytes(text, (struct bytes){.data = rest.data, .count = count});
     }
     return count;
 }
 
-void text_put_json_string(struct text *text, struct bytes value)
+void strbuf_put_json_string(struct strbuf *text, struct bytes value)
 {
     ASSERT(value.data || value.count == 0);
 
     size_t count_before = text->count;
-    text_put(text, "\"");
+    strbuf_put(text, "\"");
     for (size_t done = 0; done < value.count && !text->is_truncated;) {
         done += put_json_character(
             text, (struct bytes){.data = value.data + done, .count = value.count - done});
     }
-    text_put(text, "\"");
+    strbuf_put(text, "\"");
     if (text->is_truncated) {
         text->count = count_before;
         text->data[text->count] = '\0';
     }
 }
 
-void text_put_count(struct text *text, uint64_t count)
+void strbuf_put_count(struct strbuf *text, uint64_t count)
 {
     char digits[24];
     int digit_count = snprintf(digits, sizeof digits, "%" PRIu64, count);
     for (int index = 0; index < digit_count; index++) {
         bool starts_group = index > 0 && (digit_count - index) % 3 == 0;
-        text_format(text, "%s%c", starts_group ? "," : "", digits[index]);
+        strbuf_format(text, "%s%c", starts_group ? "," : "", digits[index]);
     }
 }
 
 struct plural plural(uint64_t count, const char *noun)
 {
     struct plural result = {{0}};
-    struct text text = text_of(result.text, sizeof result.text);
+    struct strbuf text = strbuf_of(result.text, sizeof result.text);
     size_t length = strlen(noun);
     const char *ending = length >= 2 ? noun + length - 2 : noun;
     bool takes_es = strcmp(ending, "ch") == 0 || strcmp(ending, "sh") == 0;
-    text_put_count(&text, count);
-    text_format(&text, " %s%s", noun, count == 1 ? "" : takes_es ? "es" : "s");
+    strbuf_put_count(&text, count);
+    strbuf_format(&text, " %s%s", noun, count == 1 ? "" : takes_es ? "es" : "s");
     return result;
 }

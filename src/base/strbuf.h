@@ -7,7 +7,7 @@
  *
  * Invariants:
  *   TXT-1  No call writes outside the buffer, and the string is always NUL-terminated.
- *   TXT-2  text_put_json_string() produces a valid JSON string from any bytes.
+ *   TXT-2  strbuf_put_json_string() produces a valid JSON string from any bytes.
  */
 #ifndef BASE_STRBUF_H
 #define BASE_STRBUF_H
@@ -18,7 +18,7 @@
 
 #include "base/bytes.h"
 
-struct text {
+struct strbuf {
     char *data;        /* NUL-terminated. */
     size_t count;      /* Length, excluding the NUL. */
     size_t capacity;   /* Buffer size, including the NUL; at least 1. */
@@ -26,29 +26,30 @@ struct text {
 };
 
 /** Return an empty builder over the @capacity bytes at @data, which must outlive it. */
-struct text text_of(char *data, size_t capacity);
+struct strbuf strbuf_of(char *data, size_t capacity);
 
-/** Make @text empty again. */
-void text_clear(struct text *text);
+/** Make @strbuf empty again. */
+void strbuf_clear(struct strbuf *text);
 
 /** Append the string @more. */
-void text_put(struct text *text, const char *more);
+void strbuf_put(struct strbuf *text, const char *more);
 
 /** Append the bytes @more unchanged. */
-void text_put_bytes(struct text *text, struct bytes more);
+void strbuf_put_bytes(struct strbuf *text, struct bytes more);
 
 /** Append printf-formatted text. */
-void text_format(struct text *text, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void strbuf_format(struct strbuf *text, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 
 /** Append @value as a quoted, escaped JSON string. Invalid UTF-8 becomes U+FFFD. A string that does
- * not fit is omitted entirely, and @text is marked as truncated. */
-void text_put_json_string(struct text *text, struct bytes value);
+ * not fit is omitted entirely, and @strbuf is marked as truncated. */
+void strbuf_put_json_string(struct strbuf *text, struct bytes value);
 
 /** Return whether @bytes is valid UTF-8. */
-bool text_is_utf8(struct bytes bytes);
+bool strbuf_is_utf8(struct bytes bytes);
 
 /** Add @count with thousands separators: "1,234,567". */
-void text_put_count(struct text *text, uint64_t count);
+void strbuf_put_count(struct strbuf *text, uint64_t count);
 
 /* Returned by value, so that plural(...).text can be a printf argument. */
 struct plural {

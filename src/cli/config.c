@@ -53,12 +53,12 @@ static int check_run(const struct args_command *command, int argc, char **argv)
 }
 
 /* Print the text that @put generates for @target. Return the exit status. */
-static int page_print(void (*put)(const struct config_target *target, struct text *text),
+static int page_print(void (*put)(const struct config_target *target, struct strbuf *text),
                       const struct config_target *target)
 {
     char *space = malloc(PAGE_BYTES);
     ASSERT(space != NULL);
-    struct text text = text_of(space, PAGE_BYTES);
+    struct strbuf text = strbuf_of(space, PAGE_BYTES);
     put(target, &text);
     ASSERT(!text.is_truncated);
     int status = fputs(text.data, stdout) < 0 ? 1 : 0;
@@ -78,7 +78,7 @@ static int print_run(const struct args_command *command, int argc, char **argv)
     return status;
 }
 
-static void put_schema(const struct config_target *target, struct text *text)
+static void put_schema(const struct config_target *target, struct strbuf *text)
 {
     ASSERT(target == NULL);
     config_put_schema(config_table(), text);

@@ -13,55 +13,56 @@ static const char *const scope_names[] = {"node", "shard", "topic"};
 
 /* -- JSON Schema -- */
 
-static void put_line_start(struct text *text, size_t depth)
+static void put_line_start(struct strbuf *text, size_t depth)
 {
     ASSERT(depth <= (size_t)CONFIG_DEPTH_MAX * 2);
-    text_format(text, "\n%*s", (int)(depth * indent), "");
+    strbuf_format(text, "\n%*s", (int)(depth * indent), "");
 }
 
-static void put_bounds(const struct config_range *range, struct text *text)
+static void put_bounds(const struct config_range *range, struct strbuf *text)
 {
     ASSERT(range->min <= range->max);
 
-    text_format(text, "{\"type\": \"integer\", \"minimum\": %" PRId64, range->min);
+    strbuf_format(text, "{\"type\": \"integer\", \"minimum\": %" PRId64, range->min);
     if (range->max < INT64_MAX) {
-        text_format(text, ", \"maximum\": %" PRId64, range->max);
+        strbuf_format(text, ", \"maximum\": %" PRId64, range->max);
     }
     if (range->step > 0) {
-        text_format(text, ", \"multipleOf\": %" PRId64, range->step);
+        strbuf_format(text, ", \"multipleOf\": %" PRId64, range->step);
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_choices(const struct config_key *key, struct text *text)
+static void put_choices(const struct config_key *key, struct strbuf *text)
 {
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
     ASSERT(rest.count > 0);
 
-    text_put(text, "\"enum\": [");
+    strbuf_put(text, "\"enum\": [");
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
-        text_put(text, is_first ? "" : ", ");
-        text_put_json_string(text, word);
+        strbuf_put(text, is_first ? "" : ", ");
+        strbuf_put_json_string(text, word);
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
 }
 
-static void put_nodes_schema(struct text *text)
+static void put_nodes_schema(struct strbuf *text)
 {
     ASSERT_STATIC(CONFIG_NODES_MAX > 1, "a cluster has several nodes");
     static const char id[] = "{\"type\": \"integer\", \"minimum\": 1, \"maximum\": ";
-    text_format(text, "\"type\": \"array\", \"maxItems\": %d, \"items\": {\"anyOf\": [",
-                CONFIG_NODES_MAX);
-    text_format(text, "%s%d}, ", id, EPOCH_NODES - 1);
-    text_put(text, "{\"type\": \"object\", \"additionalProperties\": false, \"properties\": {");
-    text_format(text, "\"id\": %s%d}, ", id, EPOCH_NODES - 1);
-    text_format(text, "\"address\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}}, ",
-                CONFIG_TEXT_BYTES_MAX - 1);
-    text_put(text, "\"required\": [\"id\", \"address\"]}]}");
+    strbuf_format(text, "\"type\": \"array\", \"maxItems\": %d, \"items\": {\"anyOf\": [",
+                  CONFIG_NODES_MAX);
+    strbuf_format(text, "%s%d}, ", id, EPOCH_NODES - 1);
+    strbuf_put(text, "{\"type\": \"object\", \"additionalProperties\": false, \"properties\": {");
+    strbuf_format(text, "\"id\": %s%d}, ", id, EPOCH_NODES - 1);
+    strbuf_format(text,
+                  "\"address\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}}, ",
+                  CONFIG_TEXT_BYTES_MAX - 1);
+    strbuf_put(text, "\"required\": [\"id\", \"address\"]}]}");
 }
 
-static void put_value_schema(const struct config_key *key, struct text *text)
+static void put_value_schema(const struct config_key *key, struct strbuf *text)
 {
     const struct config_range *range = &key->range;
 
@@ -69,33 +70,34 @@ static void put_value_schema(const struct config_key *key, struct text *text)
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_BYTES:
     case CONFIG_TYPE_MILLISECONDS:
-        text_put(text, "\"anyOf\": [");
+        strbuf_put(text, "\"anyOf\": [");
         put_bounds(range, text);
-        text_put(text, range->has_zero ? ", {\"const\": 0}" : "");
+        strbuf_put(text, range->has_zero ? ", {\"const\": 0}" : "");
         if (key->type == CONFIG_TYPE_BYTES) {
-            text_put(text, ", {\"type\": \"string\", \"pattern\": \"^[0-9]+(B|kB|[KMGT]i?B)?$\"}");
+            strbuf_put(text,
+                       ", {\"type\": \"string\", \"pattern\": \"^[0-9]+(B|kB|[KMGT]i?B)?$\"}");
         } else if (key->type == CONFIG_TYPE_MILLISECONDS) {
-            text_put(text,
-                     ", {\"type\": \"string\", \"pattern\": \"^(0|[0-9]+(ns|us|ms|s|m|h|d))$\"}");
+            strbuf_put(text,
+                       ", {\"type\": \"string\", \"pattern\": \"^(0|[0-9]+(ns|us|ms|s|m|h|d))$\"}");
         }
-        text_put(text, "]");
+        strbuf_put(text, "]");
         break;
     case CONFIG_TYPE_FLAG:
-        text_put(text, "\"type\": \"boolean\"");
+        strbuf_put(text, "\"type\": \"boolean\"");
         break;
     case CONFIG_TYPE_CHOICE:
         put_choices(key, text);
         break;
     case CONFIG_TYPE_TEXT:
-        text_format(text,
-                    "\"type\": \"string\", \"minLength\": %" PRId64 ", \"maxLength\": %" PRId64,
-                    range->min, range->max);
+        strbuf_format(text,
+                      "\"type\": \"string\", \"minLength\": %" PRId64 ", \"maxLength\": %" PRId64,
+                      range->min, range->max);
         break;
     case CONFIG_TYPE_TEXTS:
-        text_format(text,
-                    "\"type\": \"array\", \"minItems\": %" PRId64 ", \"maxItems\": %" PRId64
-                    ", \"items\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}",
-                    range->min, range->max, CONFIG_TEXT_BYTES_MAX - 1);
+        strbuf_format(text,
+                      "\"type\": \"array\", \"minItems\": %" PRId64 ", \"maxItems\": %" PRId64
+                      ", \"items\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}",
+                      range->min, range->max, CONFIG_TEXT_BYTES_MAX - 1);
         break;
     case CONFIG_TYPE_NODES:
         put_nodes_schema(text);
@@ -106,19 +108,19 @@ static void put_value_schema(const struct config_key *key, struct text *text)
 static void put_property(const struct config_key *key,
                          struct bytes name,
                          size_t depth,
-                         struct text *text)
+                         struct strbuf *text)
 {
     put_line_start(text, depth);
-    text_put_json_string(text, name);
-    text_put(text, ": {");
+    strbuf_put_json_string(text, name);
+    strbuf_put(text, ": {");
     put_line_start(text, depth + 1);
-    text_put(text, "\"description\": ");
-    text_put_json_string(text, bytes_of_text(key->help));
-    text_put(text, ",");
+    strbuf_put(text, "\"description\": ");
+    strbuf_put_json_string(text, bytes_of_text(key->help));
+    strbuf_put(text, ",");
     put_line_start(text, depth + 1);
     put_value_schema(key, text);
     put_line_start(text, depth);
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
 /* Return the number of leading sections that the two key paths share. */
@@ -138,24 +140,24 @@ static size_t count_sections(const char *path)
     return sections;
 }
 
-static void put_object_start(struct text *text, size_t depth)
+static void put_object_start(struct strbuf *text, size_t depth)
 {
     put_line_start(text, depth);
-    text_put(text, "\"type\": \"object\",");
+    strbuf_put(text, "\"type\": \"object\",");
     put_line_start(text, depth);
-    text_put(text, "\"additionalProperties\": false,");
+    strbuf_put(text, "\"additionalProperties\": false,");
     put_line_start(text, depth);
-    text_put(text, "\"properties\": {");
+    strbuf_put(text, "\"properties\": {");
 }
 
-static void put_object_end(struct text *text, size_t depth)
+static void put_object_end(struct strbuf *text, size_t depth)
 {
     ASSERT(depth > 0);
 
     put_line_start(text, depth);
-    text_put(text, "}");
+    strbuf_put(text, "}");
     put_line_start(text, depth - 1);
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
 /* Return the component of the dotted @path at index @sections. */
@@ -171,13 +173,13 @@ static struct bytes path_component(const char *path, size_t sections)
     return (struct bytes){(const uint8_t *)at, dot ? (size_t)(dot - at) : strlen(at)};
 }
 
-void config_put_schema(const struct config_table *table, struct text *text)
+void config_put_schema(const struct config_table *table, struct strbuf *text)
 {
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_line_start(text, 1);
-    text_put(text, "\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",");
+    strbuf_put(text, "\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",");
     put_line_start(text, 1);
-    text_put(text, "\"title\": \"Pyralog's configuration\",");
+    strbuf_put(text, "\"title\": \"Pyralog's configuration\",");
     put_object_start(text, 1);
     const char *before = "";
     size_t open = 0;
@@ -188,11 +190,11 @@ void config_put_schema(const struct config_table *table, struct text *text)
             put_object_end(text, 2 * open + 1);
             open--;
         }
-        text_put(text, index == 0 ? "" : ",");
+        strbuf_put(text, index == 0 ? "" : ",");
         for (size_t sections = count_sections(key->path); open < sections; open++) {
             put_line_start(text, 2 * open + 2);
-            text_put_json_string(text, path_component(key->path, open));
-            text_put(text, ": {");
+            strbuf_put_json_string(text, path_component(key->path, open));
+            strbuf_put(text, ": {");
             put_object_start(text, 2 * open + 3);
         }
         put_property(key, path_component(key->path, open), 2 * open + 2, text);
@@ -202,12 +204,12 @@ void config_put_schema(const struct config_table *table, struct text *text)
         put_object_end(text, 2 * open + 1);
     }
     put_object_end(text, 1);
-    text_put(text, "\n");
+    strbuf_put(text, "\n");
 }
 
 /* -- Markdown and value listing -- */
 
-static void put_default(const struct config_key *key, struct text *text)
+static void put_default(const struct config_key *key, struct strbuf *text)
 {
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
@@ -216,47 +218,47 @@ static void put_default(const struct config_key *key, struct text *text)
         config_put_number(key, key->default_number, text);
         break;
     case CONFIG_TYPE_FLAG:
-        text_put(text, key->default_number != 0 ? "true" : "false");
+        strbuf_put(text, key->default_number != 0 ? "true" : "false");
         break;
     case CONFIG_TYPE_CHOICE:
     case CONFIG_TYPE_TEXT:
-        text_put_json_string(text, bytes_of_text(key->default_text));
+        strbuf_put_json_string(text, bytes_of_text(key->default_text));
         break;
     case CONFIG_TYPE_TEXTS:
     case CONFIG_TYPE_NODES:
-        text_put(text, "[]");
+        strbuf_put(text, "[]");
         break;
     }
 }
 
-void config_put_markdown(const struct config_table *table, struct text *text)
+void config_put_markdown(const struct config_table *table, struct strbuf *text)
 {
     ASSERT_STATIC(sizeof scope_names / sizeof *scope_names == CONFIG_SCOPE_TOPIC + 1, "all scopes");
 
-    text_put(text, "| key | scope | default | allowed values | description |\n"
-                   "|---|---|---|---|---|\n");
+    strbuf_put(text, "| key | scope | default | allowed values | description |\n"
+                     "|---|---|---|---|---|\n");
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
-        text_format(text, "| `%s` | %s | `", key->path, scope_names[key->scope]);
+        strbuf_format(text, "| `%s` | %s | `", key->path, scope_names[key->scope]);
         put_default(key, text);
-        text_put(text, "` | ");
+        strbuf_put(text, "` | ");
         config_put_allowed(key, text);
-        text_format(text, " | %s |\n", key->help);
+        strbuf_format(text, " | %s |\n", key->help);
     }
 }
 
-void config_put_values(const struct config_target *target, struct text *text)
+void config_put_values(const struct config_target *target, struct strbuf *text)
 {
     for (size_t index = 0; index < target->table->count; index++) {
         const struct config_key *key = &target->table->keys[index];
-        text_format(text, "%s = ", key->path);
+        strbuf_format(text, "%s = ", key->path);
         config_put_value(key, target->values, text);
-        text_put(text, "  (");
+        strbuf_put(text, "  (");
         if (target->origins[index].source == CONFIG_SOURCE_ENVIRONMENT) {
             config_put_variable(key, text);
         } else {
             config_put_origin(target, index, text);
         }
-        text_put(text, ")\n");
+        strbuf_put(text, ")\n");
     }
 }

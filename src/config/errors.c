@@ -5,14 +5,14 @@
 
 enum { BLANK = 0x20, DELETE = 0x7F, UTF8_CONT_MASK = 0xC0, UTF8_CONT = 0x80 };
 
-void config_problem_add(struct config_problems *problems, const struct text *message)
+void config_problem_add(struct config_problems *problems, const struct strbuf *message)
 {
     ASSERT(message->count < message->capacity);
 
     if (problems->count < CONFIG_PROBLEMS_MAX) {
         struct config_problem *problem = &problems->list[problems->count];
-        struct text kept = text_of(problem->message, sizeof problem->message);
-        text_put(&kept, message->data);
+        struct strbuf kept = strbuf_of(problem->message, sizeof problem->message);
+        strbuf_put(&kept, message->data);
     }
     problems->count++; /* CFG-3 */
 }
@@ -35,7 +35,7 @@ enum pyr_err config_problems_result(const struct config_problems *problems,
                    problems->count - 1);
 }
 
-void config_put_sanitized(struct text *text, struct bytes bytes)
+void config_put_sanitized(struct strbuf *text, struct bytes bytes)
 {
     size_t end = bytes.count;
     if (end > CONFIG_SHOWN_BYTES_MAX) {
@@ -47,7 +47,7 @@ void config_put_sanitized(struct text *text, struct bytes bytes)
     for (size_t at = 0; at < end; at++) {
         bool is_control = bytes.data[at] < BLANK || bytes.data[at] == DELETE;
         uint8_t shown = is_control ? '?' : bytes.data[at];
-        text_put_bytes(text, (struct bytes){.data = &shown, .count = 1});
+        strbuf_put_bytes(text, (struct bytes){.data = &shown, .count = 1});
     }
-    text_put(text, end < bytes.count ? "..." : "");
+    strbuf_put(text, end < bytes.count ? "..." : "");
 }

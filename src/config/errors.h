@@ -32,7 +32,7 @@ struct config_problems {
 };
 
 /** Add a copy of @message to the list, truncating it if necessary. */
-void config_problem_add(struct config_problems *problems, const struct text *message);
+void config_problem_add(struct config_problems *problems, const struct strbuf *message);
 
 /** Return the number of messages stored in @problems. */
 size_t config_problems_stored(const struct config_problems *problems);
@@ -44,6 +44,6 @@ MUST_CHECK enum pyr_err config_problems_result(const struct config_problems *pro
 
 /** Append user input @bytes (valid UTF-8) for display on one line: control characters become '?',
  * and anything past CONFIG_SHOWN_BYTES_MAX becomes "...". */
-void config_put_sanitized(struct text *text, struct bytes bytes);
+void config_put_sanitized(struct strbuf *text, struct bytes bytes);
 
 #endif /* CONFIG_ERRORS_H */

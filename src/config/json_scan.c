@@ -39,7 +39,7 @@ struct scanner {
     enum expected expected;
     size_t depth;
     size_t open[CONFIG_DEPTH_MAX]; /* Token indexes of unclosed objects and arrays. */
-    struct text *problem;
+    struct strbuf *problem;
 };
 
 /* -- Characters -- */
@@ -108,7 +108,7 @@ static bool syntax_error(struct scanner *scanner, size_t at, const char *why)
     ASSERT(scanner->problem->count == 0);
 
     (void)advance_position(scanner, at);
-    text_put(scanner->problem, why);
+    strbuf_put(scanner->problem, why);
     return false;
 }
 
@@ -138,15 +138,15 @@ static bool fail_expected(struct scanner *scanner, const char *wanted)
 {
     if (scanner->at == scanner->count) {
         (void)advance_position(scanner, scanner->at);
-        text_format(scanner->problem, "the file ends too early; expected %s", wanted);
+        strbuf_format(scanner->problem, "the file ends too early; expected %s", wanted);
         return false;
     }
     struct bytes word = peek_word(scanner);
     ASSERT(word.count > 0);
     (void)advance_position(scanner, scanner->at);
-    text_put(scanner->problem, "found '");
+    strbuf_put(scanner->problem, "found '");
     config_put_sanitized(scanner->problem, word);
-    text_format(scanner->problem, "'; expected %s", wanted);
+    strbuf_format(scanner->problem, "'; expected %s", wanted);
     return false;
 }
 
@@ -534,7 +534,7 @@ static bool scan_all(struct scanner *scanner)
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
                  struct config_position *ret_position,
-                 struct text *ret_problem)
+                 struct strbuf *ret_problem)
 {
     ASSERT_STATIC(CONFIG_FILE_BYTES_MAX == 65536, "update the number in the error message");
     ASSERT_STATIC(CONFIG_VALUES_MAX == 1024, "update the number in the error message");
@@ -553,7 +553,7 @@ bool config_scan(struct bytes input,
     scan->plain[0] = '\0';
     *ret_position = scanner.position;
     if (input.count > CONFIG_FILE_BYTES_MAX) {
-        text_put(ret_problem, "the file is too large; allowed: 65536 bytes");
+        strbuf_put(ret_problem, "the file is too large; allowed: 65536 bytes");
         return false;
     }
     if (input.count > 0) {

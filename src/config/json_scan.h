@@ -61,6 +61,6 @@ struct config_scan {
 bool config_scan(struct bytes input,
                  struct config_scan *scan,
                  struct config_position *ret_position,
-                 struct text *ret_problem);
+                 struct strbuf *ret_problem);
 
 #endif /* CONFIG_JSON_SCAN_H */

@@ -175,23 +175,23 @@ bool config_suggest_key(const struct config_table *table, struct bytes path, str
     return false;
 }
 
-void config_put_origin(const struct config_target *target, size_t index, struct text *text)
+void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text)
 {
     ASSERT(index < target->table->count);
 
     const struct config_origin *origin = &target->origins[index];
     switch (origin->source) {
     case CONFIG_SOURCE_DEFAULT:
-        text_put(text, "default");
+        strbuf_put(text, "default");
         break;
     case CONFIG_SOURCE_FILE:
-        text_format(text, "%s:%u:%u", target->file_name, origin->line, origin->column);
+        strbuf_format(text, "%s:%u:%u", target->file_name, origin->line, origin->column);
         break;
     case CONFIG_SOURCE_ENVIRONMENT:
-        text_put(text, "environment");
+        strbuf_put(text, "environment");
         break;
     case CONFIG_SOURCE_COMMAND_LINE:
-        text_put(text, "--set");
+        strbuf_put(text, "--set");
         break;
     }
 }

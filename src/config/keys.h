@@ -218,6 +218,6 @@ bool config_suggest_key(const struct config_table *table,
 size_t config_edit_distance(struct bytes left, struct bytes right);
 
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
-void config_put_origin(const struct config_target *target, size_t index, struct text *text);
+void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text);
 
 #endif /* CONFIG_KEYS_H */

@@ -62,8 +62,8 @@ static bool parse_node(struct config_nodes *nodes, struct bytes word)
     if (digits.count >= sizeof buffer || (equals && address.count == 0)) {
         return false;
     }
-    struct text text = text_of(buffer, sizeof buffer);
-    text_put_bytes(&text, digits);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    strbuf_put_bytes(&text, digits);
     return parse_number(buffer, any_node, &id, NULL) == PYR_OK &&
            config_nodes_add(nodes, id, address);
 }
@@ -83,20 +83,20 @@ bool config_parse_nodes(const struct config_key *key, void *values, const char *
     return config_set_nodes(key, values, &nodes);
 }
 
-void config_put_nodes(const struct config_nodes *nodes, struct text *text)
+void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text)
 {
     ASSERT(nodes->count <= CONFIG_NODES_MAX);
-    text_put(text, "[");
+    strbuf_put(text, "[");
     for (size_t index = 0; index < nodes->count; index++) {
         const struct config_peer *node = &nodes->nodes[index];
-        text_put(text, index == 0 ? "" : ", ");
+        strbuf_put(text, index == 0 ? "" : ", ");
         if (node->address[0] == '\0') {
-            text_format(text, "%" PRId64, node->id);
+            strbuf_format(text, "%" PRId64, node->id);
             continue;
         }
-        text_format(text, "{\"id\": %" PRId64 ", \"address\": ", node->id);
-        text_put_json_string(text, bytes_of_text(node->address));
-        text_put(text, "}");
+        strbuf_format(text, "{\"id\": %" PRId64 ", \"address\": ", node->id);
+        strbuf_put_json_string(text, bytes_of_text(node->address));
+        strbuf_put(text, "}");
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
 }

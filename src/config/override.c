@@ -10,20 +10,20 @@
 enum { DISTANCE_MAX = 3 };
 
 /* Append @path in uppercase, with '_' for '.'. */
-static void put_uppercase(struct bytes path, struct text *text)
+static void put_uppercase(struct bytes path, struct strbuf *text)
 {
     for (size_t at = 0; at < path.count; at++) {
         uint8_t byte = path.data[at];
         bool is_lower = byte >= 'a' && byte <= 'z';
         byte = is_lower ? (uint8_t)(byte - 'a' + 'A') : byte;
         byte = byte == '.' ? '_' : byte;
-        text_put_bytes(text, (struct bytes){.data = &byte, .count = 1});
+        strbuf_put_bytes(text, (struct bytes){.data = &byte, .count = 1});
     }
 }
 
-void config_put_variable(const struct config_key *key, struct text *text)
+void config_put_variable(const struct config_key *key, struct strbuf *text)
 {
-    text_put(text, PREFIX);
+    strbuf_put(text, PREFIX);
     put_uppercase(bytes_of_text(key->path), text);
 }
 
@@ -32,7 +32,7 @@ static void apply_override(struct config_target *target,
                            size_t index,
                            const char *value,
                            enum config_source source,
-                           struct text *where,
+                           struct strbuf *where,
                            struct config_problems *problems)
 {
     const struct config_key *key = &target->table->keys[index];
@@ -44,9 +44,9 @@ static void apply_override(struct config_target *target,
         return;
     }
     target->origins[index].is_rejected = true;
-    text_put(where, ": found '");
+    strbuf_put(where, ": found '");
     config_put_sanitized(where, bytes_of_text(value));
-    text_put(where, "'; allowed: ");
+    strbuf_put(where, "'; allowed: ");
     config_put_allowed_cli(key, where);
     config_problem_add(problems, where);
 }
@@ -61,8 +61,8 @@ static bool has_section_prefix(const struct config_table *table, struct bytes na
         const char *dot = strchr(path, '.');
         ASSERT(dot); /* CFG-2: every key is in a section. */
         char buffer[CONFIG_PATH_BYTES_MAX * 2];
-        struct text start = text_of(buffer, sizeof buffer);
-        text_put(&start, PREFIX);
+        struct strbuf start = strbuf_of(buffer, sizeof buffer);
+        strbuf_put(&start, PREFIX);
         put_uppercase((struct bytes){(const uint8_t *)path, (size_t)(dot - path) + 1}, &start);
         if (name.count >= start.count && memcmp(name.data, start.data, start.count) == 0) {
             return true;
@@ -80,14 +80,14 @@ static void apply_variable(struct config_target *target,
 
     struct bytes name = {(const uint8_t *)variable, (size_t)(equals - variable)};
     char where_buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text where = text_of(where_buffer, sizeof where_buffer);
+    struct strbuf where = strbuf_of(where_buffer, sizeof where_buffer);
     config_put_sanitized(&where, name);
     size_t best = SIZE_MAX;
     size_t best_index = 0;
     char best_name[CONFIG_PATH_BYTES_MAX * 2] = "";
     for (size_t index = 0; index < target->table->count; index++) {
         char buffer[CONFIG_PATH_BYTES_MAX * 2];
-        struct text text = text_of(buffer, sizeof buffer);
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
         config_put_variable(&target->table->keys[index], &text);
         struct bytes own = {(const uint8_t *)text.data, text.count};
         if (bytes_equal(own, name)) {
@@ -104,12 +104,12 @@ static void apply_variable(struct config_target *target,
     if (!has_section_prefix(target->table, name)) {
         return;
     }
-    text_put(&where, ": unknown variable");
+    strbuf_put(&where, ": unknown variable");
     if (best <= DISTANCE_MAX) {
         target->origins[best_index].is_rejected = true;
-        text_format(&where, "; did you mean '%s'?", best_name);
+        strbuf_format(&where, "; did you mean '%s'?", best_name);
     } else {
-        text_put(&where, "; docs/reference/configuration.md has all keys");
+        strbuf_put(&where, "; docs/reference/configuration.md has all keys");
     }
     config_problem_add(problems, &where);
 }
@@ -133,18 +133,18 @@ void config_override(struct config_target *target,
                      struct config_problems *problems)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text where = text_of(buffer, sizeof buffer);
+    struct strbuf where = strbuf_of(buffer, sizeof buffer);
     const char *equals = strchr(assignment, '=');
     if (!equals) {
-        text_put(&where, "--set: '");
+        strbuf_put(&where, "--set: '");
         config_put_sanitized(&where, bytes_of_text(assignment));
-        text_put(&where, "' has no '='; allowed: key=value");
+        strbuf_put(&where, "' has no '='; allowed: key=value");
         config_problem_add(problems, &where);
         return;
     }
     struct bytes path = {(const uint8_t *)assignment, (size_t)(equals - assignment)};
     size_t index = 0;
-    text_put(&where, "--set: ");
+    strbuf_put(&where, "--set: ");
     config_put_sanitized(&where, path);
     if (config_find(target->table, path, &index)) {
         apply_override(target, index, equals + 1, CONFIG_SOURCE_COMMAND_LINE, &where, problems);
@@ -152,14 +152,14 @@ void config_override(struct config_target *target,
     }
     struct bytes nearest;
     if (config_is_section(target->table, path)) {
-        text_put(&where, ": is a section; allowed: a key of it, as in section.key=value");
+        strbuf_put(&where, ": is a section; allowed: a key of it, as in section.key=value");
     } else if (config_suggest_key(target->table, path, &nearest)) {
         config_mark_rejected(target, nearest);
-        text_put(&where, ": unknown key; did you mean '");
-        text_put_bytes(&where, nearest);
-        text_put(&where, "'?");
+        strbuf_put(&where, ": unknown key; did you mean '");
+        strbuf_put_bytes(&where, nearest);
+        strbuf_put(&where, "'?");
     } else {
-        text_put(&where, ": unknown key; docs/reference/configuration.md has all keys");
+        strbuf_put(&where, ": unknown key; docs/reference/configuration.md has all keys");
     }
     config_problem_add(problems, &where);
 }

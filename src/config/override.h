@@ -13,7 +13,7 @@
 #include "config/keys.h"
 
 /** Append the name of the environment variable for @key. */
-void config_put_variable(const struct config_key *key, struct text *text);
+void config_put_variable(const struct config_key *key, struct strbuf *text);
 
 /** Apply overrides from @environment, a NULL-terminated array of "NAME=value" strings. */
 void config_apply_environment(struct config_target *target,

@@ -26,7 +26,7 @@ struct reader {
     struct config_problems *problems;
     size_t token; /* Describes the object member being parsed. */
     char path_buffer[CONFIG_PATH_BYTES_MAX * 2];
-    struct text path; /* Describes the object member being parsed. */
+    struct strbuf path; /* Describes the object member being parsed. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
 };
@@ -36,50 +36,51 @@ struct reader {
 /* Report the error @what for the current key at @position. */
 static void report_at(struct reader *reader,
                       struct config_position position,
-                      const struct text *what)
+                      const struct strbuf *what)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text message = text_of(buffer, sizeof buffer);
+    struct strbuf message = strbuf_of(buffer, sizeof buffer);
 
-    text_format(&message, "%s:%u:%u: ", reader->target->file_name, position.line, position.column);
+    strbuf_format(&message, "%s:%u:%u: ", reader->target->file_name, position.line,
+                  position.column);
     if (reader->path.count > 0) {
         config_put_sanitized(
             &message, (struct bytes){(const uint8_t *)reader->path.data, reader->path.count});
-        text_put(&message, ": ");
+        strbuf_put(&message, ": ");
     }
-    text_put(&message, what->data);
+    strbuf_put(&message, what->data);
     config_problem_add(reader->problems, &message);
 }
 
-static void put_found(struct text *text, const struct config_token *token)
+static void put_found(struct strbuf *text, const struct config_token *token)
 {
-    text_put(text, "found ");
+    strbuf_put(text, "found ");
     if (token->kind == CONFIG_KIND_OBJECT || token->kind == CONFIG_KIND_LIST) {
-        text_put(text, token->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
+        strbuf_put(text, token->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
     } else {
         config_put_sanitized(text, token->source);
     }
-    text_put(text, "; allowed: ");
+    strbuf_put(text, "; allowed: ");
 }
 
 static void report_unknown_key(struct reader *reader, const struct config_token *token)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(buffer, sizeof buffer);
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
     struct bytes nearest;
     ASSERT(path.count < sizeof reader->path_buffer);
 
-    text_put(&what, "unknown key");
+    strbuf_put(&what, "unknown key");
     if (config_suggest_key(reader->target->table, path, &nearest)) {
         config_mark_rejected(reader->target, nearest);
         bool is_same = bytes_equal(nearest, path);
-        text_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"
-                                : "; did you mean '");
-        text_put_bytes(&what, nearest);
-        text_put(&what, is_same ? "'" : "'?");
+        strbuf_put(&what, is_same ? "; key names cannot contain dots, use nested objects for '"
+                                  : "; did you mean '");
+        strbuf_put_bytes(&what, nearest);
+        strbuf_put(&what, is_same ? "'" : "'?");
     } else {
-        text_put(&what, "; docs/reference/configuration.md has all keys");
+        strbuf_put(&what, "; docs/reference/configuration.md has all keys");
     }
     report_at(reader, token->key, &what);
 }
@@ -89,14 +90,14 @@ static void report_invalid_value(struct reader *reader,
                                  const struct config_key *key)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(buffer, sizeof buffer);
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
 
     config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
     put_found(&what, token);
     if (key) {
         config_put_allowed(key, &what);
     } else {
-        text_put(&what, "an object, {...}");
+        strbuf_put(&what, "an object, {...}");
     }
     report_at(reader, token->value, &what);
 }
@@ -199,9 +200,9 @@ static bool check_duplicate(struct reader *reader, const struct level *level, co
             continue;
         }
         char buffer[CONFIG_PROBLEM_BYTES_MAX];
-        struct text what = text_of(buffer, sizeof buffer);
-        text_format(&what, "duplicate key; first set on line %u",
-                    reader->scan->tokens[token].key.line);
+        struct strbuf what = strbuf_of(buffer, sizeof buffer);
+        strbuf_format(&what, "duplicate key; first set on line %u",
+                      reader->scan->tokens[token].key.line);
         report_at(reader, reader->scan->tokens[reader->token].key, &what);
         return true;
     }
@@ -275,8 +276,8 @@ static void walk(struct reader *reader, const cJSON *root)
         reader->path.count = level->path_bytes;
         reader->path.data[level->path_bytes] = '\0';
         reader->path.is_truncated = false;
-        text_put(&reader->path, level->path_bytes > 0 ? "." : "");
-        text_put(&reader->path, item->string);
+        strbuf_put(&reader->path, level->path_bytes > 0 ? "." : "");
+        strbuf_put(&reader->path, item->string);
         parse_member(reader, level, item);
     }
     ASSERT(reader->token == reader->scan->token_count); /* CFG-4 */
@@ -290,10 +291,10 @@ enum pyr_err config_read(struct config_target *target,
                          struct pyr_error *reterr)
 {
     struct reader reader = {.target = target, .scan = scan, .problems = problems};
-    reader.path = text_of(reader.path_buffer, sizeof reader.path_buffer);
+    reader.path = strbuf_of(reader.path_buffer, sizeof reader.path_buffer);
     target->file_name = file_name;
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text why = text_of(buffer, sizeof buffer);
+    struct strbuf why = strbuf_of(buffer, sizeof buffer);
     struct config_position position;
     if (!config_scan(input, scan, &position, &why)) {
         config_mark_rejected(target, bytes_of_text(""));

@@ -50,7 +50,7 @@ void config_report_invalid(const struct config_target *target,
                            struct config_problems *problems)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text message = text_of(buffer, sizeof buffer);
+    struct strbuf message = strbuf_of(buffer, sizeof buffer);
     size_t index = 0;
     bool is_found = config_find(target->table, bytes_of_text(path), &index);
     ASSERT(is_found);
@@ -59,9 +59,9 @@ void config_report_invalid(const struct config_target *target,
         return;
     }
     config_put_origin(target, index, &message);
-    text_format(&message, ": %s: found ", path);
+    strbuf_format(&message, ": %s: found ", path);
     config_put_value(&target->table->keys[index], target->values, &message);
-    text_format(&message, "; allowed: %s", what);
+    strbuf_format(&message, "; allowed: %s", what);
     config_problem_add(problems, &message);
 }
 
@@ -82,8 +82,8 @@ static bool resolve_quorum(const struct config_target *target,
         return true;
     }
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(buffer, sizeof buffer);
-    text_format(&what, "at most replication_factor, which is %" PRId64, replicas);
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
+    strbuf_format(&what, "at most replication_factor, which is %" PRId64, replicas);
     config_report_invalid(target, path, what.data, problems);
     return false;
 }
@@ -111,12 +111,13 @@ static void validate_quorums(struct config_target *target, struct config_problem
         return; /* CFG-6 */
     }
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text what = text_of(buffer, sizeof buffer);
-    text_format(&what,
-                "write_quorum + read_quorum > replication_factor (%" PRId64
-                "), where read_quorum is %" PRId64
-                "; or set unclean_election to accept that a failover may lose acknowledged records",
-                topic->replication_factor, topic->read_quorum);
+    struct strbuf what = strbuf_of(buffer, sizeof buffer);
+    strbuf_format(
+        &what,
+        "write_quorum + read_quorum > replication_factor (%" PRId64
+        "), where read_quorum is %" PRId64
+        "; or set unclean_election to accept that a failover may lose acknowledged records",
+        topic->replication_factor, topic->read_quorum);
     config_report_invalid(target, "replication.quorum.write_quorum", what.data, problems);
 }
 

@@ -15,9 +15,9 @@
 /* Write the default address of node @id in a single-machine cluster, given the base @port. */
 static void set_default_address(char *address, int64_t port, int64_t id)
 {
-    struct text text = text_of(address, CONFIG_TEXT_BYTES_MAX);
+    struct strbuf text = strbuf_of(address, CONFIG_TEXT_BYTES_MAX);
     ASSERT(id >= 1);
-    text_format(&text, "127.0.0.1:%" PRId64, port + PORT_STEP * (id - 1));
+    strbuf_format(&text, "127.0.0.1:%" PRId64, port + PORT_STEP * (id - 1));
 }
 
 /* Fill in missing addresses. An empty node list becomes just this node. */
@@ -127,8 +127,9 @@ void config_validate_node(struct config_target *target, struct config_problems *
     }
     if (config->topic.replication_factor > (int64_t)nodes->count) {
         char buffer[CONFIG_PROBLEM_BYTES_MAX];
-        struct text what = text_of(buffer, sizeof buffer);
-        text_format(&what, "at most the number of nodes in node.cluster_nodes (%zu)", nodes->count);
+        struct strbuf what = strbuf_of(buffer, sizeof buffer);
+        strbuf_format(&what, "at most the number of nodes in node.cluster_nodes (%zu)",
+                      nodes->count);
         config_report_invalid(target, "replication.quorum.replication_factor", what.data, problems);
     }
     reject_embedded_keys(target, problems);

@@ -222,7 +222,7 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
 /* -- Formatting -- */
 
 /* Append a byte count, using the largest unit that divides it. */
-static void put_bytes(int64_t number, struct text *text)
+static void put_bytes(int64_t number, struct strbuf *text)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
 
@@ -231,11 +231,11 @@ static void put_bytes(int64_t number, struct text *text)
         number /= KIB;
         unit++;
     }
-    text_format(text, "%" PRId64 "%s", number, units[unit]);
+    strbuf_format(text, "%" PRId64 "%s", number, units[unit]);
 }
 
 /* Append a duration in milliseconds, using the largest unit that divides it. */
-static void put_time(int64_t number, struct text *text)
+static void put_time(int64_t number, struct strbuf *text)
 {
     static const struct {
         const char *name;
@@ -248,10 +248,10 @@ static void put_time(int64_t number, struct text *text)
         unit++;
         number /= units[unit].factor;
     }
-    text_format(text, "%" PRId64 "%s", number, units[unit].name);
+    strbuf_format(text, "%" PRId64 "%s", number, units[unit].name);
 }
 
-static void put_amount(const struct config_key *key, int64_t number, struct text *text)
+static void put_amount(const struct config_key *key, int64_t number, struct strbuf *text)
 {
     ASSERT(is_numeric(key));
 
@@ -260,21 +260,21 @@ static void put_amount(const struct config_key *key, int64_t number, struct text
     } else if (key->type == CONFIG_TYPE_MILLISECONDS) {
         put_time(number, text);
     } else {
-        text_format(text, "%" PRId64, number);
+        strbuf_format(text, "%" PRId64, number);
     }
 }
 
-void config_put_number(const struct config_key *key, int64_t number, struct text *text)
+void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text)
 {
     const char *quote = key->type == CONFIG_TYPE_NUMBER ? "" : "\"";
     ASSERT(is_numeric(key));
 
-    text_put(text, quote);
+    strbuf_put(text, quote);
     put_amount(key, number, text);
-    text_put(text, quote);
+    strbuf_put(text, quote);
 }
 
-static void put_choice(const struct config_key *key, uint32_t number, struct text *text)
+static void put_choice(const struct config_key *key, uint32_t number, struct strbuf *text)
 {
     ASSERT(key->choices);
 
@@ -284,22 +284,22 @@ static void put_choice(const struct config_key *key, uint32_t number, struct tex
         bool has_word = config_next_choice(&rest, &word);
         ASSERT(has_word);
     }
-    text_put_json_string(text, word);
+    strbuf_put_json_string(text, word);
 }
 
-static void put_texts(const struct config_texts *list, struct text *text)
+static void put_texts(const struct config_texts *list, struct strbuf *text)
 {
     ASSERT(list->count <= CONFIG_TEXTS_MAX);
 
-    text_put(text, "[");
+    strbuf_put(text, "[");
     for (size_t index = 0; index < list->count; index++) {
-        text_put(text, index == 0 ? "" : ", ");
-        text_put_json_string(text, bytes_of_text(list->texts[index]));
+        strbuf_put(text, index == 0 ? "" : ", ");
+        strbuf_put_json_string(text, bytes_of_text(list->texts[index]));
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
 }
 
-void config_put_value(const struct config_key *key, const void *values, struct text *text)
+void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
     const void *field = field_in(key, values);
     ASSERT(field);
@@ -311,13 +311,13 @@ void config_put_value(const struct config_key *key, const void *values, struct t
         config_put_number(key, *(const int64_t *)field, text);
         break;
     case CONFIG_TYPE_FLAG:
-        text_put(text, *(const bool *)field ? "true" : "false");
+        strbuf_put(text, *(const bool *)field ? "true" : "false");
         break;
     case CONFIG_TYPE_CHOICE:
         put_choice(key, *(const uint32_t *)field, text);
         break;
     case CONFIG_TYPE_TEXT:
-        text_put_json_string(text, bytes_of_text(field));
+        strbuf_put_json_string(text, bytes_of_text(field));
         break;
     case CONFIG_TYPE_TEXTS:
         put_texts(field, text);
@@ -330,38 +330,38 @@ void config_put_value(const struct config_key *key, const void *values, struct t
 
 /* -- Describing allowed values -- */
 
-static void put_range(const struct config_key *key, const char *what, struct text *text)
+static void put_range(const struct config_key *key, const char *what, struct strbuf *text)
 {
     const struct config_range *range = &key->range;
     ASSERT(is_numeric(key));
 
-    text_format(text, "%s%s from ", range->has_zero ? "0, or " : "", what);
+    strbuf_format(text, "%s%s from ", range->has_zero ? "0, or " : "", what);
     put_amount(key, range->min, text);
     if (range->max < INT64_MAX) {
-        text_put(text, " to ");
+        strbuf_put(text, " to ");
         put_amount(key, range->max, text);
     } else {
-        text_put(text, " on");
+        strbuf_put(text, " on");
     }
     if (range->step > 0) {
-        text_put(text, " in steps of ");
+        strbuf_put(text, " in steps of ");
         put_amount(key, range->step, text);
     }
 }
 
-static void put_choices(const struct config_key *key, struct text *text)
+static void put_choices(const struct config_key *key, struct strbuf *text)
 {
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
     ASSERT(rest.count > 0);
 
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
-        text_put(text, is_first ? "" : rest.count == 0 ? " or " : ", ");
-        text_put_json_string(text, word);
+        strbuf_put(text, is_first ? "" : rest.count == 0 ? " or " : ", ");
+        strbuf_put_json_string(text, word);
     }
 }
 
-void config_put_allowed(const struct config_key *key, struct text *text)
+void config_put_allowed(const struct config_key *key, struct strbuf *text)
 {
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
@@ -374,39 +374,39 @@ void config_put_allowed(const struct config_key *key, struct text *text)
         put_range(key, "a time in milliseconds, such as 10 or \"10ms\",", text);
         break;
     case CONFIG_TYPE_FLAG:
-        text_put(text, "true or false");
+        strbuf_put(text, "true or false");
         break;
     case CONFIG_TYPE_CHOICE:
         put_choices(key, text);
         break;
     case CONFIG_TYPE_TEXT:
-        text_format(text, "a text of %" PRId64 " to %" PRId64 " bytes", key->range.min,
-                    key->range.max);
+        strbuf_format(text, "a text of %" PRId64 " to %" PRId64 " bytes", key->range.min,
+                      key->range.max);
         break;
     case CONFIG_TYPE_TEXTS:
-        text_format(text, "a list of %" PRId64 " to %" PRId64 " texts of 1 to %d bytes",
-                    key->range.min, key->range.max, CONFIG_TEXT_BYTES_MAX - 1);
+        strbuf_format(text, "a list of %" PRId64 " to %" PRId64 " texts of 1 to %d bytes",
+                      key->range.min, key->range.max, CONFIG_TEXT_BYTES_MAX - 1);
         break;
     case CONFIG_TYPE_NODES:
-        text_format(text,
-                    "a list of up to %d nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
-                    "\"host:9193\"}], numbered from 1 to %d",
-                    CONFIG_NODES_MAX, EPOCH_NODES - 1);
+        strbuf_format(text,
+                      "a list of up to %d nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
+                      "\"host:9193\"}], numbered from 1 to %d",
+                      CONFIG_NODES_MAX, EPOCH_NODES - 1);
         break;
     }
 }
 
-void config_put_allowed_cli(const struct config_key *key, struct text *text)
+void config_put_allowed_cli(const struct config_key *key, struct strbuf *text)
 {
     if (key->type == CONFIG_TYPE_NODES) {
-        text_format(text,
-                    "up to %d nodes with commas between, such as 1,2,3 or "
-                    "1=a:9193,2=b:9193,3=c:9193, numbered from 1 to %d",
-                    CONFIG_NODES_MAX, EPOCH_NODES - 1);
+        strbuf_format(text,
+                      "up to %d nodes with commas between, such as 1,2,3 or "
+                      "1=a:9193,2=b:9193,3=c:9193, numbered from 1 to %d",
+                      CONFIG_NODES_MAX, EPOCH_NODES - 1);
         return;
     }
     config_put_allowed(key, text);
     if (key->type == CONFIG_TYPE_TEXTS) {
-        text_put(text, ", with commas between");
+        strbuf_put(text, ", with commas between");
     }
 }

@@ -32,16 +32,16 @@ bool config_set_texts(const struct config_key *key, void *values, const struct c
 bool config_parse_value(const struct config_key *key, void *values, const char *text);
 
 /** Append the value of @key as JSON: true, 16, "64MiB", ["a", "b"]. */
-void config_put_value(const struct config_key *key, const void *values, struct text *text);
+void config_put_value(const struct config_key *key, const void *values, struct strbuf *text);
 
 /** Append @number as JSON, in the unit of @key. */
-void config_put_number(const struct config_key *key, int64_t number, struct text *text);
+void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text);
 
 /** Append a description of the values that @key allows, such as "true or false". */
-void config_put_allowed(const struct config_key *key, struct text *text);
+void config_put_allowed(const struct config_key *key, struct strbuf *text);
 
 /** Append a description of the values that @key allows, in command-line syntax. */
-void config_put_allowed_cli(const struct config_key *key, struct text *text);
+void config_put_allowed_cli(const struct config_key *key, struct strbuf *text);
 
 /** Pop the next word from @rest, a '|'-separated list. Return false at the end. */
 bool config_next_choice(struct bytes *rest, struct bytes *ret_word);

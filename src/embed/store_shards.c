@@ -60,13 +60,13 @@ static void recovery_fill(struct pyr_store *store,
         .batches = report->batches,
         .records = report->records,
         .bytes_scanned = report->bytes_scanned,
-        .bytes_truncated = report->bytes_cut,
+        .bytes_truncated = report->bytes_truncated,
         .indexes_rebuilt = report->indexes_rebuilt,
         .quarantined = report->quarantined,
         .duration_us = duration_ns / 1000,
         .was_clean = report->was_clean,
     };
-    memcpy(store->recovery.truncate_reason, report->cut_reason,
+    memcpy(store->recovery.truncate_reason, report->truncate_reason,
            sizeof store->recovery.truncate_reason);
 }
 

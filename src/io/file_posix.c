@@ -20,7 +20,7 @@ enum {
     FILE_MODE = 0600,
     OPEN_TRIES_MAX = 8,            /* Attempts when racing with another creator of the file. */
     LOCK_TEXT_BYTES = 32,          /* Holds a process ID as text. */
-    HOSTED_PAGES_MAX = 256,        /* Pages per mincore call. */
+    RESIDENT_PAGES_MAX = 256,      /* Pages per mincore call. */
     SYNC_PIECE_BYTES = 512 * 1024, /* A sync writes back this much at a time. */
 };
 
@@ -175,11 +175,11 @@ int file_posix_read_at(struct io *io,
     return 0;
 }
 
-int file_posix_read_hosted(struct io *io,
-                           struct io_file *file,
-                           struct bytes_mut span,
-                           int64_t position,
-                           size_t *ret_count)
+int file_posix_read_resident(struct io *io,
+                             struct io_file *file,
+                             struct bytes_mut span,
+                             int64_t position,
+                             size_t *ret_count)
 {
     (void)io;
     size_t done = 0;
@@ -364,7 +364,7 @@ void file_posix_unmap(struct io *io, const uint8_t *data, size_t count)
 }
 
 /* Return whether mincore() found all of the `count` pages in memory. */
-static bool pages_are_hosted(const unsigned char *pages, uint64_t count)
+static bool pages_are_resident(const unsigned char *pages, uint64_t count)
 {
     for (uint64_t index = 0; index < count; index++) {
         if ((pages[index] & 1) == 0) {
@@ -374,20 +374,20 @@ static bool pages_are_hosted(const unsigned char *pages, uint64_t count)
     return true;
 }
 
-bool file_posix_map_is_hosted(struct io *io, struct bytes span)
+bool file_posix_map_is_resident(struct io *io, struct bytes span)
 {
     (void)io;
-    unsigned char pages[HOSTED_PAGES_MAX];
+    unsigned char pages[RESIDENT_PAGES_MAX];
     uint64_t page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
     uint64_t begin = align_down((uint64_t)(uintptr_t)span.data, page_bytes);
     uint64_t end = align_up((uint64_t)(uintptr_t)span.data + span.count, page_bytes);
 
     while (begin < end) {
         uint64_t count = (end - begin) / page_bytes;
-        count = count < HOSTED_PAGES_MAX ? count : HOSTED_PAGES_MAX;
+        count = count < RESIDENT_PAGES_MAX ? count : RESIDENT_PAGES_MAX;
         const uint8_t *first = span.data - ((uint64_t)(uintptr_t)span.data - begin);
         if (mincore(bytes_unconst(first), count * page_bytes, pages) != 0 ||
-            !pages_are_hosted(pages, count)) {
+            !pages_are_resident(pages, count)) {
             return false;
         }
         begin += count * page_bytes;

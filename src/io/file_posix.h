@@ -53,11 +53,11 @@ int file_posix_read_at(struct io *io,
                        size_t *ret_count);
 
 /** Read from the page cache only, with RWF_NOWAIT. */
-int file_posix_read_hosted(struct io *io,
-                           struct io_file *file,
-                           struct bytes_mut span,
-                           int64_t position,
-                           size_t *ret_count);
+int file_posix_read_resident(struct io *io,
+                             struct io_file *file,
+                             struct bytes_mut span,
+                             int64_t position,
+                             size_t *ret_count);
 
 /** Write at @position with one system call, durably if requested (IO-2). */
 int file_posix_write_at(struct io *io,
@@ -89,7 +89,7 @@ int file_posix_map(struct io *io, struct io_file *file, size_t count, const uint
 void file_posix_unmap(struct io *io, const uint8_t *data, size_t count);
 
 /** Check with mincore whether @span is in memory. */
-bool file_posix_map_is_hosted(struct io *io, struct bytes span);
+bool file_posix_map_is_resident(struct io *io, struct bytes span);
 
 /** Rename @from to @to. */
 int file_posix_rename(struct io *io, const char *from, const char *to);
@@ -121,10 +121,10 @@ int file_posix_lock(struct io *io,
 /* The file operations of struct io_ops, for the initializers of both backends. */
 #define FILE_POSIX_SLOTS                                                                           \
     .open = file_posix_open, .close = file_posix_close, .read_at = file_posix_read_at,             \
-    .read_hosted = file_posix_read_hosted, .write_at = file_posix_write_at,                        \
+    .read_resident = file_posix_read_resident, .write_at = file_posix_write_at,                    \
     .sync = file_posix_sync, .write_back = file_posix_write_back, .allocate = file_posix_allocate, \
     .truncate = file_posix_truncate, .bytes = file_posix_bytes, .map = file_posix_map,             \
-    .unmap = file_posix_unmap, .map_is_hosted = file_posix_map_is_hosted,                          \
+    .unmap = file_posix_unmap, .map_is_resident = file_posix_map_is_resident,                      \
     .rename = file_posix_rename, .remove = file_posix_remove, .create_dir = file_posix_make_dir,   \
     .sync_dir = file_posix_sync_dir, .list = file_posix_list, .stat = file_posix_stat,             \
     .space = file_posix_space, .lock = file_posix_lock

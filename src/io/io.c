@@ -215,17 +215,17 @@ int io_read_at(struct io *io,
     return error;
 }
 
-int io_read_hosted(struct io *io,
-                   struct io_file *file,
-                   struct bytes_mut span,
-                   int64_t position,
-                   size_t *ret_count)
+int io_read_resident(struct io *io,
+                     struct io_file *file,
+                     struct bytes_mut span,
+                     int64_t position,
+                     size_t *ret_count)
 {
     ASSERT(file->io == io);
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
-    int error = io->ops->read_hosted(io, file, span, position, ret_count);
+    int error = io->ops->read_resident(io, file, span, position, ret_count);
     if (error == 0) {
         ASSERT(*ret_count <= span.count);
     }
@@ -304,9 +304,9 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count)
     io->ops->unmap(io, data, count);
 }
 
-bool io_map_is_hosted(struct io *io, struct bytes span)
+bool io_map_is_resident(struct io *io, struct bytes span)
 {
-    return span.count == 0 || io->ops->map_is_hosted(io, span);
+    return span.count == 0 || io->ops->map_is_resident(io, span);
 }
 
 int io_rename(struct io *io, const char *from, const char *to)

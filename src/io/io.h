@@ -168,11 +168,11 @@ MUST_CHECK int io_read_at(struct io *io,
 
 /** Read @span at @position from the page cache, without waiting for the disk. The read is short
  * only at the end of the file. Return EAGAIN if the data is not known to be fully cached. */
-MUST_CHECK int io_read_hosted(struct io *io,
-                              struct io_file *file,
-                              struct bytes_mut span,
-                              int64_t position,
-                              size_t *ret_count);
+MUST_CHECK int io_read_resident(struct io *io,
+                                struct io_file *file,
+                                struct bytes_mut span,
+                                int64_t position,
+                                size_t *ret_count);
 
 /** Write @span at @position, durably if @is_durable (IO-2). *@ret_count may be short. */
 MUST_CHECK int io_write_at(struct io *io,
@@ -207,7 +207,7 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count);
 
 /** Return whether all of @span of a mapping is in memory, so that touching it does not wait for the
  * disk. */
-bool io_map_is_hosted(struct io *io, struct bytes span);
+bool io_map_is_resident(struct io *io, struct bytes span);
 
 /** Rename @from to @to, replacing it. The rename is durable only after io_sync_dir(). */
 MUST_CHECK int io_rename(struct io *io, const char *from, const char *to);

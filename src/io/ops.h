@@ -53,11 +53,11 @@ struct io_ops {
 
     /* Read from the page cache only; short only at the end of the file. Any thread, idempotent.
      * Errors: EAGAIN (not known to be cached), EIO. */
-    int (*read_hosted)(struct io *io,
-                       struct io_file *file,
-                       struct bytes_mut span,
-                       int64_t position,
-                       size_t *ret_count);
+    int (*read_resident)(struct io *io,
+                         struct io_file *file,
+                         struct bytes_mut span,
+                         int64_t position,
+                         size_t *ret_count);
 
     /* Write; may be short. Blocking, idempotent until an error. Errors: EIO, ENOSPC, EDQUOT, EFBIG.
      * After a failed durable write, the contents of the range are unknown (IO-4). */
@@ -92,7 +92,7 @@ struct io_ops {
 
     /* Return whether the mapped range is in memory, or false if unknown. Any thread, idempotent;
      * never waits for the disk. */
-    bool (*map_is_hosted)(struct io *io, struct bytes span);
+    bool (*map_is_resident)(struct io *io, struct bytes span);
 
     /* Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO, ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);

@@ -118,9 +118,9 @@ static double change_percent(double before, double now)
 }
 
 /* Format the change from @before to @now as a percentage, or as a factor if it is large. */
-static struct show format_change(double before, double now)
+static struct formatted format_change(double before, double now)
 {
-    struct show show;
+    struct formatted show;
     ASSERT(before > 0);
     if (now >= CHANGE_FACTOR_MIN * before) {
         (void)snprintf(show.text, sizeof show.text, "x %.3g", now / before);
@@ -132,13 +132,13 @@ static struct show format_change(double before, double now)
     return show;
 }
 
-static struct show format_figure(enum figure_kind kind, double value)
+static struct formatted format_figure(enum figure_kind kind, double value)
 {
     uint64_t whole = (uint64_t)value;
     ASSERT(value >= 0);
-    return kind == FIGURE_RATE    ? show_count(whole)
-           : kind == FIGURE_BYTES ? show_bytes(whole)
-                                  : show_duration(whole);
+    return kind == FIGURE_RATE    ? format_count(whole)
+           : kind == FIGURE_BYTES ? format_bytes(whole)
+                                  : format_duration(whole);
 }
 
 /* -- Side by side -- */
@@ -230,7 +230,7 @@ static bool check_regression(const struct saved_result *before,
                              const char *role,
                              const struct figure *figure,
                              double worse_max,
-                             struct text *worse)
+                             struct strbuf *worse)
 {
     double old = figure_value(before, role, figure);
     double new = figure_value(now, role, figure);
@@ -241,9 +241,9 @@ static bool check_regression(const struct saved_result *before,
     if ((figure->kind == FIGURE_TIME ? change : -change) <= worse_max) {
         return false;
     }
-    text_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role, figure->name,
-                format_figure(figure->kind, new).text, format_figure(figure->kind, old).text,
-                format_change(old, new).text);
+    strbuf_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role,
+                  figure->name, format_figure(figure->kind, new).text,
+                  format_figure(figure->kind, old).text, format_change(old, new).text);
     return true;
 }
 
@@ -253,7 +253,7 @@ int saved_result_count_regressions(const struct saved_result *before,
                                    char *text,
                                    size_t text_bytes)
 {
-    struct text worse = text_of(text, text_bytes);
+    struct strbuf worse = strbuf_of(text, text_bytes);
     int count = 0;
     for (size_t role = 0; role < COUNT_OF(roles); role++) {
         for (size_t index = 0; index < COUNT_OF(figures); index++) {

@@ -163,7 +163,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         .fd = demo->pipe_fd,
         .signal_fd = demo->signal_fd,
         .deadline_ns = (uint64_t)(demo->options.warmup_ns + demo->options.duration_ns),
-        .shows_progress = !demo->options.is_quiet && show_is_terminal(stderr),
+        .shows_progress = !demo->options.is_quiet && format_is_terminal(stderr),
     };
     enum watch_end end = watch_run(&watch, &demo->signal, reterr);
     pid_t child = demo->child;
@@ -187,7 +187,7 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
         char text[128];
         (void)snprintf(text, sizeof text,
                        "process %ld was killed while appending, after %s records were acknowledged",
-                       (long)child, show_count(demo->acks.acked).text);
+                       (long)child, format_count(demo->acks.acked).text);
         step(demo, "kill -9", text);
     }
     return err;
@@ -229,7 +229,7 @@ static enum pyr_err demo_run(struct demo *demo, struct pyr_error *reterr)
     if (err == PYR_OK) {
         char text[PATH_BYTES_MAX + 64];
         (void)snprintf(text, sizeof text, "%s of appends by a child process, in %s",
-                       show_duration((uint64_t)demo->options.duration_ns).text, demo->data);
+                       format_duration((uint64_t)demo->options.duration_ns).text, demo->data);
         step(demo, "load   ", text);
         err = child_start(demo, reterr);
     }

@@ -115,7 +115,7 @@ static void print_environment(FILE *out, const struct load_report *report)
     const struct load_stats *stats = report->stats;
     (void)uname(&system);
 
-    print_field(out, "started", show_time(stats->started_ms).text);
+    print_field(out, "started", format_time(stats->started_ms).text);
     (void)fprintf(out, ",\"command\":[");
     for (int index = 0; index < options->word_count; index++) {
         (void)fputs(index > 0 ? "," : "", out);
@@ -136,16 +136,16 @@ static void print_environment(FILE *out, const struct load_report *report)
 
 static void print_recovery(FILE *out, const struct pyr_recovery *recovery)
 {
-    (void)fprintf(out,
-                  ",\"recovery\":{\"was_clean\":%s,\"duration_us\":%" PRIu64
-                  ",\"partitions\":%" PRIu32 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
-                  ",\"records\":%" PRIu64 ",\"bytes_scanned\":%" PRIu64 ",\"bytes_cut\":%" PRIu64
-                  ",\"indexes_rebuilt\":%" PRIu64 ",\"quarantined\":%" PRIu64,
-                  recovery->was_clean ? "true" : "false", recovery->duration_us,
-                  recovery->partitions, recovery->segments, recovery->batches, recovery->records,
-                  recovery->bytes_scanned, recovery->bytes_truncated, recovery->indexes_rebuilt,
-                  recovery->quarantined);
-    print_field(out, "cut_reason", recovery->truncate_reason);
+    (void)fprintf(
+        out,
+        ",\"recovery\":{\"was_clean\":%s,\"duration_us\":%" PRIu64 ",\"partitions\":%" PRIu32
+        ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64 ",\"records\":%" PRIu64
+        ",\"bytes_scanned\":%" PRIu64 ",\"bytes_truncated\":%" PRIu64
+        ",\"indexes_rebuilt\":%" PRIu64 ",\"quarantined\":%" PRIu64,
+        recovery->was_clean ? "true" : "false", recovery->duration_us, recovery->partitions,
+        recovery->segments, recovery->batches, recovery->records, recovery->bytes_scanned,
+        recovery->bytes_truncated, recovery->indexes_rebuilt, recovery->quarantined);
+    print_field(out, "truncate_reason", recovery->truncate_reason);
     (void)fprintf(out, "}");
 }
 

@@ -243,9 +243,9 @@ static void print_op(const struct load_options *options,
                ",\"p99\":%" PRIu64 ",\"p99.9\":%" PRIu64 ",\"max\":%" PRIu64 "}",
                name, latency->count, rate, p50, p99, p999, latency->max);
     } else {
-        printf("%-7s %13s %10s %10s %10s %10s\n", name, show_count((uint64_t)rate).text,
-               show_duration(p50).text, show_duration(p99).text, show_duration(p999).text,
-               show_duration(latency->max).text);
+        printf("%-7s %13s %10s %10s %10s %10s\n", name, format_count((uint64_t)rate).text,
+               format_duration(p50).text, format_duration(p99).text, format_duration(p999).text,
+               format_duration(latency->max).text);
     }
 }
 
@@ -261,7 +261,7 @@ static void print_hits(const struct kv_workload *workload)
         printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"evicted\":%" PRIu64, stat.hits,
                stat.misses, stat.keys_evicted);
     } else if (workload->is_cache) {
-        printf("\ncache hit rate %.1f %%, with %s keys\n", found, show_count(stat.keys).text);
+        printf("\ncache hit rate %.1f %%, with %s keys\n", found, format_count(stat.keys).text);
     }
 }
 
@@ -284,9 +284,9 @@ static void print(const struct kv_workload *workload, struct worker *workers)
                (uint64_t)atomic_load(&workload->keys), rate);
     } else {
         printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
-               load_mixes[options->table - 1].name, show_count(atomic_load(&workload->keys)).text,
+               load_mixes[options->table - 1].name, format_count(atomic_load(&workload->keys)).text,
                skews[options->skew], options->threads, options->threads == 1 ? "" : "s",
-               show_count((uint64_t)rate).text);
+               format_count((uint64_t)rate).text);
         printf("%-7s %13s %10s %10s %10s %10s\n", "", "ops/s", "p50", "p99", "p99.9", "max");
     }
     for (int op = 0; op < LOAD_OP_COUNT; op++) {

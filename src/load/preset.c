@@ -142,7 +142,7 @@ static enum pyr_err scan_file(const char *path, struct reading *reading, struct 
     size_t count = fread(reading->text, 1, sizeof reading->text, file);
     (void)fclose(file);
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
-    struct text why = text_of(buffer, sizeof buffer);
+    struct strbuf why = strbuf_of(buffer, sizeof buffer);
     struct config_position spot = {0};
     return config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)
                ? PYR_OK

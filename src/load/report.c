@@ -18,12 +18,12 @@ enum {
 
 /* -- The workload -- */
 
-static struct show sizes_show(const struct load_options *options)
+static struct formatted sizes_show(const struct load_options *options)
 {
-    struct show show;
+    struct formatted show;
     (void)snprintf(show.text, sizeof show.text, "%s", options->sizes_text);
     return options->sizes.count == 1 && options->sizes.parts[0].bytes.min == options->record_bytes
-               ? show_bytes((uint64_t)options->record_bytes)
+               ? format_bytes((uint64_t)options->record_bytes)
                : show;
 }
 
@@ -47,10 +47,10 @@ void report_workload(const struct load_options *options, const struct target_des
         }
     }
     if (options->partitions > 1) {
-        (void)printf(", %s partitions", show_count((uint64_t)options->partitions).text);
+        (void)printf(", %s partitions", format_count((uint64_t)options->partitions).text);
     }
     if (options->rate > 0) {
-        (void)printf(", target rate %s records/s", show_count((uint64_t)options->rate).text);
+        (void)printf(", target rate %s records/s", format_count((uint64_t)options->rate).text);
     }
     (void)printf("\n");
     (void)printf("  %s %s\n", options->cluster ? "cluster   " : "storage   ", words->place);
@@ -70,18 +70,18 @@ void report_tally(const struct load_totals *tally, const char *indent)
     ASSERT(rate >= 0);
 
     (void)printf("%sthroughput %s records/s, %s/s  (%s records in %.1f s)\n", indent,
-                 show_count((uint64_t)rate).text, show_bytes((uint64_t)bytes).text,
-                 show_count(tally->records).text, seconds);
+                 format_count((uint64_t)rate).text, format_bytes((uint64_t)bytes).text,
+                 format_count(tally->records).text, seconds);
     if (latency->count == 0) {
         return;
     }
     (void)printf("%slatency    p50 %s, p90 %s, p99 %s, p99.9 %s, p99.99 %s, max %s\n", indent,
-                 show_duration(histogram_percentile(latency, 50)).text,
-                 show_duration(histogram_percentile(latency, 90)).text,
-                 show_duration(histogram_percentile(latency, 99)).text,
-                 show_duration(histogram_percentile(latency, 99.9)).text,
-                 show_duration(histogram_percentile(latency, 99.99)).text,
-                 show_duration(latency->max).text);
+                 format_duration(histogram_percentile(latency, 50)).text,
+                 format_duration(histogram_percentile(latency, 90)).text,
+                 format_duration(histogram_percentile(latency, 99)).text,
+                 format_duration(histogram_percentile(latency, 99.9)).text,
+                 format_duration(histogram_percentile(latency, 99.99)).text,
+                 format_duration(latency->max).text);
 }
 
 /* Merge the samples from @first up to @end. */
@@ -128,8 +128,8 @@ void report_over_time(const struct load_totals *tally, const char *indent)
             continue;
         }
         (void)printf("%s  %5.0f s  %12s records/s  max %8s  %s\n", indent,
-                     (double)row.end_ns / NS_PER_S, show_count((uint64_t)(rate * NS_PER_S)).text,
-                     show_duration(row.max_ns).text, show_bar(rate, best, BAR_COLUMNS).text);
+                     (double)row.end_ns / NS_PER_S, format_count((uint64_t)(rate * NS_PER_S)).text,
+                     format_duration(row.max_ns).text, format_bar(rate, best, BAR_COLUMNS).text);
     }
 }
 
@@ -138,21 +138,21 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
     (void)printf("%s%s; recovery took %s\n", indent,
                  recovery->was_clean ? "the last shutdown was clean"
                                      : "the last shutdown was a crash",
-                 show_duration(recovery->duration_us * 1000).text);
+                 format_duration(recovery->duration_us * 1000).text);
     (void)printf("%s%s, %s; %s read: replayed %s in %s from the WAL\n", indent,
                  plural(recovery->partitions, "log").text,
                  plural(recovery->segments, "segment").text,
-                 show_bytes(recovery->bytes_scanned).text, plural(recovery->records, "record").text,
-                 plural(recovery->batches, "batch").text);
+                 format_bytes(recovery->bytes_scanned).text,
+                 plural(recovery->records, "record").text, plural(recovery->batches, "batch").text);
     if (recovery->bytes_truncated > 0) {
         (void)printf("%struncated %s of torn writes; none of it was acknowledged\n", indent,
-                     show_bytes(recovery->bytes_truncated).text);
+                     format_bytes(recovery->bytes_truncated).text);
     }
     if (recovery->truncate_reason[0]) {
         (void)printf("%s(%s)\n", indent, recovery->truncate_reason);
     }
     if (recovery->indexes_rebuilt > 0) {
-        (void)printf("%s%s index%s rebuilt\n", indent, show_count(recovery->indexes_rebuilt).text,
+        (void)printf("%s%s index%s rebuilt\n", indent, format_count(recovery->indexes_rebuilt).text,
                      recovery->indexes_rebuilt == 1 ? " was" : "es were");
     }
     if (recovery->quarantined > 0) {
@@ -164,21 +164,21 @@ void report_recovery(const struct pyr_recovery *recovery, const char *indent)
 static void verify_count(const char *indent, uint64_t count, const char *what)
 {
     if (count > 0) {
-        (void)printf("%s%s %s\n", indent, show_count(count).text, what);
+        (void)printf("%s%s %s\n", indent, format_count(count).text, what);
     }
 }
 
 void report_verify(const struct verify_report *verify, const char *indent)
 {
-    (void)printf("%s%s records, %s, read back in %s\n", indent, show_count(verify->records).text,
-                 show_bytes(verify->bytes).text, show_duration(verify->duration_ns).text);
+    (void)printf("%s%s records, %s, read back in %s\n", indent, format_count(verify->records).text,
+                 format_bytes(verify->bytes).text, format_duration(verify->duration_ns).text);
     if (verify->signal) {
         (void)printf("%sinterrupted: the verification is incomplete\n", indent);
         return;
     }
     if (verify_has_passed(verify)) {
         (void)printf("%s%s acknowledged: none missing, repeated, out of order or changed\n", indent,
-                     show_count(verify->acked).text);
+                     format_count(verify->acked).text);
         verify_count(
             indent, verify->beyond,
             "more records are intact and in order, but were not acknowledged before the end");
@@ -200,7 +200,7 @@ static void report_interrupted(const struct load_report *report)
     ASSERT(unanswered >= 0);
     (void)printf("  interrupted");
     if (unanswered > 0) {
-        (void)printf("; %s appends were not acknowledged", show_count((uint64_t)unanswered).text);
+        (void)printf("; %s appends were not acknowledged", format_count((uint64_t)unanswered).text);
     }
     (void)printf("%s\n",
                  report->options->must_verify && !report->verify ? "; nothing was verified" : "");

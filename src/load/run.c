@@ -62,7 +62,7 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
         .fd = ends[0],
         .signal_fd = run->signal_fd,
         .deadline_ns = UINT64_MAX,
-        .shows_progress = !run->options.is_quiet && show_is_terminal(stderr),
+        .shows_progress = !run->options.is_quiet && format_is_terminal(stderr),
     };
     workers_start(&run->workers);
     int number = 0;

@@ -153,7 +153,7 @@ static enum pyr_err convert_error(struct cluster_target *cluster,
     return err_set(
         reterr, PYR_ERR_BUSY,
         "no leader responded within %s; check pyralog cluster status and the nodes' logs",
-        show_duration((uint64_t)cluster->options->timeout_ns).text);
+        format_duration((uint64_t)cluster->options->timeout_ns).text);
 }
 
 /* Wait for @append to complete, but abandon it soon after a stop request. */

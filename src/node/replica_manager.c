@@ -29,9 +29,9 @@ enum {
 
 /* Delete any other log that has the name in @msg, and restore the requested log from the trash if
  * it is there. */
-static enum pyr_err name_clear(struct broker_shard *broker,
-                               const struct shard_msg *msg,
-                               struct pyr_error *reterr)
+static enum pyr_err clear_name_conflict(struct broker_shard *broker,
+                                        const struct shard_msg *msg,
+                                        struct pyr_error *reterr)
 {
     ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
 
@@ -79,7 +79,7 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
     if (msg->creation || (!is_there && broker->creating_count == CREATIONS_MAX)) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
     }
-    enum pyr_err err = name_clear(broker, msg, reterr);
+    enum pyr_err err = clear_name_conflict(broker, msg, reterr);
     if (err != PYR_OK || shard_partition_find(broker->shard, msg->name)) {
         return err;
     }

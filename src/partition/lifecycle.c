@@ -75,12 +75,12 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
     sum->batches += sum->was_resharded ? 0 : report->batches;
     sum->records += sum->was_resharded ? 0 : report->records;
     sum->bytes_scanned += report->bytes_scanned;
-    sum->bytes_cut += report->bytes_cut;
+    sum->bytes_truncated += report->bytes_truncated;
     sum->indexes_rebuilt += report->indexes_rebuilt;
     sum->quarantined += report->quarantined;
     sum->was_clean &= report->was_clean;
-    if (sum->cut_reason[0] == '\0') {
-        memcpy(sum->cut_reason, report->cut_reason, sizeof sum->cut_reason);
+    if (sum->truncate_reason[0] == '\0') {
+        memcpy(sum->truncate_reason, report->truncate_reason, sizeof sum->truncate_reason);
     }
 }
 

@@ -16,7 +16,7 @@
 #include "partition/shard/internal.h"
 
 /* The checkpoint body of one new WAL. */
-struct table {
+struct checkpoint_body {
     uint8_t *data;
     size_t bytes;
     size_t capacity;
@@ -24,80 +24,82 @@ struct table {
 };
 
 /* A reshard in progress. */
-struct change {
+struct reshard {
     struct io *io;
     struct io_loop *loop;
-    struct shard_options options; /* Reused for each shard. */
-    struct table *tables;         /* One per new WAL. */
-    uint32_t shards;              /* The new shard count. */
-    uint32_t wal_generation;      /* The new WAL generation. */
+    struct shard_options options;   /* Reused for each shard. */
+    struct checkpoint_body *tables; /* One per new WAL. */
+    uint32_t shards;                /* The new shard count. */
+    uint32_t wal_generation;        /* The new WAL generation. */
 };
 
 /* -- Step 1: collect the checkpoint entries -- */
 
-static bool table_grow(struct io *io, struct table *table, size_t bytes)
+static bool table_grow(struct io *io, struct checkpoint_body *checkpoint_body, size_t bytes)
 {
-    ASSERT(table->bytes <= table->capacity);
+    ASSERT(checkpoint_body->bytes <= checkpoint_body->capacity);
 
-    if (table->capacity - table->bytes >= bytes) {
+    if (checkpoint_body->capacity - checkpoint_body->bytes >= bytes) {
         return true;
     }
-    size_t capacity = 2 * table->capacity + bytes;
+    size_t capacity = 2 * checkpoint_body->capacity + bytes;
     uint8_t *data = io_alloc(io, capacity, 16);
     if (!data) {
         return false;
     }
-    if (table->bytes > 0) {
-        memcpy(data, table->data, table->bytes);
+    if (checkpoint_body->bytes > 0) {
+        memcpy(data, checkpoint_body->data, checkpoint_body->bytes);
     }
-    io_free(io, table->data);
-    table->data = data;
-    table->capacity = capacity;
-    ASSERT(table->capacity - table->bytes >= bytes);
+    io_free(io, checkpoint_body->data);
+    checkpoint_body->data = data;
+    checkpoint_body->capacity = capacity;
+    ASSERT(checkpoint_body->capacity - checkpoint_body->bytes >= bytes);
     return true;
 }
 
 /* Add the checkpoint entry of @partition to the table of its new shard. */
-static enum pyr_err collect_entry(struct change *change,
+static enum pyr_err collect_entry(struct reshard *reshard,
                                   const struct partition *partition,
                                   struct pyr_error *reterr)
 {
     /* The log is fully synced, so its WAL entries are no longer needed. */
     ASSERT(partition->offset_synced == flush_end(partition));
-    ASSERT(change->shards > 0);
+    ASSERT(reshard->shards > 0);
 
     struct log_state state;
     checkpoint_entry_fill(partition, &state);
     ASSERT(state.offset_end == flush_end(partition));
-    struct table *table = &change->tables[dir_shard_of(state.name, change->shards)]; /* RSH-3 */
-    if (table->rows == SHARD_PARTITIONS_MAX) {
+    struct checkpoint_body *checkpoint_body =
+        &reshard->tables[dir_shard_of(state.name, reshard->shards)]; /* RSH-3 */
+    if (checkpoint_body->rows == SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "with %" PRIu32 " shards, one would have more than %d logs", change->shards,
+                       "with %" PRIu32 " shards, one would have more than %d logs", reshard->shards,
                        SHARD_PARTITIONS_MAX);
     }
-    if (!table_grow(change->io, table, checkpoint_entry_bytes(&state))) {
+    if (!table_grow(reshard->io, checkpoint_body, checkpoint_entry_bytes(&state))) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory for the checkpoint entries of all logs");
     }
-    table->bytes += checkpoint_entry_write(partition, &state, table->data + table->bytes);
-    ASSERT(table->bytes <= table->capacity);
-    table->rows++;
+    checkpoint_body->bytes +=
+        checkpoint_entry_write(partition, &state, checkpoint_body->data + checkpoint_body->bytes);
+    ASSERT(checkpoint_body->bytes <= checkpoint_body->capacity);
+    checkpoint_body->rows++;
     return PYR_OK;
 }
 
 /* Recover and checkpoint the old shard @index, and collect its checkpoint entries. */
-static enum pyr_err collect_shard(struct change *change,
+static enum pyr_err collect_shard(struct reshard *reshard,
                                   uint32_t index,
                                   struct shard_report *report,
                                   struct pyr_error *reterr)
 {
-    ASSERT(index < change->options.dir->shards);
+    ASSERT(index < reshard->options.dir->shards);
     ASSERT(!report->was_resharded);
 
     struct shard *shard = NULL;
     struct shard_report found;
-    change->options.index = index;
-    enum pyr_err err = shard_open(change->loop, &change->options, &shard, &found, reterr);
+    reshard->options.index = index;
+    enum pyr_err err = shard_open(reshard->loop, &reshard->options, &shard, &found, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -108,32 +110,32 @@ static enum pyr_err collect_shard(struct change *change,
     shard_report_add(report, &found);
     err = shard_save(shard, reterr);
     for (struct partition *at = shard->partitions; err == PYR_OK && at; at = at->next) {
-        err = collect_entry(change, at, reterr);
+        err = collect_entry(reshard, at, reterr);
     }
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    if (change->options.wal_file_bytes == 0) {
+    if (reshard->options.wal_file_bytes == 0) {
         /* The new WALs use the first shard's file size. */
-        change->options.wal_file_bytes = usage.file_bytes;
+        reshard->options.wal_file_bytes = usage.file_bytes;
     }
     shard_close(shard);
     return err;
 }
 
-static enum pyr_err collect_shards(struct change *change,
+static enum pyr_err collect_shards(struct reshard *reshard,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
 {
-    for (uint32_t index = 0; index < change->shards; index++) {
-        struct table *table = &change->tables[index];
-        if (!table_grow(change->io, table, checkpoint_header_bytes())) {
+    for (uint32_t index = 0; index < reshard->shards; index++) {
+        struct checkpoint_body *checkpoint_body = &reshard->tables[index];
+        if (!table_grow(reshard->io, checkpoint_body, checkpoint_header_bytes())) {
             return err_set(reterr, PYR_ERR_NO_MEMORY,
                            "out of memory for the checkpoint entries of all logs");
         }
-        table->bytes = checkpoint_header_bytes();
+        checkpoint_body->bytes = checkpoint_header_bytes();
     }
-    for (uint32_t index = 0; index < change->options.dir->shards; index++) {
-        enum pyr_err err = collect_shard(change, index, report, reterr);
+    for (uint32_t index = 0; index < reshard->options.dir->shards; index++) {
+        enum pyr_err err = collect_shard(reshard, index, report, reterr);
         if (err != PYR_OK) {
             return err;
         }
@@ -240,15 +242,15 @@ void reshard_remove_old_wals(struct dir *dir)
 }
 
 /* Choose a generation number that no directory in wal/ uses. */
-static enum pyr_err choose_wal_generation(struct change *change, struct pyr_error *reterr)
+static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_error *reterr)
 {
-    const struct dir *dir = change->options.dir;
+    const struct dir *dir = reshard->options.dir;
     ASSERT(!dir->is_new);
 
     char path[PATH_BYTES_MAX];
     dir_path(dir, "wal", path);
     struct io_entries entries;
-    int error = io_list(change->io, path, &entries);
+    int error = io_list(reshard->io, path, &entries);
     if (error != 0) {
         return err_set_errno(reterr, error, "list directory '%s'", path);
     }
@@ -259,23 +261,23 @@ static enum pyr_err choose_wal_generation(struct change *change, struct pyr_erro
             last = wal_generation;
         }
     }
-    io_entries_free(change->io, &entries);
+    io_entries_free(reshard->io, &entries);
     if (last == UINT32_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has run out of WAL generation numbers", path);
     }
-    change->wal_generation = last + 1;
+    reshard->wal_generation = last + 1;
     return PYR_OK;
 }
 
 /* -- Step 3: create the new WALs -- */
 
-static void run_until(struct change *change, struct wal *wal, bool (*is_done)(const struct wal *))
+static void run_until(struct reshard *reshard, struct wal *wal, bool (*is_done)(const struct wal *))
 {
-    ASSERT(change->loop);
+    ASSERT(reshard->loop);
 
     while (!is_done(wal)) {
-        io_loop_wait(change->loop, io_now_mono_ns(change->io) + SPACE_RETRY_NS);
-        (void)io_loop_dispatch(change->loop);
+        io_loop_wait(reshard->loop, io_now_mono_ns(reshard->io) + SPACE_RETRY_NS);
+        (void)io_loop_dispatch(reshard->loop);
     }
 }
 
@@ -284,15 +286,15 @@ static bool checkpoint_is_done(const struct wal *wal)
     return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
 }
 
-/* Start the empty @wal and write @table as its checkpoint. */
-static enum pyr_err write_first_checkpoint(struct change *change,
+/* Start the empty @wal and write @checkpoint_body as its checkpoint. */
+static enum pyr_err write_first_checkpoint(struct reshard *reshard,
                                            struct wal *wal,
-                                           const struct table *table,
+                                           const struct checkpoint_body *checkpoint_body,
                                            struct pyr_error *reterr)
 {
     ASSERT(wal_state(wal, NULL) == WAL_STATE_REPLAYING);
-    ASSERT(table->bytes >= checkpoint_header_bytes());
-    ASSERT(table->rows <= SHARD_PARTITIONS_MAX);
+    ASSERT(checkpoint_body->bytes >= checkpoint_header_bytes());
+    ASSERT(checkpoint_body->rows <= SHARD_PARTITIONS_MAX);
 
     const struct wal_replay_entry *entry = NULL;
     enum pyr_err err = wal_replay_next(wal, &entry, reterr);
@@ -305,15 +307,15 @@ static enum pyr_err write_first_checkpoint(struct change *change,
     if (err != PYR_OK) {
         return err;
     }
-    struct bytes body = {table->data, table->bytes};
+    struct bytes body = {checkpoint_body->data, checkpoint_body->bytes};
     err = wal_checkpoint_begin(wal, body, wal_durable_position(wal), reterr);
     if (err == PYR_OK) {
-        run_until(change, wal, checkpoint_is_done);
+        run_until(reshard, wal, checkpoint_is_done);
         err = wal_state(wal, reterr) == WAL_STATE_FAILED ? PYR_ERR_FAILED
                                                          : wal_checkpoint_result(wal, reterr);
     }
     wal_stop(wal);
-    run_until(change, wal, wal_is_stopped);
+    run_until(reshard, wal, wal_is_stopped);
     if (err == PYR_OK && wal_state(wal, reterr) == WAL_STATE_FAILED) {
         err = PYR_ERR_FAILED;
     }
@@ -321,69 +323,69 @@ static enum pyr_err write_first_checkpoint(struct change *change,
 }
 
 /* Durably create WAL @index of the new generation. */
-static enum pyr_err create_wal(struct change *change, uint32_t index, struct pyr_error *reterr)
+static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct pyr_error *reterr)
 {
-    ASSERT(index < change->shards);
-    ASSERT(change->wal_generation > 1);
+    ASSERT(index < reshard->shards);
+    ASSERT(reshard->wal_generation > 1);
 
-    struct table *table = &change->tables[index];
-    checkpoint_header_encode(table->data, table->rows);
+    struct checkpoint_body *checkpoint_body = &reshard->tables[index];
+    checkpoint_header_encode(checkpoint_body->data, checkpoint_body->rows);
     struct wal *wal = NULL;
-    change->options.index = index;
-    enum pyr_err err =
-        shard_wal_open(change->loop, &change->options, change->wal_generation, true, &wal, reterr);
+    reshard->options.index = index;
+    enum pyr_err err = shard_wal_open(reshard->loop, &reshard->options, reshard->wal_generation,
+                                      true, &wal, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    err = write_first_checkpoint(change, wal, table, reterr);
+    err = write_first_checkpoint(reshard, wal, checkpoint_body, reterr);
     wal_destroy(wal);
     return err;
 }
 
 /* -- Running the steps -- */
 
-static void tables_free(struct change *change)
+static void tables_free(struct reshard *reshard)
 {
-    for (uint32_t index = 0; change->tables && index < change->shards; index++) {
-        io_free(change->io, change->tables[index].data);
+    for (uint32_t index = 0; reshard->tables && index < reshard->shards; index++) {
+        io_free(reshard->io, reshard->tables[index].data);
     }
-    io_free(change->io, change->tables);
-    change->tables = NULL;
+    io_free(reshard->io, reshard->tables);
+    reshard->tables = NULL;
 }
 
 /* Collect the checkpoint entries of all logs and remove leftover WALs (steps 1 and 2 in
  * reshard.h). */
-static enum pyr_err change_prepare(struct change *change,
-                                   struct shard_report *report,
-                                   struct pyr_error *reterr)
+static enum pyr_err reshard_prepare(struct reshard *reshard,
+                                    struct shard_report *report,
+                                    struct pyr_error *reterr)
 {
-    struct dir *dir = change->options.dir;
-    ASSERT(dir->shards != change->shards);
+    struct dir *dir = reshard->options.dir;
+    ASSERT(dir->shards != reshard->shards);
 
-    change->tables =
-        io_alloc(change->io, change->shards * sizeof *change->tables, _Alignof(struct table));
-    enum pyr_err err = change->tables ? PYR_OK
-                                      : err_set(reterr, PYR_ERR_NO_MEMORY,
-                                                "out of memory for the checkpoint entries");
+    reshard->tables = io_alloc(reshard->io, reshard->shards * sizeof *reshard->tables,
+                               _Alignof(struct checkpoint_body));
+    enum pyr_err err = reshard->tables ? PYR_OK
+                                       : err_set(reterr, PYR_ERR_NO_MEMORY,
+                                                 "out of memory for the checkpoint entries");
     if (err == PYR_OK) {
-        err = collect_shards(change, report, reterr);
+        err = collect_shards(reshard, report, reterr);
     }
     if (err == PYR_OK) {
         reshard_remove_old_wals(dir);
-        err = choose_wal_generation(change, reterr);
+        err = choose_wal_generation(reshard, reterr);
     }
     return err;
 }
 
 /* Step 3. */
-static enum pyr_err create_wals(struct change *change, struct pyr_error *reterr)
+static enum pyr_err create_wals(struct reshard *reshard, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; err == PYR_OK && index < change->shards; index++) {
-        err = create_wal(change, index, reterr);
+    for (uint32_t index = 0; err == PYR_OK && index < reshard->shards; index++) {
+        err = create_wal(reshard, index, reterr);
     }
     if (err != PYR_OK) {
-        reshard_remove_old_wals(change->options.dir); /* Remove the partial new generation. */
+        reshard_remove_old_wals(reshard->options.dir); /* Remove the partial new generation. */
     }
     return err;
 }
@@ -404,28 +406,28 @@ enum pyr_err reshard_run(struct io_loop *loop,
         return err_set(reterr, PYR_ERR_INVALID, "shards: %" PRIu32 " is above %d", shards,
                        DIR_SHARDS_MAX);
     }
-    struct change change = {.io = io_loop_io(loop),
-                            .loop = loop,
-                            .options = *options,
-                            .shards = shards,
-                            .wal_generation = dir->wal_generation + 1};
-    change.options.scrub_bytes_per_s = 0;
+    struct reshard reshard = {.io = io_loop_io(loop),
+                              .loop = loop,
+                              .options = *options,
+                              .shards = shards,
+                              .wal_generation = dir->wal_generation + 1};
+    reshard.options.scrub_bytes_per_s = 0;
     enum pyr_err err = PYR_OK;
     bool is_stored = false;
     if (!dir->is_new) { /* A new directory has no WALs or logs yet. */
-        err = change_prepare(&change, report, reterr);
+        err = reshard_prepare(&reshard, report, reterr);
         if (err == PYR_OK && MUTANT(shards_stored_first)) {
             is_stored = true;
-            err = dir_set_shards(dir, shards, change.wal_generation, reterr);
+            err = dir_set_shards(dir, shards, reshard.wal_generation, reterr);
         }
         if (err == PYR_OK) {
-            err = create_wals(&change, reterr);
+            err = create_wals(&reshard, reterr);
         }
-        tables_free(&change);
+        tables_free(&reshard);
     }
     if (err == PYR_OK && !is_stored) {
         /* If this fails, either count may be on disk, so both generations are kept. */
-        err = dir_set_shards(dir, shards, change.wal_generation, reterr); /* RSH-1 */
+        err = dir_set_shards(dir, shards, reshard.wal_generation, reterr); /* RSH-1 */
     }
     if (err != PYR_OK) {
         ASSERT(dir->shards != shards || is_stored);
@@ -433,7 +435,7 @@ enum pyr_err reshard_run(struct io_loop *loop,
         return err;
     }
     ASSERT(dir->shards == shards);
-    ASSERT(dir->wal_generation == change.wal_generation);
+    ASSERT(dir->wal_generation == reshard.wal_generation);
     reshard_remove_old_wals(dir);
     report->was_resharded = true;
     return PYR_OK;

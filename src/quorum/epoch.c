@@ -52,14 +52,14 @@ bool epoch_is_plausible(int32_t epoch, int32_t own)
     return is_plausible;
 }
 
-void epoch_put_text(struct text *text, int32_t epoch)
+void epoch_put_text(struct strbuf *text, int32_t epoch)
 {
     if (epoch == EPOCH_NONE) {
-        text_put(text, "none");
+        strbuf_put(text, "none");
     } else if (epoch_is_valid(epoch)) {
-        text_format(text, "%" PRId32 ".%" PRId32, epoch_round(epoch), epoch_node(epoch).value);
+        strbuf_format(text, "%" PRId32 ".%" PRId32, epoch_round(epoch), epoch_node(epoch).value);
     } else {
-        text_format(text, "invalid epoch %" PRId32, epoch);
+        strbuf_format(text, "invalid epoch %" PRId32, epoch);
     }
     ASSERT(text->count < text->capacity);
 }

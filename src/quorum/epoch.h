@@ -81,8 +81,8 @@ MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *
  * the receiver's highest epoch. It may be lower than @own. */
 bool epoch_is_plausible(int32_t epoch, int32_t own);
 
-/** Append @epoch to @text as `round.node`, or `none`. An invalid epoch is printed as a plain
+/** Append @epoch to @strbuf as `round.node`, or `none`. An invalid epoch is printed as a plain
  * number. */
-void epoch_put_text(struct text *text, int32_t epoch);
+void epoch_put_text(struct strbuf *text, int32_t epoch);
 
 #endif /* QUORUM_EPOCH_H */

@@ -53,10 +53,10 @@ bool quorum_read_target(const struct quorum_set *set,
     return true;
 }
 
-void quorum_position_put_text(struct text *text, struct quorum_position position)
+void quorum_position_put_text(struct strbuf *text, struct quorum_position position)
 {
     ASSERT(position.end >= 0);
 
     epoch_put_text(text, position.epoch);
-    text_format(text, ":%" PRId64, position.end);
+    strbuf_format(text, ":%" PRId64, position.end);
 }

@@ -5,15 +5,15 @@
 #include "io/full_io.h"
 
 enum {
-    BLOCK_POINTS = 64, /* Entries per read; under 4 KiB. */
-    BAD_POINTS_MAX = 16,
-    PROBE_POINTS = 4, /* Entries read per probe, in case the first is corrupt. */
-    GUESS_SLOTS = 4,  /* How many slots too high a caller's slot hint may be. */
+    BLOCK_ENTRIES = 64, /* Entries per read; under 4 KiB. */
+    BAD_ENTRIES_MAX = 16,
+    PROBE_ENTRIES = 4, /* Entries read per probe, in case the first is corrupt. */
+    GUESS_SLOTS = 4,   /* How many slots too high a caller's slot hint may be. */
 };
 
 /* Consecutive encoded digest entries. */
 struct block {
-    uint8_t data[BLOCK_POINTS * DIGEST_ENTRY_BYTES];
+    uint8_t data[BLOCK_ENTRIES * DIGEST_ENTRY_BYTES];
     uint32_t first;
     uint32_t count;
 };
@@ -26,7 +26,7 @@ static int read_bytes(const struct digest_index *points,
     ASSERT(points->digest);
 
     return points->is_cache_only
-               ? io_read_hosted(points->io, points->digest, span, position, ret_count)
+               ? io_read_resident(points->io, points->digest, span, position, ret_count)
                : io_read_whole(points->io, points->digest, span, position, ret_count);
 }
 
@@ -37,7 +37,7 @@ static enum pyr_err read_block(const struct digest_index *points,
                                struct pyr_error *reterr)
 {
     ASSERT(points->digest);
-    ASSERT(count <= BLOCK_POINTS);
+    ASSERT(count <= BLOCK_ENTRIES);
     ASSERT(first > 0); /* Slot 0 is stored separately, after the header. */
     size_t bytes = 0;
     int number = read_bytes(
@@ -59,7 +59,7 @@ static bool block_entry(const struct digest_index *points,
                         uint32_t slot,
                         struct digest_entry *ret_point)
 {
-    ASSERT(block->count <= BLOCK_POINTS);
+    ASSERT(block->count <= BLOCK_ENTRIES);
 
     if (slot < block->first || slot - block->first >= block->count) {
         return false;
@@ -130,17 +130,17 @@ static enum pyr_err bisect(const struct digest_index *points,
 
     struct block block;
     struct digest_entry point;
-    while (search->high - search->low > BLOCK_POINTS && search->bad_count <= BAD_POINTS_MAX) {
+    while (search->high - search->low > BLOCK_ENTRIES && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
-        enum pyr_err err = read_block(points, middle, PROBE_POINTS, &block, reterr);
+        enum pyr_err err = read_block(points, middle, PROBE_ENTRIES, &block, reterr);
         if (err != PYR_OK) {
             return err;
         }
         uint32_t slot = middle;
-        while (slot < middle + PROBE_POINTS && !block_entry(points, &block, slot, &point)) {
+        while (slot < middle + PROBE_ENTRIES && !block_entry(points, &block, slot, &point)) {
             slot++;
         }
-        if (slot < middle + PROBE_POINTS) {
+        if (slot < middle + PROBE_ENTRIES) {
             narrow_search(search, true, slot, &point);
         } else {
             search->bad_count++;
@@ -164,9 +164,9 @@ static enum pyr_err search_from(const struct digest_index *points,
     }
     struct block block = {.count = 0};
     uint32_t first = search->low + 1;
-    if (first < search->high && search->bad_count <= BAD_POINTS_MAX) {
+    if (first < search->high && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t count = search->high - first;
-        count = count > BLOCK_POINTS ? BLOCK_POINTS : count;
+        count = count > BLOCK_ENTRIES ? BLOCK_ENTRIES : count;
         err = read_block(points, first, count, &block, reterr);
     }
     for (uint32_t slot = first; slot < first + block.count && err == PYR_OK; slot++) {
@@ -177,7 +177,7 @@ static enum pyr_err search_from(const struct digest_index *points,
             break;
         }
     }
-    if (err == PYR_OK && search->bad_count > BAD_POINTS_MAX) {
+    if (err == PYR_OK && search->bad_count > BAD_ENTRIES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%020lld.digest: too many entries are corrupt",
                        (long long)points->shape->identity.offset_base);
     }
@@ -212,7 +212,7 @@ enum pyr_err digest_index_floor(const struct digest_index *points,
         .before = search.point,
         .slot = search.slot,
         /* After skipping corrupt entries, the following one may be too far away to use. */
-        .has_after = search.after_slot - search.slot <= BAD_POINTS_MAX,
+        .has_after = search.after_slot - search.slot <= BAD_ENTRIES_MAX,
         .after = search.after,
     };
     return PYR_OK;
@@ -238,7 +238,7 @@ static enum pyr_err scan_block_from(const struct digest_index *points,
         return PYR_OK;
     }
     enum pyr_err err =
-        read_block(points, *slot, left > BLOCK_POINTS ? BLOCK_POINTS : left, &block, reterr);
+        read_block(points, *slot, left > BLOCK_ENTRIES ? BLOCK_ENTRIES : left, &block, reterr);
     if (err != PYR_OK) {
         return err;
     }
@@ -250,7 +250,7 @@ static enum pyr_err scan_block_from(const struct digest_index *points,
             *ret_found = true;
         }
     }
-    if (!*ret_found && left <= BLOCK_POINTS) {
+    if (!*ret_found && left <= BLOCK_ENTRIES) {
         *slot = shape->entry_count; /* No more entries. */
         *ret_point = shape->end;
         *ret_found = true;
@@ -358,7 +358,7 @@ static enum pyr_err ensure_block(const struct digest_index *points,
         return PYR_OK;
     }
     uint32_t left = slots - slot;
-    return read_block(points, slot, left > BLOCK_POINTS ? BLOCK_POINTS : left, block, reterr);
+    return read_block(points, slot, left > BLOCK_ENTRIES ? BLOCK_ENTRIES : left, block, reterr);
 }
 
 enum pyr_err digest_index_restore(const struct digest_index *points,

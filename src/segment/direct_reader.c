@@ -125,9 +125,9 @@ static bool is_cached(const struct segment_view *view, int64_t position, size_t 
     if (io_map(view->io, view->handle->log, end, &map) != 0) {
         return false;
     }
-    bool is_hosted = io_map_is_hosted(view->io, (struct bytes){map + position, count});
+    bool is_resident = io_map_is_resident(view->io, (struct bytes){map + position, count});
     io_unmap(view->io, map, end);
-    return is_hosted;
+    return is_resident;
 }
 
 int segment_view_read_raw(const struct segment_view *view,
@@ -142,6 +142,6 @@ int segment_view_read_raw(const struct segment_view *view,
         return direct_reader_read(view->direct_reader, view->io, span, position, ret_count);
     }
     return view->is_cache_only
-               ? io_read_hosted(view->io, view->handle->log, span, position, ret_count)
+               ? io_read_resident(view->io, view->handle->log, span, position, ret_count)
                : io_read_whole(view->io, view->handle->log, span, position, ret_count);
 }

@@ -151,10 +151,10 @@ struct node_settings {
 };
 
 /* Add an empty setting for the caller to fill. */
-static struct text add_setting(struct node_settings *node_settings)
+static struct strbuf add_setting(struct node_settings *node_settings)
 {
     ASSERT(node_settings->count < OWN_MAX);
-    struct text text = text_of(node_settings->own[node_settings->count], OWN_BYTES_MAX);
+    struct strbuf text = strbuf_of(node_settings->own[node_settings->count], OWN_BYTES_MAX);
     node_settings->all[node_settings->count] = node_settings->own[node_settings->count];
     node_settings->count++;
     return text;
@@ -169,27 +169,27 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
                                         "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
     const struct dev_cluster_options *options = &dev_cluster->options;
     ASSERT(options->nodes <= DEV_CLUSTER_NODES_MAX);
-    struct text text = add_setting(node_settings);
-    text_format(&text, "node.node_id=%" PRId64, index + 1);
+    struct strbuf text = add_setting(node_settings);
+    strbuf_format(&text, "node.node_id=%" PRId64, index + 1);
     text = add_setting(node_settings);
-    text_format(&text, "node.data_dir=%s/node%" PRId64, options->dir, index + 1);
+    strbuf_format(&text, "node.data_dir=%s/node%" PRId64, options->dir, index + 1);
     text = add_setting(node_settings);
-    text_format(&text, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
+    strbuf_format(&text, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
     text = add_setting(node_settings);
-    text_put(&text, "node.cluster_nodes=");
+    strbuf_put(&text, "node.cluster_nodes=");
     for (int64_t node = 0; node < options->nodes; node++) {
-        text_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
-                    port_at(dev_cluster, node, PORT_USE_PEERS));
+        strbuf_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
+                      port_at(dev_cluster, node, PORT_USE_PEERS));
     }
     text = add_setting(node_settings);
-    text_format(&text, "network.client_address=127.0.0.1:%" PRId64,
-                port_at(dev_cluster, index, PORT_USE_CLIENTS));
+    strbuf_format(&text, "network.client_address=127.0.0.1:%" PRId64,
+                  port_at(dev_cluster, index, PORT_USE_CLIENTS));
     text = add_setting(node_settings);
-    text_format(&text, "network.http_address=127.0.0.1:%" PRId64,
-                port_at(dev_cluster, index, PORT_USE_HTTP));
+    strbuf_format(&text, "network.http_address=127.0.0.1:%" PRId64,
+                  port_at(dev_cluster, index, PORT_USE_HTTP));
     for (size_t row = 0; row < sizeof small / sizeof *small; row++) {
         text = add_setting(node_settings);
-        text_put(&text, small[row]);
+        strbuf_put(&text, small[row]);
     }
     for (size_t row = 0; row < options->assignment_count && node_settings->count < ASSIGNMENTS_MAX;
          row++) {

@@ -118,10 +118,10 @@ static void log_rejection(struct network *network,
     alignas(max_align_t) uint8_t memory[DECODE_BYTES];
     struct wire_arena space = {.data = memory, .bytes = sizeof memory};
     char words[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(words, sizeof words);
+    struct strbuf text = strbuf_of(words, sizeof words);
     if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) == PYR_OK &&
         hello.as.hello.error != PYR_OK) {
-        text_put_bytes(&text, hello.as.hello.message);
+        strbuf_put_bytes(&text, hello.as.hello.message);
         LOG(network->logger, LOGGER_WARNING, "refused_by_peer",
             LOGGER_NUMBER("peer", from->node.value), LOGGER_STRING("address", from->address),
             LOGGER_STRING("reason", words));

@@ -60,11 +60,11 @@ const char *endpoint_unready_reason(const struct endpoint_snapshot *snapshot,
 /** Write the metrics in the Prometheus text format. */
 void endpoint_put_metrics(const struct endpoint_snapshot *snapshot,
                           const struct server_info *info,
-                          struct text *text);
+                          struct strbuf *text);
 
 /** Write the status as one JSON object. Overwrites `sum` in @snapshot. */
 void endpoint_put_status(struct endpoint_snapshot *snapshot,
                          const struct server_info *info,
-                         struct text *text);
+                         struct strbuf *text);
 
 #endif /* SERVER_ENDPOINTS_H */

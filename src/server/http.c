@@ -39,16 +39,16 @@ struct page {
 };
 
 /* Renders a response body. */
-typedef void (*page_put)(struct http *http, const struct server_info *info, struct text *text);
+typedef void (*page_put)(struct http *http, const struct server_info *info, struct strbuf *text);
 
 /* -- Pages -- */
 
-static void put_status(struct http *http, const struct server_info *info, struct text *text)
+static void put_status(struct http *http, const struct server_info *info, struct strbuf *text)
 {
     endpoint_put_status(&http->snapshot, info, text);
 }
 
-static void put_metrics(struct http *http, const struct server_info *info, struct text *text)
+static void put_metrics(struct http *http, const struct server_info *info, struct strbuf *text)
 {
     endpoint_put_metrics(&http->snapshot, info, text);
 }
@@ -62,7 +62,7 @@ static void page_free(void *ctx)
 }
 
 /* Render a page with @put. The returned text has no data if memory runs out. */
-static struct text page_make(struct http *http, page_put put, struct page **ret_page)
+static struct strbuf page_make(struct http *http, page_put put, struct page **ret_page)
 {
     struct server_info info = {.node = 0};
     http->options.get_info(http->options.ctx, &info);
@@ -75,7 +75,7 @@ static struct text page_make(struct http *http, page_put put, struct page **ret_
         }
         *page = (struct page){.http = http, .capacity = capacity};
         http->page_bytes += capacity;
-        struct text text = text_of(page->data, capacity);
+        struct strbuf text = strbuf_of(page->data, capacity);
         put(http, &info, &text);
         if (!text.is_truncated) {
             *ret_page = page;
@@ -83,7 +83,7 @@ static struct text page_make(struct http *http, page_put put, struct page **ret_
         }
         page_free(page);
     }
-    return (struct text){.data = NULL};
+    return (struct strbuf){.data = NULL};
 }
 
 /* -- Responses -- */
@@ -122,8 +122,8 @@ static enum MHD_Result respond_text(struct MHD_Connection *connection,
                                     const char *words)
 {
     char capacity[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(capacity, sizeof capacity);
-    text_format(&text, "%s\n", words);
+    struct strbuf text = strbuf_of(capacity, sizeof capacity);
+    strbuf_format(&text, "%s\n", words);
     struct MHD_Response *response =
         MHD_create_response_from_buffer(text.count, capacity, MHD_RESPMEM_MUST_COPY);
     return send_response(connection, response,
@@ -136,7 +136,7 @@ static enum MHD_Result respond_page(struct http *http,
                                     const char *kind)
 {
     struct page *page = NULL;
-    struct text text = page_make(http, put, &page);
+    struct strbuf text = page_make(http, put, &page);
     if (!text.data) {
         return respond_text(connection, MHD_HTTP_SERVICE_UNAVAILABLE,
                             "too many concurrent requests, or out of memory");
@@ -229,10 +229,10 @@ static bool address_split(const char *address, char *host, char *port)
     if (has_brackets) {
         name = (struct bytes){name.data + 1, name.count - 2};
     }
-    struct text host_text = text_of(host, CONFIG_TEXT_BYTES_MAX);
-    struct text port_text = text_of(port, PORT_BYTES);
-    text_put_bytes(&host_text, name);
-    text_put(&port_text, colon + 1);
+    struct strbuf host_text = strbuf_of(host, CONFIG_TEXT_BYTES_MAX);
+    struct strbuf port_text = strbuf_of(port, PORT_BYTES);
+    strbuf_put_bytes(&host_text, name);
+    strbuf_put(&port_text, colon + 1);
     ASSERT(!port_text.is_truncated);
     return !host_text.is_truncated && name.count > 0;
 }
@@ -264,12 +264,12 @@ static void store_address(struct http *http, int file)
     socklen_t bytes = sizeof at;
     char host[CONFIG_TEXT_BYTES_MAX - PORT_BYTES];
     char port[PORT_BYTES];
-    struct text text = text_of(http->address, sizeof http->address);
+    struct strbuf text = strbuf_of(http->address, sizeof http->address);
     bool is_known = getsockname(file, (struct sockaddr *)&at, &bytes) == 0 &&
                     getnameinfo((const struct sockaddr *)&at, bytes, host, sizeof host, port,
                                 sizeof port, NI_NUMERICHOST | NI_NUMERICSERV) == 0;
     if (is_known) {
-        text_format(&text, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
+        strbuf_format(&text, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
     }
     ASSERT(!text.is_truncated);
 }

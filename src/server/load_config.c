@@ -40,12 +40,12 @@ static enum pyr_err file_load(const struct settings_sources *sources,
                               struct settings *settings,
                               struct pyr_error *reterr)
 {
-    struct text name = text_of(settings->file_name, sizeof settings->file_name);
+    struct strbuf name = strbuf_of(settings->file_name, sizeof settings->file_name);
     ASSERT(settings->file_name[0] == '\0');
     if (!sources->file) {
         return PYR_OK;
     }
-    text_put(&name, sources->file);
+    strbuf_put(&name, sources->file);
     if (name.is_truncated || name.count == 0) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "invalid configuration file path '%s'",
                        sources->file);

@@ -81,14 +81,14 @@ ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomi
 /* -- Formatting -- */
 
 /* Write @time_ms as a UTC timestamp. */
-static void put_time(int64_t time_ms, struct text *text)
+static void put_time(int64_t time_ms, struct strbuf *text)
 {
     time_t seconds = (time_t)(time_ms / MS_PER_S);
     struct tm parts;
     char buffer[32];
     if (gmtime_r(&seconds, &parts) &&
         strftime(buffer, sizeof buffer, "%Y-%m-%dT%H:%M:%S", &parts) > 0) {
-        text_format(text, "%s.%03dZ", buffer, (int)(time_ms % MS_PER_S));
+        strbuf_format(text, "%s.%03dZ", buffer, (int)(time_ms % MS_PER_S));
     }
 }
 
@@ -102,27 +102,27 @@ static bool is_plain(const char *words)
     return *at == '\0' && at != words;
 }
 
-static void put_value(const struct logger_field *field, bool is_json, struct text *text)
+static void put_value(const struct logger_field *field, bool is_json, struct strbuf *text)
 {
     ASSERT(field->kind != LOGGER_KIND_END);
 
     const char *words = field->string ? field->string : "";
     if (field->kind == LOGGER_KIND_NUMBER) {
-        text_format(text, "%" PRId64, field->number);
+        strbuf_format(text, "%" PRId64, field->number);
     } else if (field->kind == LOGGER_KIND_FLAG) {
-        text_put(text, field->number ? "true" : "false");
+        strbuf_put(text, field->number ? "true" : "false");
     } else if (!is_json && is_plain(words)) {
-        text_put(text, words);
+        strbuf_put(text, words);
     } else {
-        text_put_json_string(text, bytes_of_text(words));
+        strbuf_put_json_string(text, bytes_of_text(words));
     }
 }
 
-/* Append @field. If it does not fit, leave @text unchanged and return false. */
-static bool put_field(const struct logger_field *field, bool is_json, struct text *text)
+/* Append @field. If it does not fit, leave @strbuf unchanged and return false. */
+static bool put_field(const struct logger_field *field, bool is_json, struct strbuf *text)
 {
-    struct text rest = text_of(text->data + text->count, text->capacity - text->count);
-    text_format(&rest, is_json ? ",\"%s\":" : " %s=", field->name);
+    struct strbuf rest = strbuf_of(text->data + text->count, text->capacity - text->count);
+    strbuf_format(&rest, is_json ? ",\"%s\":" : " %s=", field->name);
     put_value(field, is_json, &rest);
     if (rest.is_truncated) {
         text->data[text->count] = '\0';
@@ -142,16 +142,16 @@ static void line_format(const struct logger *logger,
     static const char *const names[] = {"debug", "info", "warning", "error"};
     static const char end[] = "}\n";
     bool is_json = logger->format == LOGGER_JSON;
-    struct text text = text_of(line->data, sizeof line->data - sizeof end);
+    struct strbuf text = strbuf_of(line->data, sizeof line->data - sizeof end);
     ASSERT(level <= LOGGER_ERROR);
 
-    text_put(&text, is_json ? "{\"time\":\"" : "");
+    strbuf_put(&text, is_json ? "{\"time\":\"" : "");
     put_time(io_now_wall_ms(logger->io), &text);
-    text_format(&text, is_json ? "\",\"level\":\"%s\"" : " %-7s ", names[level]);
+    strbuf_format(&text, is_json ? "\",\"level\":\"%s\"" : " %-7s ", names[level]);
     if (logger->node > 0) {
-        text_format(&text, is_json ? ",\"node\":%" PRId64 : "node %" PRId64 ": ", logger->node);
+        strbuf_format(&text, is_json ? ",\"node\":%" PRId64 : "node %" PRId64 ": ", logger->node);
     }
-    text_format(&text, is_json ? ",\"event\":\"%s\"" : "%s", event);
+    strbuf_format(&text, is_json ? ",\"event\":\"%s\"" : "%s", event);
     ASSERT(!text.is_truncated);
     for (const struct logger_field *field = fields; field->kind != LOGGER_KIND_END; field++) {
         (void)put_field(field, is_json, &text); /* Fields that do not fit are omitted. */
@@ -457,8 +457,8 @@ enum pyr_err logger_open(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log buffers");
     }
     if (options->file && options->file[0] != '\0') {
-        struct text file = text_of(logger->file, sizeof logger->file);
-        text_put(&file, options->file);
+        struct strbuf file = strbuf_of(logger->file, sizeof logger->file);
+        strbuf_put(&file, options->file);
         ASSERT(!file.is_truncated);
         logger->sink = sink_open(logger->file);
         if (logger->sink < 0) {

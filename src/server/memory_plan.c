@@ -48,19 +48,19 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
     return plan;
 }
 
-static void put_amount(uint64_t bytes, struct text *text)
+static void put_amount(uint64_t bytes, struct strbuf *text)
 {
     bool is_large = bytes >= (uint64_t)MIB;
     uint64_t unit = is_large ? (uint64_t)MIB : (uint64_t)KIB;
     ASSERT(unit > 0);
-    text_format(text, "%" PRIu64 " %s", (bytes + unit / 2) / unit, is_large ? "MiB" : "KiB");
+    strbuf_format(text, "%" PRIu64 " %s", (bytes + unit / 2) / unit, is_large ? "MiB" : "KiB");
 }
 
-void memory_plan_put(const struct memory_plan *plan, struct text *text)
+void memory_plan_put(const struct memory_plan *plan, struct strbuf *text)
 {
     ASSERT(plan->count <= MEMORY_POOLS_MAX);
     for (size_t index = 0; index < plan->count; index++) {
-        text_format(text, "%s%s ", index > 0 ? " + " : "", plan->pools[index].name);
+        strbuf_format(text, "%s%s ", index > 0 ? " + " : "", plan->pools[index].name);
         put_amount(plan->pools[index].bytes, text);
     }
 }
@@ -73,14 +73,14 @@ enum pyr_err memory_plan_check(const struct memory_plan *plan,
         return PYR_OK;
     }
     char buffer[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(buffer, sizeof buffer);
-    text_put(&text, "the node may use ");
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    strbuf_put(&text, "the node may use ");
     put_amount(plan->total, &text);
-    text_put(&text, " of memory, above the ");
+    strbuf_put(&text, " of memory, above the ");
     put_amount(host->memory_bytes, &text);
-    text_format(&text, " of %s: lower storage.cache_config.max_size (",
-                host_source_name(host->memory_source));
+    strbuf_format(&text, " of %s: lower storage.cache_config.max_size (",
+                  host_source_name(host->memory_source));
     memory_plan_put(plan, &text);
-    text_put(&text, ")");
+    strbuf_put(&text, ")");
     return err_set(reterr, PYR_ERR_NO_MEMORY, "%s", buffer);
 }

@@ -41,6 +41,6 @@ MUST_CHECK enum pyr_err memory_plan_check(const struct memory_plan *plan,
                                           struct pyr_error *reterr);
 
 /** Write the pools of @plan as "cache 256 MiB + wal 25 MiB + ...". */
-void memory_plan_put(const struct memory_plan *plan, struct text *text);
+void memory_plan_put(const struct memory_plan *plan, struct strbuf *text);
 
 #endif /* SERVER_MEMORY_PLAN_H */

@@ -138,21 +138,21 @@ static const struct {
 
 /* -- Writing -- */
 
-static void put_head(const char *name, const char *type, const char *help, struct text *text)
+static void put_head(const char *name, const char *type, const char *help, struct strbuf *text)
 {
-    text_format(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    strbuf_format(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
-static void put_one(const char *name, const char *help, uint64_t value, struct text *text)
+static void put_one(const char *name, const char *help, uint64_t value, struct strbuf *text)
 {
     put_head(name, "gauge", help, text);
-    text_format(text, "%s %" PRIu64 "\n", name, value);
+    strbuf_format(text, "%s %" PRIu64 "\n", name, value);
 }
 
 static void put_histogram(const char *name,
                           size_t shard,
                           const struct histogram *times,
-                          struct text *text)
+                          struct strbuf *text)
 {
     struct histogram_bucket bucket = {0};
     size_t cursor = 0;
@@ -163,17 +163,17 @@ static void put_histogram(const char *name,
             count += bucket.count;
             has_more = histogram_next(times, &cursor, &bucket);
         }
-        text_format(text, "%s_bucket{shard=\"%zu\",le=\"%g\"} %" PRIu64 "\n", name, shard,
-                    (double)bounds_ns[bound] / NS_PER_S, count);
+        strbuf_format(text, "%s_bucket{shard=\"%zu\",le=\"%g\"} %" PRIu64 "\n", name, shard,
+                      (double)bounds_ns[bound] / NS_PER_S, count);
     }
-    text_format(text,
-                "%s_bucket{shard=\"%zu\",le=\"+Inf\"} %" PRIu64 "\n%s_sum{shard=\"%zu\"} %.9g\n"
-                "%s_count{shard=\"%zu\"} %" PRIu64 "\n",
-                name, shard, times->count, name, shard, (double)times->sum / NS_PER_S, name, shard,
-                times->count);
+    strbuf_format(text,
+                  "%s_bucket{shard=\"%zu\",le=\"+Inf\"} %" PRIu64 "\n%s_sum{shard=\"%zu\"} %.9g\n"
+                  "%s_count{shard=\"%zu\"} %" PRIu64 "\n",
+                  name, shard, times->count, name, shard, (double)times->sum / NS_PER_S, name,
+                  shard, times->count);
 }
 
-static void put_shards(const struct endpoint_snapshot *snapshot, struct text *text)
+static void put_shards(const struct endpoint_snapshot *snapshot, struct strbuf *text)
 {
     for (size_t index = 0; index < sizeof shard_metrics / sizeof *shard_metrics; index++) {
         const struct shard_metric *metric = &shard_metrics[index];
@@ -182,7 +182,7 @@ static void put_shards(const struct endpoint_snapshot *snapshot, struct text *te
             const char *numbers = (const char *)&snapshot->views[shard]->counters;
             uint64_t value = 0;
             memcpy(&value, numbers + metric->offset, sizeof value);
-            text_format(text, "%s{shard=\"%zu\"} %" PRIu64 "\n", metric->name, shard, value);
+            strbuf_format(text, "%s{shard=\"%zu\"} %" PRIu64 "\n", metric->name, shard, value);
         }
     }
     for (size_t index = 0; index < sizeof shard_times / sizeof *shard_times; index++) {
@@ -196,39 +196,39 @@ static void put_shards(const struct endpoint_snapshot *snapshot, struct text *te
 }
 
 /* Write the labels of @row. Topic names never need escaping. */
-static void put_labels(const struct stats_partition *row, struct text *text)
+static void put_labels(const struct stats_partition *row, struct strbuf *text)
 {
     ASSERT(row->topic[TOPIC_NAME_BYTES_MAX] == '\0');
-    text_format(text, "{topic=\"%s\",partition=\"%" PRIu32 "\"", row->topic, row->number);
+    strbuf_format(text, "{topic=\"%s\",partition=\"%" PRIu32 "\"", row->topic, row->number);
 }
 
-static void put_lags(const struct stats_snapshot *view, struct text *text)
+static void put_lags(const struct stats_snapshot *view, struct strbuf *text)
 {
     for (size_t index = 0; index < view->partition_count; index++) {
         const struct stats_partition *row = &view->partitions[index];
         ASSERT(row->follower_count <= QUORUM_MEMBERS_MAX);
         for (uint32_t number = 0; number < row->follower_count; number++) {
             const struct stats_follower *follower = &row->followers[number];
-            text_put(text, "pyralog_replication_lag_seconds");
+            strbuf_put(text, "pyralog_replication_lag_seconds");
             put_labels(row, text);
-            text_format(text, ",node=\"%" PRIu32 "\"} %.9g\n", follower->node,
-                        (double)follower->lag_ns / NS_PER_S);
+            strbuf_format(text, ",node=\"%" PRIu32 "\"} %.9g\n", follower->node,
+                          (double)follower->lag_ns / NS_PER_S);
         }
     }
 }
 
-static void put_rows(const struct stats_snapshot *view, size_t index, struct text *text)
+static void put_rows(const struct stats_snapshot *view, size_t index, struct strbuf *text)
 {
     ASSERT(index < sizeof partition_metrics / sizeof *partition_metrics);
     for (size_t row = 0; row < view->partition_count; row++) {
-        text_put(text, partition_metrics[index].name);
+        strbuf_put(text, partition_metrics[index].name);
         put_labels(&view->partitions[row], text);
-        text_format(text, "} %" PRId64 "\n",
-                    partition_metrics[index].value(&view->partitions[row]));
+        strbuf_format(text, "} %" PRId64 "\n",
+                      partition_metrics[index].value(&view->partitions[row]));
     }
 }
 
-static void put_partitions(const struct endpoint_snapshot *snapshot, struct text *text)
+static void put_partitions(const struct endpoint_snapshot *snapshot, struct strbuf *text)
 {
     for (size_t index = 0; index < sizeof partition_metrics / sizeof *partition_metrics; index++) {
         put_head(partition_metrics[index].name, "gauge", partition_metrics[index].help, text);
@@ -243,30 +243,30 @@ static void put_partitions(const struct endpoint_snapshot *snapshot, struct text
     }
 }
 
-static void put_peers(const struct server_info *info, struct text *text)
+static void put_peers(const struct server_info *info, struct strbuf *text)
 {
     ASSERT(info->peer_count <= CONFIG_NODES_MAX);
     put_head("pyralog_peer_up", "gauge", "1 if the connection to the peer is up.", text);
     for (size_t index = 0; index < info->peer_count; index++) {
-        text_format(text, "pyralog_peer_up{node=\"%" PRIu32 "\"} %d\n", info->peers[index].node,
-                    info->peers[index].is_up ? 1 : 0);
+        strbuf_format(text, "pyralog_peer_up{node=\"%" PRIu32 "\"} %d\n", info->peers[index].node,
+                      info->peers[index].is_up ? 1 : 0);
     }
     put_head("pyralog_peer_sent_bytes_total", "counter", "Bytes sent to the peer.", text);
     for (size_t index = 0; index < info->peer_count; index++) {
-        text_format(text, "pyralog_peer_sent_bytes_total{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
-                    info->peers[index].node, info->peers[index].bytes_sent);
+        strbuf_format(text, "pyralog_peer_sent_bytes_total{node=\"%" PRIu32 "\"} %" PRIu64 "\n",
+                      info->peers[index].node, info->peers[index].bytes_sent);
     }
 }
 
 void endpoint_put_metrics(const struct endpoint_snapshot *snapshot,
                           const struct server_info *info,
-                          struct text *text)
+                          struct strbuf *text)
 {
     put_head("pyralog_info", "gauge", "Node id, version and cluster name.", text);
-    text_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", info->node,
-                info->version);
-    text_put_json_string(text, bytes_of_text(info->cluster));
-    text_put(text, "} 1\n");
+    strbuf_format(text, "pyralog_info{node=\"%" PRIu32 "\",version=\"%s\",cluster=", info->node,
+                  info->version);
+    strbuf_put_json_string(text, bytes_of_text(info->cluster));
+    strbuf_put(text, "} 1\n");
     put_one("pyralog_ready", "1 if the node is ready to serve clients.",
             endpoint_unready_reason(snapshot, info) ? 0 : 1, text);
     put_one("pyralog_uptime_seconds", "Time since the node started.", info->uptime_ms / 1000, text);

@@ -34,7 +34,7 @@ static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", NUL
 static const struct controller cpu_v1 = {":cpu,cpuacct:", "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us",
                                          "cpu.cfs_period_us"};
 
-static bool file_read(const char *path, struct text *text)
+static bool file_read(const char *path, struct strbuf *text)
 {
     int file = open(path, O_RDONLY | O_CLOEXEC);
     if (file < 0) {
@@ -56,9 +56,9 @@ static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
         line += strspn(line, " ");
     }
     char buffer[NUMBER_BYTES];
-    struct text word = text_of(buffer, sizeof buffer);
+    struct strbuf word = strbuf_of(buffer, sizeof buffer);
     int64_t number = 0;
-    text_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
+    strbuf_put_bytes(&word, (struct bytes){(const uint8_t *)line, strcspn(line, " \n")});
     struct parse_range range = {.min = 1, .max = INT64_MAX};
     if (parse_number(buffer, range, &number, NULL) != PYR_OK) {
         return false;
@@ -77,11 +77,11 @@ static uint64_t group_bound(const struct controller *controller, const char *dir
 {
     char path[PATH_BYTES_MAX];
     char buffer[SMALL_FILE_BYTES];
-    struct text name = text_of(path, sizeof path);
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf name = strbuf_of(path, sizeof path);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
     uint64_t bound = 0;
     uint64_t period = 0;
-    text_format(&name, "%s/%s", dir, controller->file);
+    strbuf_format(&name, "%s/%s", dir, controller->file);
     if (!file_read(path, &text) || !number_at(buffer, 0, &bound)) {
         return UNBOUNDED;
     }
@@ -89,8 +89,8 @@ static uint64_t group_bound(const struct controller *controller, const char *dir
         return bound;
     }
     if (controller->period_file) {
-        text_clear(&name);
-        text_format(&name, "%s/%s", dir, controller->period_file);
+        strbuf_clear(&name);
+        strbuf_format(&name, "%s/%s", dir, controller->period_file);
         if (!file_read(path, &text) || !number_at(buffer, 0, &period)) {
             return UNBOUNDED;
         }
@@ -106,9 +106,9 @@ static uint64_t controller_bound(const struct controller *controller, const char
 {
     char groups[SMALL_FILE_BYTES];
     char path[PATH_BYTES_MAX];
-    struct text text = text_of(groups, sizeof groups);
-    struct text name = text_of(path, sizeof path);
-    text_format(&name, "%s/proc/self/cgroup", root);
+    struct strbuf text = strbuf_of(groups, sizeof groups);
+    struct strbuf name = strbuf_of(path, sizeof path);
+    strbuf_format(&name, "%s/proc/self/cgroup", root);
     if (!file_read(path, &text)) {
         return UNBOUNDED;
     }
@@ -119,10 +119,10 @@ static uint64_t controller_bound(const struct controller *controller, const char
     }
     ASSERT(line < groups + text.count);
     const char *group = line + strlen(controller->line);
-    text_clear(&name);
-    text_format(&name, "%s%s", root, controller->dir);
+    strbuf_clear(&name);
+    strbuf_format(&name, "%s%s", root, controller->dir);
     size_t mounted_bytes = name.count;
-    text_put_bytes(&name, (struct bytes){(const uint8_t *)group, strcspn(group, "\n")});
+    strbuf_put_bytes(&name, (struct bytes){(const uint8_t *)group, strcspn(group, "\n")});
 
     /* Walk up to and including the mount root. */
     uint64_t least = UNBOUNDED;

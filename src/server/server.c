@@ -155,8 +155,8 @@ static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct p
 {
     char part[PATH_BYTES_MAX];
     for (const char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
-        struct text text = text_of(part, sizeof part);
-        text_put_bytes(&text, (struct bytes){(const uint8_t *)path, (size_t)(slash - path)});
+        struct strbuf text = strbuf_of(part, sizeof part);
+        strbuf_put_bytes(&text, (struct bytes){(const uint8_t *)path, (size_t)(slash - path)});
         int error = text.is_truncated ? ENAMETOOLONG : io_create_dir(io, part);
         if (error != 0 && error != EEXIST) {
             return err_set_errno(reterr, error, "node.data_dir: create directory '%s'", part);
@@ -240,7 +240,7 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
 {
     struct memory_plan plan = memory_plan(server->options.config, server->dir.shards);
     char words[PYR_ERROR_MESSAGE_MAX];
-    struct text text = text_of(words, sizeof words);
+    struct strbuf text = strbuf_of(words, sizeof words);
     memory_plan_put(&plan, &text);
     ASSERT(plan.total > 0);
     LOG(server->options.logger, LOGGER_INFO, "memory_plan",
@@ -335,7 +335,7 @@ static void log_recovery(const struct server *server, uint64_t start_ns)
     }
     LOG(server->options.logger, LOGGER_INFO, "recovered", LOGGER_NUMBER("logs", all.partitions),
         LOGGER_NUMBER("records_replayed", all.records), LOGGER_FLAG("was_stopped", all.was_clean),
-        LOGGER_NUMBER("bytes_cut", all.bytes_cut),
+        LOGGER_NUMBER("bytes_truncated", all.bytes_truncated),
         LOGGER_NUMBER("ms", (io_now_mono_ns(server->io) - start_ns) / NS_PER_MS),
         LOGGER_STRING("backend", io_describe(server->io)));
 }

@@ -9,37 +9,37 @@
 #include "base/time_units.h"
 #include "server/endpoints.h"
 
-static void put_name(const char *name, struct text *text)
+static void put_name(const char *name, struct strbuf *text)
 {
-    text_format(text, "%s\"%s\":", text->data[text->count - 1] == '{' ? "" : ",", name);
+    strbuf_format(text, "%s\"%s\":", text->data[text->count - 1] == '{' ? "" : ",", name);
 }
 
-static void put_number(const char *name, uint64_t number, struct text *text)
+static void put_number(const char *name, uint64_t number, struct strbuf *text)
 {
     put_name(name, text);
-    text_format(text, "%" PRIu64, number);
+    strbuf_format(text, "%" PRIu64, number);
 }
 
-static void put_offset(const char *name, int64_t offset, struct text *text)
+static void put_offset(const char *name, int64_t offset, struct strbuf *text)
 {
     put_name(name, text);
-    text_format(text, "%" PRId64, offset);
+    strbuf_format(text, "%" PRId64, offset);
 }
 
-static void put_flag(const char *name, bool flag, struct text *text)
+static void put_flag(const char *name, bool flag, struct strbuf *text)
 {
     put_name(name, text);
-    text_put(text, flag ? "true" : "false");
+    strbuf_put(text, flag ? "true" : "false");
 }
 
-static void put_string(const char *name, const char *words, struct text *text)
+static void put_string(const char *name, const char *words, struct strbuf *text)
 {
     put_name(name, text);
-    text_put_json_string(text, bytes_of_text(words));
+    strbuf_put_json_string(text, bytes_of_text(words));
 }
 
 /* Write the percentiles of @times as an object, in microseconds. */
-static void put_percentiles(const char *name, const struct histogram *times, struct text *text)
+static void put_percentiles(const char *name, const struct histogram *times, struct strbuf *text)
 {
     static const struct {
         const char *name;
@@ -48,19 +48,19 @@ static void put_percentiles(const char *name, const struct histogram *times, str
 
     ASSERT(times->min <= times->max);
     put_name(name, text);
-    text_format(text, "{\"mean\":%.1f", histogram_mean(times) / NS_PER_US);
+    strbuf_format(text, "{\"mean\":%.1f", histogram_mean(times) / NS_PER_US);
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
         put_name(rows[index].name, text);
-        text_format(text, "%.1f",
-                    (double)histogram_percentile(times, rows[index].percent) / NS_PER_US);
+        strbuf_format(text, "%.1f",
+                      (double)histogram_percentile(times, rows[index].percent) / NS_PER_US);
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
 /* Write the totals of all shards for one request category. */
 static void put_requests(struct endpoint_snapshot *snapshot,
                          enum stats_request kind,
-                         struct text *text)
+                         struct strbuf *text)
 {
     struct stats_requests all = {.done_count = 0};
     histogram_clear(&snapshot->sum);
@@ -73,19 +73,19 @@ static void put_requests(struct endpoint_snapshot *snapshot,
         histogram_merge(&snapshot->sum, &one->latency_ns);
     }
     put_name(stats_request_name(kind), text);
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_number("done", all.done_count, text);
     put_number("failed", all.failed_count, text);
     put_number("records", all.records, text);
     put_number("bytes", all.bytes, text);
     put_percentiles("latency_us", &snapshot->sum, text);
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_shard(const struct stats_snapshot *view, struct text *text)
+static void put_shard(const struct stats_snapshot *view, struct strbuf *text)
 {
     const struct stats_wal *wal = &view->counters.wal;
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_number("partitions", view->partition_count + view->partitions_hidden, text);
     put_number("appends", wal->append_count, text);
     put_number("append_bytes", wal->append_bytes, text);
@@ -100,29 +100,29 @@ static void put_shard(const struct stats_snapshot *view, struct text *text)
     put_number("elections_won", view->counters.elections_won, text);
     put_number("cache_bytes", view->counters.cache_bytes, text);
     put_number("cache_bytes_max", view->counters.cache_bytes_max, text);
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_follower(const struct stats_follower *follower, struct text *text)
+static void put_follower(const struct stats_follower *follower, struct strbuf *text)
 {
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_number("node", follower->node, text);
     put_flag("is_live", follower->is_live, text);
     put_flag("is_learner", follower->is_learner, text);
     put_offset("end", follower->end, text);
     put_name("lag_ms", text);
-    text_format(text, "%.1f}", (double)follower->lag_ns / NS_PER_MS);
+    strbuf_format(text, "%.1f}", (double)follower->lag_ns / NS_PER_MS);
 }
 
-static void put_partition(const struct stats_partition *row, struct text *text)
+static void put_partition(const struct stats_partition *row, struct strbuf *text)
 {
     ASSERT(row->follower_count <= QUORUM_MEMBERS_MAX);
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_string("topic", row->topic, text);
     put_number("partition", row->number, text);
     put_string("role", stats_role_name(row->role), text);
     put_name("epoch", text);
-    text_format(text, "\"%d.%d\"", row->epoch / EPOCH_NODES, row->epoch % EPOCH_NODES);
+    strbuf_format(text, "\"%d.%d\"", row->epoch / EPOCH_NODES, row->epoch % EPOCH_NODES);
     put_number("leader", row->leader, text);
     put_offset("start", row->start, text);
     put_offset("commit", row->commit, text);
@@ -132,15 +132,15 @@ static void put_partition(const struct stats_partition *row, struct text *text)
     if (row->has_digest) {
         put_offset("digest_offset", row->digest_offset, text);
         put_name("digest", text);
-        text_format(text, "\"%016" PRIx64 "\"", row->digest);
+        strbuf_format(text, "\"%016" PRIx64 "\"", row->digest);
     }
     put_name("followers", text);
-    text_put(text, "[");
+    strbuf_put(text, "[");
     for (uint32_t index = 0; index < row->follower_count; index++) {
-        text_put(text, index > 0 ? "," : "");
+        strbuf_put(text, index > 0 ? "," : "");
         put_follower(&row->followers[index], text);
     }
-    text_put(text, "]}");
+    strbuf_put(text, "]}");
 }
 
 static const struct stats_peer *link_in(const struct stats_snapshot *view, uint32_t node)
@@ -164,11 +164,11 @@ static const struct stats_peer *link_find(const struct endpoint_snapshot *snapsh
 
 static void put_peer(const struct endpoint_snapshot *snapshot,
                      const struct endpoint_peer *peer,
-                     struct text *text)
+                     struct strbuf *text)
 {
     const struct stats_peer *link = link_find(snapshot, peer->node);
     ASSERT(peer->address[CONFIG_TEXT_BYTES_MAX - 1] == '\0');
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_number("node", peer->node, text);
     put_string("address", peer->address, text);
     put_flag("is_up", peer->is_up, text);
@@ -180,36 +180,36 @@ static void put_peer(const struct endpoint_snapshot *snapshot,
     if (link) {
         put_flag("is_live", link->is_live, text);
         put_name("round_trip_us", text);
-        text_format(text, "%.1f", (double)link->round_trip_ns / NS_PER_US);
+        strbuf_format(text, "%.1f", (double)link->round_trip_ns / NS_PER_US);
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_partitions(const struct endpoint_snapshot *snapshot, struct text *text)
+static void put_partitions(const struct endpoint_snapshot *snapshot, struct strbuf *text)
 {
     uint64_t hidden = 0;
     bool is_first = true;
     put_name("partitions", text);
-    text_put(text, "[");
+    strbuf_put(text, "[");
     for (size_t shard = 0; shard < snapshot->count; shard++) {
         const struct stats_snapshot *view = snapshot->views[shard];
         hidden += view->partitions_hidden;
         for (size_t index = 0; index < view->partition_count; index++) {
-            text_put(text, is_first ? "" : ",");
+            strbuf_put(text, is_first ? "" : ",");
             put_partition(&view->partitions[index], text);
             is_first = false;
         }
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
     put_number("partitions_hidden", hidden, text);
 }
 
 void endpoint_put_status(struct endpoint_snapshot *snapshot,
                          const struct server_info *info,
-                         struct text *text)
+                         struct strbuf *text)
 {
     ASSERT(info->peer_count <= CONFIG_NODES_MAX);
-    text_put(text, "{");
+    strbuf_put(text, "{");
     put_number("node", info->node, text);
     put_string("cluster", info->cluster, text);
     put_string("version", info->version, text);
@@ -224,26 +224,26 @@ void endpoint_put_status(struct endpoint_snapshot *snapshot,
     put_number("bytes_received", info->bytes_received, text);
     put_number("bytes_sent", info->bytes_sent, text);
     put_name("requests", text);
-    text_put(text, "{");
+    strbuf_put(text, "{");
     for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         put_requests(snapshot, (enum stats_request)kind, text);
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
     put_name("shards", text);
     for (size_t shard = 0; shard < snapshot->count; shard++) {
-        text_put(text, shard == 0 ? "[" : ",");
+        strbuf_put(text, shard == 0 ? "[" : ",");
         put_shard(snapshot->views[shard], text);
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
     put_name("peers", text);
-    text_put(text, "[");
+    strbuf_put(text, "[");
     for (size_t index = 0; index < info->peer_count; index++) {
-        text_put(text, index > 0 ? "," : "");
+        strbuf_put(text, index > 0 ? "," : "");
         put_peer(snapshot, &info->peers[index], text);
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
     put_partitions(snapshot, text);
-    text_put(text, "}\n");
+    strbuf_put(text, "}\n");
 }
 
 const char *endpoint_unready_reason(const struct endpoint_snapshot *snapshot,

@@ -226,9 +226,9 @@ struct stats_peer *stats_add_peer(struct stats_slot *slot)
 void stats_set_unready(struct stats_slot *slot, const char *reason)
 {
     struct stats_snapshot *view = &slot->pages[slot->draft].view;
-    struct text text = text_of(view->unready_reason, sizeof view->unready_reason);
+    struct strbuf text = strbuf_of(view->unready_reason, sizeof view->unready_reason);
     ASSERT(view->time_ns > 0);
-    text_put(&text, reason);
+    strbuf_put(&text, reason);
 }
 
 void stats_publish(struct stats_slot *slot)

@@ -219,7 +219,7 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         .durable_upto = inspect->replay.proof_upto,
     };
     const char *reason =
-        err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.cut_reason;
+        err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
     /* Replay has no error of its own to report. If it has, that one is more precise. */

@@ -316,8 +316,8 @@ static void report_torn_tail(struct wal_replay *replay, const struct scan *scan,
     int64_t position = wal_file_position_of(&replay->options.files->identity, scan->bad_position);
     if (scan->cut_bytes > 0) {
         report->cut = WAL_CUT_TORN;
-        report->bytes_cut = scan->cut_bytes;
-        (void)snprintf(report->cut_reason, sizeof report->cut_reason,
+        report->bytes_truncated = scan->cut_bytes;
+        (void)snprintf(report->truncate_reason, sizeof report->truncate_reason,
                        "'%s' at position %lld: discarded a torn write that was not yet durable",
                        path, (long long)position);
     } else if (scan->leftovers > 0) {

@@ -66,18 +66,18 @@ static void view_open(struct wal_window *window, const struct wal_file *file)
 /* -- One piece -- */
 
 /* Return whether most of @piece seems to be in the page cache. */
-static bool piece_is_hosted(const struct wal_piece *piece)
+static bool piece_is_resident(const struct wal_piece *piece)
 {
     ASSERT(piece->map);
 
     size_t samples = 0;
-    size_t hosted = 0;
+    size_t resident = 0;
     for (size_t at = 0; at < piece->span.count; at += SAMPLE_BYTES) {
         struct bytes one = {piece->map + piece->position + at, 1};
         samples++;
-        hosted += io_map_is_hosted(piece->io, one) ? 1 : 0;
+        resident += io_map_is_resident(piece->io, one) ? 1 : 0;
     }
-    return hosted > samples / 2;
+    return resident > samples / 2;
 }
 
 /* Read @piece, from the page cache if it is there. Touches only @piece and its buffer. */
@@ -86,7 +86,7 @@ static void piece_read(struct wal_piece *piece)
     ASSERT(piece->position % BLOCK_BYTES == 0);
 
     piece->error = 0;
-    piece->is_cached = piece->view && piece_is_hosted(piece) &&
+    piece->is_cached = piece->view && piece_is_resident(piece) &&
                        wal_read_exact(piece->io, piece->view, piece->span, piece->position) == 0;
     if (!piece->is_cached) {
         piece->error = wal_read_exact(piece->io, piece->device, piece->span, piece->position);

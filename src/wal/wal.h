@@ -211,12 +211,13 @@ struct wal_replay_report {
     uint64_t flushes; /* Good flushes from the checkpoint on, empty ones included. */
     uint64_t entries; /* Entries returned. */
     uint64_t bytes_scanned;
-    uint64_t bytes_cut; /* Bytes of the discarded flushes. */
-    uint64_t position;  /* Where the next flush goes. */
-    uint64_t run;       /* The run number (count of WAL starts) of the last good flush. */
-    bool was_clean;     /* The last flush marks a clean shutdown. */
+    uint64_t bytes_truncated; /* Bytes of the discarded flushes. */
+    uint64_t position;        /* Where the next flush goes. */
+    uint64_t run;             /* The run number (count of WAL starts) of the last good flush. */
+    bool was_clean;           /* The last flush marks a clean shutdown. */
     enum wal_cut cut;
-    char cut_reason[160]; /* A message with file and position; empty if nothing was discarded. */
+    char truncate_reason
+        [160]; /* A message with file and position; empty if nothing was discarded. */
 };
 
 struct wal_usage {

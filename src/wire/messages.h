@@ -152,6 +152,6 @@ MUST_CHECK enum pyr_err wire_decode(struct bytes data,
                                     struct pyr_error *reterr);
 
 /** Format @message as one line with its kind and named fields. */
-void wire_format(const struct wire_message *message, struct text *text);
+void wire_format(const struct wire_message *message, struct strbuf *text);
 
 #endif /* WIRE_MESSAGES_H */

@@ -12,56 +12,56 @@
 
 static void path_put(const struct wire_walk *walk,
                      const struct wire_field *field,
-                     struct text *text)
+                     struct strbuf *text)
 {
-    text_put(text, " ");
+    strbuf_put(text, " ");
     for (uint32_t depth = 1; depth <= walk->depth; depth++) {
         const struct wire_level *level = &walk->levels[depth];
         ASSERT(level->from && level->row_index < level->row_count);
-        text_put(text, level->from->name);
+        strbuf_put(text, level->from->name);
         if (level->from->type == WIRE_TYPE_ROWS) {
-            text_format(text, "[%u]", level->row_index);
+            strbuf_format(text, "[%u]", level->row_index);
         }
-        text_put(text, ".");
+        strbuf_put(text, ".");
     }
-    text_format(text, "%s=", field->name);
+    strbuf_format(text, "%s=", field->name);
 }
 
-static void id_put(const char *value, struct text *text)
+static void id_put(const char *value, struct strbuf *text)
 {
     for (size_t index = 0; index < sizeof(struct wire_uuid); index++) {
-        text_format(text, "%02x", (uint8_t)value[index]);
+        strbuf_format(text, "%02x", (uint8_t)value[index]);
     }
 }
 
-static void signed_put(const struct wire_field *field, const char *value, struct text *text)
+static void signed_put(const struct wire_field *field, const char *value, struct strbuf *text)
 {
     ASSERT(field->type != WIRE_TYPE_TEXT);
     int32_t half;
     int64_t whole;
     if (field->bytes == sizeof half) {
         memcpy(&half, value, sizeof half);
-        text_format(text, "%" PRId32, half);
+        strbuf_format(text, "%" PRId32, half);
     } else {
         ASSERT(field->bytes == sizeof whole);
         memcpy(&whole, value, sizeof whole);
-        text_format(text, "%" PRId64, whole);
+        strbuf_format(text, "%" PRId64, whole);
     }
 }
 
-static void unsigned_put(const struct wire_field *field, const char *value, struct text *text)
+static void unsigned_put(const struct wire_field *field, const char *value, struct strbuf *text)
 {
     uint32_t half;
     uint64_t whole;
     if (field->bytes == sizeof(uint8_t)) {
-        text_format(text, "%u", *(const uint8_t *)value);
+        strbuf_format(text, "%u", *(const uint8_t *)value);
     } else if (field->bytes == sizeof half) {
         memcpy(&half, value, sizeof half);
-        text_format(text, "%" PRIu32, half);
+        strbuf_format(text, "%" PRIu32, half);
     } else {
         ASSERT(field->bytes == sizeof whole);
         memcpy(&whole, value, sizeof whole);
-        text_format(text, "%" PRIu64, whole);
+        strbuf_format(text, "%" PRIu64, whole);
     }
 }
 
@@ -69,7 +69,7 @@ static void unsigned_put(const struct wire_field *field, const char *value, stru
 static void value_put(struct wire_walk *walk,
                       const struct wire_field *field,
                       const char *value,
-                      struct text *text)
+                      struct strbuf *text)
 {
     enum pyr_err err;
     struct wire_variable more = wire_variable_get(field, value);
@@ -80,14 +80,14 @@ static void value_put(struct wire_walk *walk,
         id_put(value, text);
         break;
     case WIRE_TYPE_TEXT:
-        text_put_json_string(text, more.text);
+        strbuf_put_json_string(text, more.text);
         break;
     case WIRE_TYPE_ERROR:
         memcpy(&err, value, sizeof err);
-        text_put(text, err_name(err));
+        strbuf_put(text, err_name(err));
         break;
     case WIRE_TYPE_ROWS:
-        text_format(text, "%zu", more.count);
+        strbuf_format(text, "%zu", more.count);
         wire_walk_enter(walk, field, more.rows, (uint32_t)more.count);
         break;
     case WIRE_TYPE_NODE:
@@ -105,16 +105,16 @@ static void value_put(struct wire_walk *walk,
     }
 }
 
-void wire_format(const struct wire_message *message, struct text *text)
+void wire_format(const struct wire_message *message, struct strbuf *text)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);
-    text_format(text, "%s v%u #%" PRIu64 " shard=%" PRIu32, wire_kind_name(message->kind),
-                message->version, message->correlation, message->shard);
+    strbuf_format(text, "%s v%u #%" PRIu64 " shard=%" PRIu32, wire_kind_name(message->kind),
+                  message->version, message->correlation, message->shard);
     if (!row) {
         return;
     }
     if (row->is_peer) {
-        text_format(text, " node=%" PRId32, message->sender.node.value);
+        strbuf_format(text, " node=%" PRId32, message->sender.node.value);
     }
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
@@ -125,6 +125,6 @@ void wire_format(const struct wire_message *message, struct text *text)
         value_put(&walk, field, value, text);
     }
     if (message->payload.count > 0) {
-        text_format(text, " payload=%zu bytes", message->payload.count);
+        strbuf_format(text, " payload=%zu bytes", message->payload.count);
     }
 }

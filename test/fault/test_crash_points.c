@@ -105,7 +105,7 @@ static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
                           "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
                           "; %" PRIu64 " batches replayed; cut: %s",
                           index, acked[index], fixture->logs[index]->offset_committed,
-                          fixture->report.batches, fixture->report.cut_reason);
+                          fixture->report.batches, fixture->report.truncate_reason);
             return false;
         }
         if (!shard_case_check(fixture, index, false)) {

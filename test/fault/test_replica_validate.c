@@ -393,7 +393,7 @@ TEST(replica_validate, gives_receipts)
     await_status(leader, &response, COMMIT_STATUS_COMMITTED);
     CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
     CHECK(receipt.copies >= 2);
-    CHECK_INT(receipt.copies_durable, receipt.copies);
+    CHECK_INT(receipt.replicas_durable, receipt.copies);
     trio_await_sync();
     for (int turn = 0; turn < 50; turn++) {
         trio_tick();
@@ -406,7 +406,7 @@ TEST(replica_validate, gives_receipts)
     trio.nodes[leader].log->options.policy = PARTITION_POLICY_BATCH;
     CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
     CHECK_INT(receipt.copies, REPLICAS);
-    CHECK_INT(receipt.copies_durable, REPLICAS);
+    CHECK_INT(receipt.replicas_durable, REPLICAS);
     struct replica_proposal other = response.proposal;
     other.epoch++;
     CHECK_INT(replica_receipt(replica, &other, &receipt, NULL), PYR_ERR_NOT_FOUND);

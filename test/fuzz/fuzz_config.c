@@ -71,7 +71,7 @@ static struct reading *reading_new(struct bytes input)
     apply_last_line(&target, input, &reading->problems);
     problems_check(&reading->problems, "");
     config_validate(&target, &reading->problems);
-    struct text shown = text_of(reading->shown, sizeof reading->shown);
+    struct strbuf shown = strbuf_of(reading->shown, sizeof reading->shown);
     config_put_values(&target, &shown);
     ASSERT(!shown.is_truncated);
     return reading;

@@ -54,7 +54,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         ASSERT(bytes + message.payload.count == count);
         ASSERT(memcmp(again, frame, bytes) == 0);
         char line[LINE_BYTES];
-        struct text text = text_of(line, sizeof line);
+        struct strbuf text = strbuf_of(line, sizeof line);
         wire_format(&message, &text);
         ASSERT(text.count > 0);
     }

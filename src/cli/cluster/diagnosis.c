@@ -244,12 +244,12 @@ static void group_add(struct group *group, const struct view_partition *partitio
 }
 
 /* Append the partition names of @group: "orders-0, orders-1 and 7 more". */
-static void put_group(const struct group *group, struct text *text)
+static void put_group(const struct group *group, struct strbuf *text)
 {
     ASSERT(group->count > 0);
-    text_put(text, group->names);
+    strbuf_put(text, group->names);
     if (group->count > NAMED_MAX) {
-        text_format(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
+        strbuf_format(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
     }
 }
 
@@ -267,18 +267,18 @@ static bool hosts_replica(const struct view *view,
 static void put_nodes(const struct view *view,
                       const struct view_partition *partition,
                       bool serves,
-                      struct text *text)
+                      struct strbuf *text)
 {
     uint32_t count = 0;
     uint32_t put = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         count += hosts_replica(view, partition, &view->nodes[index], serves);
     }
-    text_put(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
+    strbuf_put(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         if (hosts_replica(view, partition, &view->nodes[index], serves)) {
             const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
-            text_format(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
+            strbuf_format(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
             put++;
         }
     }
@@ -289,31 +289,32 @@ static void put_nodes(const struct view *view,
 static void put_recovery_advice(const struct view *view,
                                 const struct view_partition *partition,
                                 uint32_t missing,
-                                struct text *text)
+                                struct strbuf *text)
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         silent += !is_available(view, &partition->replicas[index]);
     }
     ASSERT(missing <= silent);
-    text_put(text, "Bring ");
+    strbuf_put(text, "Bring ");
     if (missing < silent) {
-        text_format(text, "%s of ", missing == 1 ? "one" : show_count(missing).text);
+        strbuf_format(text, "%s of ", missing == 1 ? "one" : format_count(missing).text);
     }
     put_nodes(view, partition, false, text);
-    text_put(text, " back with the original disk. The acknowledged records are on it, and recovery "
-                   "is automatic.");
+    strbuf_put(text,
+               " back with the original disk. The acknowledged records are on it, and recovery "
+               "is automatic.");
 }
 
 /* Append the nodes that are up but have lost their replica. Return whether there are any. */
-static bool put_lost_replicas(const struct view_partition *partition, struct text *text)
+static bool put_lost_replicas(const struct view_partition *partition, struct strbuf *text)
 {
     bool has_any = false;
     ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (has_lost_replica(&partition->replicas[index])) {
-            text_format(text, " Node %" PRId32 " is up but has lost its replica.",
-                        partition->replicas[index].node.value);
+            strbuf_format(text, " Node %" PRId32 " is up but has lost its replica.",
+                          partition->replicas[index].node.value);
             has_any = true;
         }
     }
@@ -327,9 +328,9 @@ static void report_leaderless(const struct view *view,
                               struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_leader");
-    struct text what = text_of(finding->what, sizeof finding->what);
-    struct text why = text_of(finding->why, sizeof finding->why);
-    struct text next = text_of(finding->next, sizeof finding->next);
+    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
+    struct strbuf why = strbuf_of(finding->why, sizeof finding->why);
+    struct strbuf next = strbuf_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
     uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = 0;
@@ -338,45 +339,45 @@ static void report_leaderless(const struct view *view,
     }
     ASSERT(serving <= partition->row->replica_count);
     put_group(group, &what);
-    text_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
+    strbuf_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
     if (group->since_ms > 0) {
-        text_format(&what, ", for %s", show_span(group->since_ms).text);
+        strbuf_format(&what, ", for %s", format_span(group->since_ms).text);
     }
-    text_put(&what, partition == view->meta ? ": topics cannot be created or changed."
-                                            : ": reads and writes fail.");
+    strbuf_put(&what, partition == view->meta ? ": topics cannot be created or changed."
+                                              : ": reads and writes fail.");
     int32_t awaited = awaited_node(view, partition);
     if (serving >= needed && awaited > 0) {
-        text_format(&why,
-                    "Replicas crashed after acknowledging unsynced writes; those records may now "
-                    "exist only on node %" PRId32 ".",
-                    awaited);
+        strbuf_format(&why,
+                      "Replicas crashed after acknowledging unsynced writes; those records may now "
+                      "exist only on node %" PRId32 ".",
+                      awaited);
         (void)put_lost_replicas(partition, &why);
-        text_format(&next,
-                    "Bring node %" PRId32
-                    " back with the original disk; recovery is automatic. If that disk is "
-                    "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
-                    awaited, awaited);
+        strbuf_format(&next,
+                      "Bring node %" PRId32
+                      " back with the original disk; recovery is automatic. If that disk is "
+                      "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
+                      awaited, awaited);
         return;
     }
-    text_format(&why, "An election needs %" PRIu32 " of %s; ", needed,
-                plural(partition->row->replica_count, "replica").text);
+    strbuf_format(&why, "An election needs %" PRIu32 " of %s; ", needed,
+                  plural(partition->row->replica_count, "replica").text);
     if (serving < needed) {
-        text_put(&why, serving > 0 ? "only " : "");
+        strbuf_put(&why, serving > 0 ? "only " : "");
         put_nodes(view, partition, true, &why);
-        text_put(&why, serving > 1 ? " are available." : " is available.");
+        strbuf_put(&why, serving > 1 ? " are available." : " is available.");
         put_recovery_advice(view, partition, needed - serving, &next);
         if (put_lost_replicas(partition, &why)) {
-            text_put(&next, " If the old disks are permanently lost, run pyralog cluster elect.");
+            strbuf_put(&next, " If the old disks are permanently lost, run pyralog cluster elect.");
         }
         return;
     }
-    text_format(&why, "%" PRIu32 " are available", serving);
+    strbuf_format(&why, "%" PRIu32 " are available", serving);
     if (group->failed_elections > 0) {
-        text_format(&why, ", and %" PRIu32 " elections have failed", group->failed_elections);
+        strbuf_format(&why, ", and %" PRIu32 " elections have failed", group->failed_elections);
     }
-    text_put(&why, ".");
-    text_put(&next, "Retry in a few seconds. If the problem persists, check the network between "
-                    "the nodes, and their logs.");
+    strbuf_put(&why, ".");
+    strbuf_put(&next, "Retry in a few seconds. If the problem persists, check the network between "
+                      "the nodes, and their logs.");
 }
 
 static void report_under_quorum(const struct view *view,
@@ -384,9 +385,9 @@ static void report_under_quorum(const struct view *view,
                                 struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_appends");
-    struct text what = text_of(finding->what, sizeof finding->what);
-    struct text why = text_of(finding->why, sizeof finding->why);
-    struct text next = text_of(finding->next, sizeof finding->next);
+    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
+    struct strbuf why = strbuf_of(finding->why, sizeof finding->why);
+    struct strbuf next = strbuf_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
     uint32_t wanted = partition->topic->settings.write_quorum;
     uint32_t serving = 0;
@@ -395,10 +396,10 @@ static void report_under_quorum(const struct view *view,
     }
     ASSERT(serving < wanted);
     put_group(group, &what);
-    text_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
-    text_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
+    strbuf_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
+    strbuf_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
     put_nodes(view, partition, true, &why);
-    text_put(&why, serving == 1 ? " is available." : " are available.");
+    strbuf_put(&why, serving == 1 ? " is available." : " are available.");
     put_recovery_advice(view, partition, wanted - serving, &next);
 }
 

@@ -51,18 +51,18 @@ static void report_node_down(const struct view *view,
                              struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "node_down");
-    struct text what = text_of(finding->what, sizeof finding->what);
+    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = strstr(node->trouble, "refused") != NULL;
     bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
     ASSERT(!node->is_up);
-    text_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
-                (int)node->row->address.count, (const char *)node->row->address.data);
+    strbuf_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
+                  (int)node->row->address.count, (const char *)node->row->address.data);
     if (!is_heard && since_ms > 0) {
-        text_format(&what, ", and no other node has heard from it for %s",
-                    show_span(since_ms).text);
+        strbuf_format(&what, ", and no other node has heard from it for %s",
+                      format_span(since_ms).text);
     }
-    text_put(&what, ".");
+    strbuf_put(&what, ".");
     const char *why =
         "Its machine is down or unreachable, or its process is suspended or blocked on disk I/O.";
     const char *next = "Check whether the machine is reachable. If so, `ps -o pid,stat,wchan:20 -C "
@@ -162,7 +162,7 @@ static void report_slow_links(const struct view *view,
         (void)snprintf(finding->what, sizeof finding->what,
                        "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
                        node->row->node.value, other->row->node.value,
-                       show_duration(there->round_trip_ns).text);
+                       format_duration(there->round_trip_ns).text);
         (void)snprintf(finding->why, sizeof finding->why,
                        "This can delay appends. The network is slow, or one of the two machines is "
                        "overloaded.");
@@ -191,7 +191,7 @@ static void report_disk(const struct diagnosis *diagnosis,
         finding = finding_add(findings, "disk_full");
         (void)snprintf(finding->what, sizeof finding->what,
                        "The disk of node %" PRId32 " has been full for %s.", id,
-                       show_span(node->full_ms).text);
+                       format_span(node->full_ms).text);
         (void)snprintf(finding->why, sizeof finding->why, "%s its replicas are falling behind.",
                        node->leads > 0 ? "It rejects appends to the partitions that it leads, and"
                                        : "So");
@@ -204,7 +204,7 @@ static void report_disk(const struct diagnosis *diagnosis,
         finding = finding_add(findings, "disk_hangs");
         (void)snprintf(finding->what, sizeof finding->what,
                        "A WAL write on node %" PRId32 " has been pending for %s.", id,
-                       show_span(node->flushing_ms).text);
+                       format_span(node->flushing_ms).text);
         (void)snprintf(finding->why, sizeof finding->why,
                        "Its disk is hung. Leadership is transferred to other nodes automatically.");
         (void)snprintf(finding->next, sizeof finding->next,
@@ -214,7 +214,7 @@ static void report_disk(const struct diagnosis *diagnosis,
         finding = finding_add(findings, "disk_slow");
         (void)snprintf(finding->what, sizeof finding->what,
                        "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
-                       show_duration(p50_ns).text, show_duration(p99_ns).text);
+                       format_duration(p50_ns).text, format_duration(p99_ns).text);
         (void)snprintf(finding->why, sizeof finding->why, "This latency is added to every append.");
         (void)snprintf(finding->next, sizeof finding->next,
                        "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
@@ -233,7 +233,7 @@ static void report_full_cache(const struct view_node *node, struct findings *fin
     struct finding *finding = finding_add(findings, "cache_full");
     (void)snprintf(finding->what, sizeof finding->what,
                    "The write cache of node %" PRId32 " is full: %s of %s.", node->row->node.value,
-                   show_bytes(node->cache_bytes).text, show_bytes(node->cache_bytes_max).text);
+                   format_bytes(node->cache_bytes).text, format_bytes(node->cache_bytes_max).text);
     (void)snprintf(finding->why, sizeof finding->why,
                    "Appends wait for the cache to be flushed to segment files: data arrives faster "
                    "than the disk can write it.");
@@ -287,7 +287,7 @@ static void report_clock_skew(const struct view *view,
     struct finding *finding = finding_add(findings, "clock_skew");
     (void)snprintf(finding->what, sizeof finding->what,
                    "The clock of node %" PRId32 " is %s %s the other nodes.", node->row->node.value,
-                   show_span(off_ms).text, is_ahead ? "ahead of" : "behind");
+                   format_span(off_ms).text, is_ahead ? "ahead of" : "behind");
     (void)snprintf(finding->why, sizeof finding->why,
                    "No records are lost, but time-based retention may be delayed.");
     (void)snprintf(
@@ -356,7 +356,7 @@ static void report_lag(const struct diagnosis *diagnosis,
                        plural(nearer * 1000 / span_ms, "record").text);
         (void)snprintf(finding->next, sizeof finding->next,
                        "Wait about %s before stopping another node.",
-                       show_span(total_lag.records * span_ms / nearer).text);
+                       format_span(total_lag.records * span_ms / nearer).text);
         return;
     }
     (void)snprintf(finding->why, sizeof finding->why, "It is not catching up.");
@@ -388,7 +388,7 @@ struct problem {
     const char *kind;
     bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
     const char *before; /* Text before the partition names. */
-    const char *behind; /* Text after the partition names. */
+    const char *after;  /* Text after the partition names. */
     const char *why;
 };
 
@@ -415,13 +415,13 @@ static struct finding *report_replicas(const struct diagnosis *diagnosis,
         return NULL;
     }
     struct finding *finding = finding_add(findings, problem->kind);
-    struct text what = text_of(finding->what, sizeof finding->what);
-    text_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, problem->before,
-                first->name);
+    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
+    strbuf_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, problem->before,
+                  first->name);
     if (count > 1) {
-        text_format(&what, " and of %s", plural(count - 1, "other partition").text);
+        strbuf_format(&what, " and of %s", plural(count - 1, "other partition").text);
     }
-    text_put(&what, problem->behind);
+    strbuf_put(&what, problem->after);
     (void)snprintf(finding->why, sizeof finding->why, "%s", problem->why);
     return finding;
 }
@@ -433,14 +433,14 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
     static const struct problem missing = {.kind = "replica_missing",
                                            .has_it = is_missing,
                                            .before = "is missing its replica of",
-                                           .behind = ".",
+                                           .after = ".",
                                            .why = "The replica is still being created, or creation "
                                                   "failed (see replica_failed in the node's log)."};
     static const struct problem unconfirmed = {
         .kind = "replica_unconfirmed",
         .has_it = is_unconfirmed,
         .before = "is not serving the only replica of",
-        .behind = ".",
+        .after = ".",
         .why = "Since startup, the cluster metadata has not confirmed that the replica still "
                "belongs to this node; its data directory could be stale."};
     struct finding *finding = report_replicas(diagnosis, node, &missing, findings);

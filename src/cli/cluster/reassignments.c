@@ -34,7 +34,7 @@ static uint32_t print_incoming(const struct view_partition *partition)
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
             uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
-            (void)printf(", which has %s of %s", show_count(all - lacks).text,
+            (void)printf(", which has %s of %s", format_count(all - lacks).text,
                          plural(all, "record").text);
         }
     }

@@ -98,9 +98,9 @@ static bool row_is_finished(const struct plan_row *row, bool is_late)
 static void progress_show(const struct plan *plan, uint32_t over)
 {
     ASSERT(over <= plan->count);
-    if (show_is_terminal(stderr)) {
+    if (format_is_terminal(stderr)) {
         (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " ",
-                      show_bar(over, plan->count, 20).text, over, plan->count);
+                      format_bar(over, plan->count, 20).text, over, plan->count);
         (void)fprintf(stderr, "%s", over == plan->count ? "\n" : "");
     }
 }

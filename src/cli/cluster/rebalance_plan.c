@@ -7,7 +7,7 @@
 #include "base/assert.h"
 
 /* A node that can receive replicas. */
-struct bin {
+struct node_load {
     struct node_id node;
     const char *rack;
     size_t rack_bytes;
@@ -15,10 +15,10 @@ struct bin {
 };
 
 /* Planner state. The load counts replicas in the first pass and leaders in the second. */
-struct packing {
+struct planner {
     const struct view *view;
     struct plan_row *rows; /* One for each partition. */
-    struct bin *bins;
+    struct node_load *bins;
     uint32_t bin_count;
 };
 
@@ -32,33 +32,33 @@ static uint32_t index_of(const struct plan_row *row, struct node_id node)
     return place;
 }
 
-/* Count the replicas of @row in the rack of @bin, excluding the one on @excluded. */
-static uint32_t in_rack(const struct packing *packing,
+/* Count the replicas of @row in the rack of @node_load, excluding the one on @excluded. */
+static uint32_t in_rack(const struct planner *planner,
                         const struct plan_row *row,
-                        const struct bin *bin,
+                        const struct node_load *node_load,
                         struct node_id excluded)
 {
     uint32_t count = 0;
-    for (uint32_t place = 0; place < row->count && bin->rack_bytes > 0; place++) {
-        const struct view_node *node = view_node(packing->view, row->nodes[place]);
+    for (uint32_t place = 0; place < row->count && node_load->rack_bytes > 0; place++) {
+        const struct view_node *node = view_node(planner->view, row->nodes[place]);
         count += node && !node_id_equal(row->nodes[place], excluded) &&
-                 node->row->rack.count == bin->rack_bytes &&
-                 memcmp(node->row->rack.data, bin->rack, bin->rack_bytes) == 0;
+                 node->row->rack.count == node_load->rack_bytes &&
+                 memcmp(node->row->rack.data, node_load->rack, node_load->rack_bytes) == 0;
     }
     return count;
 }
 
 /* Find the most and least loaded nodes. Return false if they are already balanced. */
-static bool find_extremes(const struct packing *packing,
-                          struct bin **ret_full,
-                          struct bin **ret_empty)
+static bool find_extremes(const struct planner *planner,
+                          struct node_load **ret_full,
+                          struct node_load **ret_empty)
 {
-    struct bin *full = packing->bins;
-    struct bin *empty = packing->bins;
-    for (uint32_t index = 1; index < packing->bin_count; index++) {
-        struct bin *bin = &packing->bins[index];
-        full = bin->load > full->load ? bin : full;
-        empty = bin->load < empty->load ? bin : empty;
+    struct node_load *full = planner->bins;
+    struct node_load *empty = planner->bins;
+    for (uint32_t index = 1; index < planner->bin_count; index++) {
+        struct node_load *node_load = &planner->bins[index];
+        full = node_load->load > full->load ? node_load : full;
+        empty = node_load->load < empty->load ? node_load : empty;
     }
     *ret_full = full;
     *ret_empty = empty;
@@ -66,16 +66,18 @@ static bool find_extremes(const struct packing *packing,
 }
 
 /* Move one replica from @full to @empty. Return false if none can move. */
-static bool move_replica(const struct packing *packing, struct bin *full, struct bin *empty)
+static bool move_replica(const struct planner *planner,
+                         struct node_load *full,
+                         struct node_load *empty)
 {
     ASSERT(full != empty);
-    for (uint32_t index = 0; index < packing->view->partition_count; index++) {
-        struct plan_row *row = &packing->rows[index];
+    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
+        struct plan_row *row = &planner->rows[index];
         uint32_t place = index_of(row, full->node);
         bool may_go =
             place < row->count && index_of(row, empty->node) == row->count &&
             !row->partition->row->is_moving &&
-            in_rack(packing, row, empty, full->node) <= in_rack(packing, row, full, full->node);
+            in_rack(planner, row, empty, full->node) <= in_rack(planner, row, full, full->node);
         if (may_go) {
             row->nodes[place] = empty->node;
             full->load--;
@@ -87,11 +89,13 @@ static bool move_replica(const struct packing *packing, struct bin *full, struct
 }
 
 /* Move one preferred leadership from @full to @empty. Return false if none can move. */
-static bool move_leader(const struct packing *packing, struct bin *full, struct bin *empty)
+static bool move_leader(const struct planner *planner,
+                        struct node_load *full,
+                        struct node_load *empty)
 {
     ASSERT(full != empty);
-    for (uint32_t index = 0; index < packing->view->partition_count; index++) {
-        struct plan_row *row = &packing->rows[index];
+    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
+        struct plan_row *row = &planner->rows[index];
         uint32_t place = index_of(row, empty->node);
         if (node_id_equal(row->nodes[0], full->node) && place < row->count &&
             !row->partition->row->is_moving) {
@@ -106,25 +110,25 @@ static bool move_leader(const struct packing *packing, struct bin *full, struct 
 }
 
 /* Count each node's replicas, or its preferred leaderships if @is_led is set. */
-static void loads_count(const struct packing *packing, bool is_led)
+static void loads_count(const struct planner *planner, bool is_led)
 {
-    ASSERT(packing->rows || packing->view->partition_count == 0);
-    for (uint32_t index = 0; index < packing->bin_count; index++) {
-        struct bin *bin = &packing->bins[index];
-        bin->load = 0;
-        for (uint32_t row = 0; row < packing->view->partition_count; row++) {
-            uint32_t place = index_of(&packing->rows[row], bin->node);
-            bin->load += is_led ? place == 0 : place < packing->rows[row].count;
+    ASSERT(planner->rows || planner->view->partition_count == 0);
+    for (uint32_t index = 0; index < planner->bin_count; index++) {
+        struct node_load *node_load = &planner->bins[index];
+        node_load->load = 0;
+        for (uint32_t row = 0; row < planner->view->partition_count; row++) {
+            uint32_t place = index_of(&planner->rows[row], node_load->node);
+            node_load->load += is_led ? place == 0 : place < planner->rows[row].count;
         }
     }
 }
 
 /* Drop the rows that change nothing. */
-static void drop_unchanged_rows(struct packing *packing, struct plan *plan)
+static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
 {
     ASSERT(plan->count == 0);
-    for (uint32_t index = 0; index < packing->view->partition_count; index++) {
-        struct plan_row *row = &packing->rows[index];
+    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
+        struct plan_row *row = &planner->rows[index];
         const struct wire_partition *now = row->partition->row;
         bool is_same = true;
         for (uint32_t place = 0; place < row->count; place++) {
@@ -142,14 +146,14 @@ static void drop_unchanged_rows(struct packing *packing, struct plan *plan)
 
 void plan_make(const struct view *view, struct plan *ret_plan)
 {
-    struct packing packing = {.view = view};
-    struct bin *full = NULL;
-    struct bin *empty = NULL;
-    packing.rows = calloc((size_t)view->partition_count + 1, sizeof *packing.rows);
-    packing.bins = calloc((size_t)view->response->node_count + 1, sizeof *packing.bins);
-    ASSERT(packing.rows && packing.bins);
+    struct planner planner = {.view = view};
+    struct node_load *full = NULL;
+    struct node_load *empty = NULL;
+    planner.rows = calloc((size_t)view->partition_count + 1, sizeof *planner.rows);
+    planner.bins = calloc((size_t)view->response->node_count + 1, sizeof *planner.bins);
+    ASSERT(planner.rows && planner.bins);
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        struct plan_row *row = &packing.rows[index];
+        struct plan_row *row = &planner.rows[index];
         row->partition = &view->partitions[index];
         row->count = row->partition->row->replica_count;
         for (uint32_t place = 0; place < row->count; place++) {
@@ -159,22 +163,23 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
         if (view->nodes[index].is_up && !node->is_leaving) {
-            packing.bins[packing.bin_count++] = (struct bin){.node = node->node,
-                                                             .rack = (const char *)node->rack.data,
-                                                             .rack_bytes = node->rack.count};
+            planner.bins[planner.bin_count++] =
+                (struct node_load){.node = node->node,
+                                   .rack = (const char *)node->rack.data,
+                                   .rack_bytes = node->rack.count};
         }
     }
-    *ret_plan = (struct plan){.rows = packing.rows};
-    for (int is_led = 0; is_led < 2 && packing.bin_count > 0; is_led++) {
-        loads_count(&packing, is_led != 0);
+    *ret_plan = (struct plan){.rows = planner.rows};
+    for (int is_led = 0; is_led < 2 && planner.bin_count > 0; is_led++) {
+        loads_count(&planner, is_led != 0);
         bool has_more = true;
-        while (has_more && find_extremes(&packing, &full, &empty)) {
-            has_more = is_led != 0 ? move_leader(&packing, full, empty)
-                                   : move_replica(&packing, full, empty);
+        while (has_more && find_extremes(&planner, &full, &empty)) {
+            has_more = is_led != 0 ? move_leader(&planner, full, empty)
+                                   : move_replica(&planner, full, empty);
         }
     }
-    drop_unchanged_rows(&packing, ret_plan);
-    free(packing.bins);
+    drop_unchanged_rows(&planner, ret_plan);
+    free(planner.bins);
 }
 
 void plan_free(struct plan *plan)

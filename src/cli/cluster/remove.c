@@ -90,7 +90,7 @@ static enum pyr_err await_decommission(struct cli_session *reach,
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
     uint32_t most = 0;
-    bool is_live = show_is_terminal(stderr);
+    bool is_live = format_is_terminal(stderr);
     enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;
@@ -98,7 +98,7 @@ static enum pyr_err await_decommission(struct cli_session *reach,
         most = left > most ? left : most;
         if (is_live) {
             (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
-                          show_bar(most - left, most, 20).text, left,
+                          format_bar(most - left, most, 20).text, left,
                           plural(most, "partition").text);
         }
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);

@@ -71,7 +71,7 @@ static void topics_print(const struct view *view)
         }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
                      (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
-                     tally.online, tally.in_sync, show_count((uint64_t)tally.max_lag).text);
+                     tally.online, tally.in_sync, format_count((uint64_t)tally.max_lag).text);
     }
     if (listed == 0) {
         (void)printf("\nno topics; create one with pyralog topic create\n");

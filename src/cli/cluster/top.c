@@ -94,12 +94,12 @@ static void draw(struct view *const views[2],
                  struct terminal_extent extent,
                  char *buffer)
 {
-    struct text text = text_of(buffer, FRAME_BYTES);
+    struct strbuf text = strbuf_of(buffer, FRAME_BYTES);
     struct terminal_extent inner = {.rows = extent.rows - 1, .columns = extent.columns};
     if (views[0]) {
         top_put_frame(&(struct top){.before = views[0], .now = views[1]}, inner, &text);
     } else {
-        text_put(&text, "loading...");
+        strbuf_put(&text, "loading...");
     }
     (void)fputs("\x1b[H", stdout);
     for (const char *at = text.data; *at; at++) {
@@ -175,7 +175,7 @@ static int once_run(struct cli_session *reach, const struct top_options *options
         } else {
             char *buffer = malloc(FRAME_BYTES);
             ASSERT(buffer != NULL);
-            struct text text = text_of(buffer, FRAME_BYTES);
+            struct strbuf text = strbuf_of(buffer, FRAME_BYTES);
             top_put_frame(&top, endless, &text);
             (void)puts(buffer);
             free(buffer);
@@ -194,7 +194,7 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     struct cli_session reach;
     struct pyr_error error;
     int status = args_parse_or_help(command, argc, argv, &options, &found);
-    bool is_live = !options.is_once && !options.reach.is_json && show_is_terminal(stdout) &&
+    bool is_live = !options.is_once && !options.reach.is_json && format_is_terminal(stdout) &&
                    isatty(STDIN_FILENO) == 1;
     if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
         status = args_fail(command, &error); /* Block signals before any thread starts. */

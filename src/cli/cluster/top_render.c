@@ -92,15 +92,15 @@ static int compare_rates(const void *left, const void *right)
 /* -- The frame -- */
 
 /* Format @ns, or "-" if there were no samples. */
-static struct show show_time_taken(uint64_t ns)
+static struct formatted show_time_taken(uint64_t ns)
 {
-    static const struct show none = {"-"};
+    static const struct formatted none = {"-"};
     ASSERT(none.text[0] == '-');
-    return ns > 0 ? show_duration(ns) : none;
+    return ns > 0 ? format_duration(ns) : none;
 }
 
 struct screen {
-    struct text *text;
+    struct strbuf *text;
     struct terminal_extent extent;
     int rows; /* Rows used so far. */
 };
@@ -117,7 +117,8 @@ put_line(struct screen *screen, const char *format, ...)
     va_start(arguments, format);
     (void)vsnprintf(line, sizeof line, format, arguments);
     va_end(arguments);
-    text_format(screen->text, "%s%.*s", screen->rows > 0 ? "\n" : "", screen->extent.columns, line);
+    strbuf_format(screen->text, "%s%.*s", screen->rows > 0 ? "\n" : "", screen->extent.columns,
+                  line);
     screen->rows++;
 }
 
@@ -149,8 +150,8 @@ static void put_totals(const struct top *top, struct screen *screen)
     }
     put_line(screen,
              "%s records/s in, %s/s in, %s/s out; topics: %" PRIu32 ", partitions: %" PRIu32,
-             show_count(all.records).text, show_bytes(all.bytes_in).text,
-             show_bytes(all.bytes_out).text, topics, partitions);
+             format_count(all.records).text, format_bytes(all.bytes_in).text,
+             format_bytes(all.bytes_out).text, topics, partitions);
     if (up < view->response->node_count || leaderless > 0) {
         put_line(screen, "! %" PRIu32 " of %s up, %s without a leader: run pyralog why", up,
                  plural(view->response->node_count, "node").text,
@@ -174,8 +175,8 @@ static void put_nodes(const struct top *top, struct screen *screen)
         }
         put_line(screen, "%4" PRId32 " %-5s %5" PRIu32 " %10s %9s %9s %8s %8s %9s %4" PRIu64 "%%",
                  node->row->node.value, node->is_stopping ? "stop" : "up", node->leads,
-                 show_count(rates.records).text, show_bytes(rates.bytes_in).text,
-                 show_bytes(rates.bytes_out).text, show_time_taken(rates.append_p50_ns).text,
+                 format_count(rates.records).text, format_bytes(rates.bytes_in).text,
+                 format_bytes(rates.bytes_out).text, show_time_taken(rates.append_p50_ns).text,
                  show_time_taken(rates.append_p99_ns).text,
                  show_time_taken(rates.flush_p99_ns).text, node->cache_bytes * 100 / cache_max);
     }
@@ -204,14 +205,14 @@ static void put_partitions(const struct top *top, struct screen *screen)
             (void)snprintf(leader, sizeof leader, "%" PRId32, rates->partition->leader.value);
         }
         put_line(screen, "%-32s %6s %11s %15s %11s", rates->partition->name, leader,
-                 show_count(rates->records).text,
-                 rates->end < 0 ? "-" : show_count((uint64_t)rates->end).text,
-                 show_count((uint64_t)rates->max_lag).text);
+                 format_count(rates->records).text,
+                 rates->end < 0 ? "-" : format_count((uint64_t)rates->end).text,
+                 format_count((uint64_t)rates->max_lag).text);
     }
     free(all_rates);
 }
 
-void top_put_frame(const struct top *top, struct terminal_extent extent, struct text *text)
+void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text)
 {
     struct screen screen = {.text = text, .extent = extent};
     ASSERT(top->before != top->now);

@@ -62,13 +62,13 @@ static struct stats append_stats_of(const struct diagnosis *diagnosis)
 
 static void finding_print(const struct finding *finding)
 {
-    show_wrapped(stdout, finding->what, 0, 0);
+    format_wrapped(stdout, finding->what, 0, 0);
     if (finding->why[0] != '\0') {
         (void)printf("  ");
-        show_wrapped(stdout, finding->why, 2, 2);
+        format_wrapped(stdout, finding->why, 2, 2);
     }
     (void)printf("  Next: ");
-    show_wrapped(stdout, finding->next, 8, 8);
+    format_wrapped(stdout, finding->next, 8, 8);
     (void)printf("\n");
 }
 
@@ -81,7 +81,7 @@ static void print_healthy(const struct diagnosis *diagnosis, const char *name)
     ASSERT(diagnosis->count > 0);
     if (diagnosis->count == 1 && leader && name) {
         (void)printf("%s is healthy: node %" PRId32 " has led it for %s, ", partition->name,
-                     leader->node.value, show_span(leader->since_ms).text);
+                     leader->node.value, format_span(leader->since_ms).text);
         if (partition->row->replica_count == 1) {
             (void)printf("and is its only replica.\n");
         } else {
@@ -108,8 +108,8 @@ static void print_append_stats(const struct stats *stats)
     ASSERT(stats->p99_ns >= stats->p50_ns);
     (void)printf("The leaders handled %s in the last second (all topics).\n"
                  "Append latency: p50 %s, p99 %s; WAL fsync: p50 %s.\n",
-                 plural(stats->appends, "append").text, show_duration(stats->p50_ns).text,
-                 show_duration(stats->p99_ns).text, show_duration(stats->disk_ns).text);
+                 plural(stats->appends, "append").text, format_duration(stats->p50_ns).text,
+                 format_duration(stats->p99_ns).text, format_duration(stats->disk_ns).text);
 }
 
 static void why_text(const struct diagnosis *diagnosis,

@@ -410,10 +410,10 @@ static void print_option(FILE *out, const struct args_option *option)
         help, sizeof help, "%s%s%s%s%s%s", option->help, option->default_value ? " (default: " : "",
         option->variable ? option->variable : "", option->variable ? ", else " : "",
         option->default_value ? option->default_value : "", option->default_value ? ")" : "");
-    struct text text = {.data = help, .count = strlen(help), .capacity = sizeof help};
+    struct strbuf text = {.data = help, .count = strlen(help), .capacity = sizeof help};
     for (size_t index = 0; index < 2 && option->aliases[index]; index++) {
-        text_format(&text, "%s--%s", index == 0 ? "; also spelled " : " or ",
-                    option->aliases[index]);
+        strbuf_format(&text, "%s--%s", index == 0 ? "; also spelled " : " or ",
+                      option->aliases[index]);
     }
     int column = (int)strlen(head);
     (void)fprintf(out, "%s", head);
@@ -422,7 +422,7 @@ static void print_option(FILE *out, const struct args_option *option)
         column = 0;
     }
     (void)fprintf(out, "%*s", HELP_INDENT - column, "");
-    show_wrapped(out, help, HELP_INDENT, HELP_INDENT);
+    format_wrapped(out, help, HELP_INDENT, HELP_INDENT);
 }
 
 static void print_lines(FILE *out, const char *title, const char *const *lines)
@@ -448,7 +448,7 @@ static void print_paragraph(FILE *out, const char *const *lines)
     ASSERT(count < sizeof text);
     if (count > 0) {
         (void)fprintf(out, "\n  ");
-        show_wrapped(out, text, 2, 2);
+        format_wrapped(out, text, 2, 2);
     }
 }
 

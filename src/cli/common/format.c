@@ -13,18 +13,18 @@
 
 enum { TEXT_COLUMNS = 79 };
 
-struct show show_count(uint64_t count)
+struct formatted format_count(uint64_t count)
 {
-    struct show show = {{0}};
-    struct text text = text_of(show.text, sizeof show.text);
-    text_put_count(&text, count);
+    struct formatted show = {{0}};
+    struct strbuf text = strbuf_of(show.text, sizeof show.text);
+    strbuf_put_count(&text, count);
     return show;
 }
 
-struct show show_bytes(uint64_t bytes)
+struct formatted format_bytes(uint64_t bytes)
 {
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
-    struct show show;
+    struct formatted show;
     double value = (double)bytes;
     size_t unit = 0;
     while (value >= KIB_DOUBLE && unit + 1 < sizeof units / sizeof *units) {
@@ -36,10 +36,10 @@ struct show show_bytes(uint64_t bytes)
     return show;
 }
 
-struct show show_duration(uint64_t ns)
+struct formatted format_duration(uint64_t ns)
 {
     static const char *const units[] = {"ns", "us", "ms", "s"};
-    struct show show;
+    struct formatted show;
     double value = (double)ns;
     size_t unit = 0;
     while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
@@ -51,9 +51,9 @@ struct show show_duration(uint64_t ns)
     return show;
 }
 
-struct show show_span(uint64_t ms)
+struct formatted format_span(uint64_t ms)
 {
-    struct show show;
+    struct formatted show;
     uint64_t seconds = ms / 1000;
     uint64_t minutes = seconds / 60;
     uint64_t hours = minutes / 60;
@@ -73,9 +73,9 @@ struct show show_span(uint64_t ms)
     return show;
 }
 
-struct show show_time(int64_t ms)
+struct formatted format_time(int64_t ms)
 {
-    struct show show = {"-"};
+    struct formatted show = {"-"};
     time_t seconds = (time_t)(ms / 1000);
     struct tm parts;
     if (ms < 0 || !gmtime_r(&seconds, &parts)) {
@@ -90,9 +90,9 @@ struct show show_time(int64_t ms)
     return show;
 }
 
-struct show show_bar(double value, double whole, int columns)
+struct formatted format_bar(double value, double whole, int columns)
 {
-    struct show show = {{0}};
+    struct formatted show = {{0}};
     ASSERT((size_t)columns < sizeof show.text);
 
     double share = whole > 0 ? value / whole : 0;
@@ -101,7 +101,7 @@ struct show show_bar(double value, double whole, int columns)
     return show;
 }
 
-void show_wrapped(FILE *out, const char *text, int column, int indent)
+void format_wrapped(FILE *out, const char *text, int column, int indent)
 {
     ASSERT(indent < TEXT_COLUMNS);
 
@@ -138,7 +138,7 @@ void format_hex(const uint8_t *data, size_t count, char *text)
     text[2 * count] = '\0';
 }
 
-bool show_is_terminal(FILE *out)
+bool format_is_terminal(FILE *out)
 {
     const char *kind = getenv("TERM");
     return isatty(fileno(out)) == 1 && kind && strcmp(kind, "dumb") != 0;

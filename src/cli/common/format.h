@@ -4,7 +4,7 @@
  *
  * Each function returns its text in a small struct, so that it can be used as an argument:
  *
- *     printf("%s records in %s\n", show_count(count).text, show_duration(ns).text);
+ *     printf("%s records in %s\n", format_count(count).text, format_duration(ns).text);
  */
 #ifndef COMMON_FORMAT_H
 #define COMMON_FORMAT_H
@@ -15,37 +15,37 @@
 
 #include "base/strbuf.h"
 
-struct show {
+struct formatted {
     char text[40];
 };
 
 /** Return @count with thousands separators: "1,234,567". */
-struct show show_count(uint64_t count);
+struct formatted format_count(uint64_t count);
 
 /** Return @bytes in a suitable unit: "512 B", "11.8 MiB". */
-struct show show_bytes(uint64_t bytes);
+struct formatted format_bytes(uint64_t bytes);
 
 /** Return @ns with about three significant digits: "61.2 us", "2.10 ms". */
-struct show show_duration(uint64_t ns);
+struct formatted format_duration(uint64_t ns);
 
 /** Return @ms as a coarse elapsed time: "0.4 s", "42 s", "3 min", "2 h 5 min", "4 days". */
-struct show show_span(uint64_t ms);
+struct formatted format_span(uint64_t ms);
 
 /** Return the wall clock's @ms since 1970 in UTC: "2026-11-21T11:17:40.123Z", or "-" if it is
  * negative. */
-struct show show_time(int64_t ms);
+struct formatted format_time(int64_t ms);
 
 /** Return a progress bar for @value out of @whole, at most @columns (up to 39) characters wide. */
-struct show show_bar(double value, double whole, int columns);
+struct formatted format_bar(double value, double whole, int columns);
 
 /** Print @text and a newline, word-wrapped at 79 columns. The cursor starts at @column, and
  * continuation lines are indented by @indent. */
-void show_wrapped(FILE *out, const char *text, int column, int indent);
+void format_wrapped(FILE *out, const char *text, int column, int indent);
 
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
 
 /** Return whether @out is a terminal that can redraw a line. */
-bool show_is_terminal(FILE *out);
+bool format_is_terminal(FILE *out);
 
 #endif /* COMMON_FORMAT_H */

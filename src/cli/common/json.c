@@ -16,8 +16,8 @@ void json_string_to(FILE *out, struct bytes value)
         (void)fputs("null", out);
         return;
     }
-    struct text text = text_of(buffer, ESCAPED_BYTES(value.count));
-    text_put_json_string(&text, value);
+    struct strbuf text = strbuf_of(buffer, ESCAPED_BYTES(value.count));
+    strbuf_put_json_string(&text, value);
     ASSERT(!text.is_truncated);
     (void)fputs(buffer, out);
     free(buffer);
@@ -54,7 +54,7 @@ void json_bytes_field(bool is_next, const char *name, struct bytes value)
     (void)printf("%s\"%s\":", is_next ? "," : "", name);
     if (!value.data) {
         (void)printf("null");
-    } else if (text_is_utf8(value)) {
+    } else if (strbuf_is_utf8(value)) {
         json_string(value);
     } else {
         (void)putchar('"');

@@ -19,7 +19,7 @@ bool terminal_open(struct terminal *ret_terminal)
 {
     struct terminal terminal = {.is_open = true};
     *ret_terminal = (struct terminal){.is_open = false};
-    if (!show_is_terminal(stdout) || tcgetattr(STDIN_FILENO, &terminal.before) != 0) {
+    if (!format_is_terminal(stdout) || tcgetattr(STDIN_FILENO, &terminal.before) != 0) {
         return false;
     }
     struct termios raw = terminal.before;

@@ -23,8 +23,8 @@ const char *topic_sync(const struct wire_topic *topic)
 static void put_durability(const struct wire_settings *settings)
 {
     uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
-    struct show interval =
-        show_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
+    struct formatted interval =
+        format_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
     ASSERT(settings->sync < TOPIC_SYNC_COUNT);
     if (settings->sync == 0) {
         (void)printf("on stable storage");
@@ -63,7 +63,7 @@ static void put_retention(const struct wire_settings *settings)
     }
     if (settings->retention_bytes > 0) {
         (void)printf("%s %s per partition", settings->retention_ms > 0 ? " or" : "",
-                     show_bytes(settings->retention_bytes).text);
+                     format_bytes(settings->retention_bytes).text);
     }
     (void)printf("%s\n", settings->is_compacted ? ", compacted" : "");
 }
@@ -78,7 +78,7 @@ void topic_put_text(const struct wire_topic *topic)
     put_durability(settings);
     (void)printf(
         "\n  segment size  %s\n",
-        show_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
+        format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);
 }

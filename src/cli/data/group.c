@@ -142,10 +142,11 @@ static void row_print(const struct pyr_group *group,
         (void)printf("}");
         return;
     }
-    (void)printf("%-32s %13s %13s %11s %7s\n", name, show_count((uint64_t)row->offset).text,
-                 has_end ? show_count((uint64_t)row->offset_end).text : "-",
-                 has_end ? show_count((uint64_t)row->lag).text : "-",
-                 row->member ? show_count((uint64_t)(row->member - group->members) + 1).text : "-");
+    (void)printf("%-32s %13s %13s %11s %7s\n", name, format_count((uint64_t)row->offset).text,
+                 has_end ? format_count((uint64_t)row->offset_end).text : "-",
+                 has_end ? format_count((uint64_t)row->lag).text : "-",
+                 row->member ? format_count((uint64_t)(row->member - group->members) + 1).text
+                             : "-");
 }
 
 static void members_print(const struct pyr_group *group, bool is_json)

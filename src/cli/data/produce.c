@@ -123,11 +123,11 @@ static void add_receipt(struct produce_state *produce_state, const struct batch_
     }
     sum->offset_end = receipt->offset_end;
     sum->epoch = receipt->epoch;
-    if (receipt->copies_memory < sum->copies_memory) {
-        sum->copies_memory = receipt->copies_memory;
+    if (receipt->replicas_in_memory < sum->replicas_in_memory) {
+        sum->replicas_in_memory = receipt->replicas_in_memory;
     }
-    if (receipt->copies_durable < sum->copies_durable) {
-        sum->copies_durable = receipt->copies_durable;
+    if (receipt->replicas_durable < sum->replicas_durable) {
+        sum->replicas_durable = receipt->replicas_durable;
     }
     partition_queue->records_done += sent->records;
     if (produce_state->options.has_receipts) {
@@ -418,7 +418,8 @@ static enum pyr_err lines_read(struct produce_state *produce_state,
     if (capacity > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "%s %" PRIu64 " of the input exceeds the maximum batch size of %s",
-                       produce_state->unit, produce_state->line, show_bytes(BATCH_BYTES_MAX).text);
+                       produce_state->unit, produce_state->line,
+                       format_bytes(BATCH_BYTES_MAX).text);
     }
     if (capacity > produce_state->read_capacity) {
         uint8_t *read = realloc(produce_state->read, 2 * capacity);
@@ -586,7 +587,7 @@ static int produce_all(struct produce_state *produce_state,
         err = produce_loop(produce_state, &error);
     }
     input_close(&produce_state->input);
-    if (interrupt_is_requested(&produce_state->interrupt) && show_is_terminal(stderr)) {
+    if (interrupt_is_requested(&produce_state->interrupt) && format_is_terminal(stderr)) {
         (void)fputc('\n', stderr); /* End the line that shows ^C. */
     }
     for (uint32_t number = 0; produce_state->queues && number < produce_state->queue_count;

@@ -47,7 +47,7 @@ enum pyr_err input_open(struct io *io,
         input.bytes_total += is_known ? (uint64_t)status.st_size : 0;
     }
     input.bytes_total = is_known ? input.bytes_total : 0;
-    input.is_live = show_is_terminal(stderr) && isatty(input.files[0]) != 1;
+    input.is_live = format_is_terminal(stderr) && isatty(input.files[0]) != 1;
     *ret_input = input;
     return PYR_OK;
 }
@@ -113,12 +113,13 @@ void input_show_progress(struct input *input, uint64_t lines)
     }
     input->shown_ns = now_ns;
     (void)fprintf(stderr, "\r%s, %s, %s lines/s", plural(lines, "line").text,
-                  show_bytes(input->bytes).text,
-                  show_count((uint64_t)((double)lines * NS_PER_S / (double)since_ns)).text);
+                  format_bytes(input->bytes).text,
+                  format_count((uint64_t)((double)lines * NS_PER_S / (double)since_ns)).text);
     if (input->bytes_total > 0) {
-        (void)fprintf(stderr, " [%-*s] %.0f%%", BAR_COLUMNS,
-                      show_bar((double)input->bytes, (double)input->bytes_total, BAR_COLUMNS).text,
-                      100.0 * (double)input->bytes / (double)input->bytes_total);
+        (void)fprintf(
+            stderr, " [%-*s] %.0f%%", BAR_COLUMNS,
+            format_bar((double)input->bytes, (double)input->bytes_total, BAR_COLUMNS).text,
+            100.0 * (double)input->bytes / (double)input->bytes_total);
     }
     (void)fputs("\x1b[K", stderr);
     (void)fflush(stderr);

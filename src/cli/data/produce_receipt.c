@@ -35,7 +35,7 @@ void receipt_print(const struct client_receipt *receipt,
                      "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
                      receipt->partition, records, receipt->offset, receipt->offset_end,
                      receipt->epoch / EPOCH_NODES, receipt->epoch % EPOCH_NODES,
-                     receipt->copies_memory, receipt->copies_durable);
+                     receipt->replicas_in_memory, receipt->replicas_durable);
         return;
     }
     (void)printf("%s-%" PRIu32 ": %s, offset%s %" PRId64, topic, receipt->partition,
@@ -44,5 +44,5 @@ void receipt_print(const struct client_receipt *receipt,
         (void)printf(" to %" PRId64, receipt->offset_end - 1);
     }
     (void)printf("; replicas on stable storage: %" PRIu32 ", in memory: %" PRIu32 "\n",
-                 receipt->copies_durable, receipt->copies_memory);
+                 receipt->replicas_durable, receipt->replicas_in_memory);
 }

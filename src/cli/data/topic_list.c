@@ -82,7 +82,7 @@ static void replicas_print(const struct view_partition *partition)
         if (!replica->has_response) {
             (void)printf(replica->is_up ? " (not created)" : " (down)");
         } else if (lag > 0) {
-            (void)printf(" (%s behind)", show_count((uint64_t)lag).text);
+            (void)printf(" (%s behind)", format_count((uint64_t)lag).text);
         }
     }
 }
@@ -104,8 +104,8 @@ static void describe_text(const struct view *view)
         } else {
             (void)printf("%6s %8s ", "none", "-");
         }
-        (void)printf("%14s %14s  ", leader ? show_count((uint64_t)leader->start).text : "-",
-                     leader ? show_count((uint64_t)leader->committed).text : "-");
+        (void)printf("%14s %14s  ", leader ? format_count((uint64_t)leader->start).text : "-",
+                     leader ? format_count((uint64_t)leader->committed).text : "-");
         replicas_print(partition);
         (void)printf("\n");
     }

@@ -291,7 +291,7 @@ static void print_result(const struct comparison *comparison, const char *name)
     range_print(&comparison->sides[0], ranges[0], sizeof ranges[0]);
     range_print(&comparison->sides[1], ranges[1], sizeof ranges[1]);
     (void)printf("%-24s %-18s %-18s %12s", name, ranges[0], ranges[1],
-                 show_count(result->same).text);
+                 format_count(result->same).text);
     if (result->undecided >= 0) {
         (void)printf("  uncommitted data differs from offset %" PRId64 "", result->undecided);
     }
@@ -308,10 +308,10 @@ static void summary_print(const struct comparison *comparison)
         return;
     }
     if (comparison->alone > 0) {
-        (void)printf("%s log%s in only one directory\n", show_count(comparison->alone).text,
+        (void)printf("%s log%s in only one directory\n", format_count(comparison->alone).text,
                      comparison->alone == 1 ? "" : "s");
     }
-    (void)printf("%s log%s in both: %s\n", show_count(comparison->logs).text,
+    (void)printf("%s log%s in both: %s\n", format_count(comparison->logs).text,
                  comparison->logs == 1 ? "" : "s", is_passed ? "they agree" : "DIFFERENT");
 }
 

@@ -73,7 +73,7 @@ static void record_json(const char *log, const struct record_view *view)
 
 static void record_print(const struct record_view *view)
 {
-    (void)printf("    %12" PRId64 "  %s  ", view->offset, show_time(view->timestamp).text);
+    (void)printf("    %12" PRId64 "  %s  ", view->offset, format_time(view->timestamp).text);
     field_print(view->key);
     (void)printf(" = ");
     field_print(view->value);
@@ -188,7 +188,7 @@ static void batch_print(int64_t position, const struct batch_header *header)
                    batch_offset_last(header));
     (void)printf("%12" PRId64 "  %-25s %6" PRId32 " %8" PRId32 " %10" PRIu32 "  %-6s  %s%s\n",
                  position, offsets, header->epoch, header->record_count, header->bytes,
-                 batch_codec_name(batch_codec(header)), show_time(header->max_timestamp).text,
+                 batch_codec_name(batch_codec(header)), format_time(header->max_timestamp).text,
                  batch_is_control(header) ? "  control" : "");
 }
 

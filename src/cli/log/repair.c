@@ -119,7 +119,7 @@ static void loss_print(const struct loss *loss)
     (void)printf("\n    %s with %s still readable after the damage\n",
                  plural(loss->batches, "batch").text, plural(loss->records, "record").text);
     if (loss->unreadable > 0) {
-        (void)printf("    unreadable entries: %s\n", show_count(loss->unreadable).text);
+        (void)printf("    unreadable entries: %s\n", format_count(loss->unreadable).text);
     }
     if (loss->truncates > 0) {
         (void)printf("    %s lost: the truncated records reappear%s\n",

@@ -68,14 +68,14 @@ static void wal_print(const struct offline_wal *wal, uint32_t index)
 {
     (void)printf("WAL %" PRIu32 "\n", index);
     (void)printf("  files       %" PRIu32 " of %s\n", wal->info.files,
-                 show_bytes(wal->info.file_bytes).text);
+                 format_bytes(wal->info.file_bytes).text);
     (void)printf("  checkpoint  %s, at position %s; run %s\n",
-                 show_count(wal->info.checkpoint_number).text,
-                 show_count(wal->info.resume_position).text,
-                 wal->info.is_run_readable ? show_count(wal->info.run).text : "unreadable");
+                 format_count(wal->info.checkpoint_number).text,
+                 format_count(wal->info.resume_position).text,
+                 wal->info.is_run_readable ? format_count(wal->info.run).text : "unreadable");
     (void)printf("  to replay   %s entries in %s, up to position %s\n",
-                 show_count(wal->entries).text, plural(wal->flushes, "flush").text,
-                 show_count(wal->end.position).text);
+                 format_count(wal->entries).text, plural(wal->flushes, "flush").text,
+                 format_count(wal->end.position).text);
     if (wal->end.is_corrupt) {
         (void)printf("  CORRUPT     %s\n", wal->end.reason);
         (void)printf("              run pyralog log repair to see what a repair would lose\n");
@@ -110,7 +110,7 @@ static void stat_text(const struct offline *offline)
                  "\n",
                  offline->dir.path, id, io_describe(offline->io), offline->dir.shards);
     if (offline->quarantined > 0) {
-        (void)printf("  quarantine  %s\n", show_count(offline->quarantined).text);
+        (void)printf("  quarantine  %s\n", format_count(offline->quarantined).text);
     }
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         wal_print(&offline->wals[index], index);
@@ -124,10 +124,10 @@ static void stat_text(const struct offline *offline)
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         (void)printf("%-24s %14s %14s %6" PRId32 " %9s %10s %17s%s%s\n", log->name,
-                     show_count((uint64_t)log->offset_start).text,
-                     show_count((uint64_t)log->offset_end).text, log->epoch,
-                     show_count(log->segments).text, show_bytes(log->bytes).text,
-                     show_count(log->wal_records).text, log_note(log), log->name_deleted);
+                     format_count((uint64_t)log->offset_start).text,
+                     format_count((uint64_t)log->offset_end).text, log->epoch,
+                     format_count(log->segments).text, format_bytes(log->bytes).text,
+                     format_count(log->wal_records).text, log_note(log), log->name_deleted);
     }
 }
 

@@ -141,9 +141,9 @@ static enum pyr_err log_verify(struct verification *verification,
             (void)printf("%-24s %8s %12s %13s %10s\n", "LOG", "SEGMENTS", "BATCHES", "RECORDS",
                          "BYTES");
         }
-        (void)printf("%-24s %8s %12s %13s %10s%s\n", log->name, show_count(verdict->segments).text,
-                     show_count(verdict->batches).text, show_count(verdict->records).text,
-                     show_bytes(verdict->bytes).text,
+        (void)printf("%-24s %8s %12s %13s %10s%s\n", log->name,
+                     format_count(verdict->segments).text, format_count(verdict->batches).text,
+                     format_count(verdict->records).text, format_bytes(verdict->bytes).text,
                      verdict->finding_count > 0 ? "  DAMAGED" : "");
         (void)fflush(stdout);
     }
@@ -172,8 +172,8 @@ static void summary_print(const struct verification *verification, bool is_compl
                      plural(verification->unexplained, "unrecognized file").text);
     }
     (void)printf("%s log%s, %s in segments, %s in the WAL: %s\n",
-                 show_count(verification->logs).text, verification->logs == 1 ? "" : "s",
-                 show_bytes(verification->bytes).text, plural(wal_batches, "batch").text,
+                 format_count(verification->logs).text, verification->logs == 1 ? "" : "s",
+                 format_bytes(verification->bytes).text, plural(wal_batches, "batch").text,
                  verification->findings > 0 ? "DAMAGED"
                  : is_complete              ? "no damage found"
                                             : "check incomplete, no damage so far");

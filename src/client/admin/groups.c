@@ -12,7 +12,7 @@
 #include "client/result_arena.h"
 
 /* Return the group status code in @response, or DONE if it has none. */
-static enum wire_verdict verdict_of(const struct wire_message *response)
+static enum wire_verdict group_status_of(const struct wire_message *response)
 {
     uint8_t verdict = WIRE_VERDICT_DONE;
     if (response->kind == WIRE_GROUP_DESCRIBE_RESPONSE) {
@@ -57,7 +57,7 @@ static enum pyr_err coordinator_call(struct client *client,
     ASSERT(coordinator->partition);
 
     enum pyr_err err = client_call_sync(client, ret_call, message, NULL, reterr);
-    if (err == PYR_ERR_CONDITION && verdict_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
+    if (err == PYR_ERR_CONDITION && group_status_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no group '%s'", name);
     }
     if (err != PYR_OK) {

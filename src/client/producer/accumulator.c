@@ -59,8 +59,8 @@ static void batch_run_callbacks(struct producer_batch *pending)
             .offset = is_known ? whole->offset + listener->first : -1,
             .offset_end = is_known ? whole->offset + listener->end : -1,
             .epoch = whole->epoch,
-            .replicas_in_memory = whole->copies_memory,
-            .replicas_durable = whole->copies_durable,
+            .replicas_in_memory = whole->replicas_in_memory,
+            .replicas_durable = whole->replicas_durable,
             .partition = pending->partition_queue->number};
         ASSERT(listener->end > listener->first);
         listener->delivered(listener->ctx, &receipt, &pending->append.error); /* PRO-1 */

@@ -212,8 +212,8 @@ static void append_done(struct client_call *call)
         append->receipt.epoch = response->epoch;
         append->receipt.offset = response->offset;
         append->receipt.offset_end = response->offset_end;
-        append->receipt.copies_memory = response->replicas_in_memory;
-        append->receipt.copies_durable = response->replicas_durable;
+        append->receipt.replicas_in_memory = response->replicas_in_memory;
+        append->receipt.replicas_durable = response->replicas_durable;
     }
     client_call_release(producer->client, call);
     append->done(append);

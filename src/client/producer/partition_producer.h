@@ -59,8 +59,8 @@ struct client_receipt {
     int32_t epoch;  /* Leader epoch. */
     int64_t offset; /* First record; -1: unknown, as with CLIENT_ACKS_NONE. */
     int64_t offset_end;
-    uint32_t copies_memory;  /* Replicas that have the batch at least in memory. */
-    uint32_t copies_durable; /* Replicas that have the batch on stable storage. */
+    uint32_t replicas_in_memory; /* Replicas that have the batch at least in memory. */
+    uint32_t replicas_durable;   /* Replicas that have the batch on stable storage. */
 };
 
 /* A batch being built. */

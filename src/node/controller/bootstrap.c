@@ -41,7 +41,7 @@ static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
 }
 
 /* Derive the correlation id of BOOTSTRAP, so that responses to older proposals are ignored. */
-static uint64_t cluster_number(const struct cluster_id *cluster)
+static uint64_t bootstrap_correlation_id(const struct cluster_id *cluster)
 {
     uint64_t number = 0;
     memcpy(&number, cluster->value, sizeof number);
@@ -65,7 +65,7 @@ static void form_send(struct broker_shard *broker, struct node_id to, enum wire_
     }
     struct wire_message message = {
         .kind = kind,
-        .correlation = cluster_number(&identity->cluster),
+        .correlation = bootstrap_correlation_id(&identity->cluster),
         .as.bootstrap = {.metadata = cluster_metadata_log_id(&identity->cluster),
                          .founders = founders,
                          .founder_count = identity->initial_voter_count}};
@@ -80,7 +80,7 @@ static void send_form_response(struct broker_shard *broker,
 {
     struct wire_message message = {
         .kind = WIRE_BOOTSTRAP_RESPONSE,
-        .correlation = cluster_number(&broker->node->identity->cluster),
+        .correlation = bootstrap_correlation_id(&broker->node->identity->cluster),
         .as.outcome = {.error = error->code,
                        .message = {(const uint8_t *)error->message, strlen(error->message)}}};
     broker_send(broker, to, BROKER_PRIORITY_DATA, &message);
@@ -217,7 +217,7 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
     const struct broker_node *node = shard->node;
     struct pyr_error error = {.code = PYR_ERR_BUSY};
     char buffer[PYR_ERROR_MESSAGE_MAX];
-    struct text missing = text_of(buffer, sizeof buffer);
+    struct strbuf missing = strbuf_of(buffer, sizeof buffer);
     uint32_t count = 0;
     for (uint32_t index = 0; index < node->seed_count; index++) {
         struct node_id id = node->seeds[index].node;
@@ -226,7 +226,7 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard)
             is_known |= node_id_equal(id, shard->peers[peer].member.node);
         }
         if (!is_known) {
-            text_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
+            strbuf_format(&missing, "%s%" PRId32, count++ > 0 ? ", " : "", id.value);
         }
     }
     (void)err_set(&error, PYR_ERR_BUSY,
@@ -327,7 +327,7 @@ static void on_form_response(struct bootstrap *bootstrap, const struct wire_mess
                    (int)outcome->message.count, (const char *)outcome->message.data);
         return;
     }
-    bool is_ours = message->correlation == cluster_number(&identity->cluster);
+    bool is_ours = message->correlation == bootstrap_correlation_id(&identity->cluster);
     if (!is_ours && identity->state == IDENTITY_FORMED) {
         form_send(broker, message->sender.node, WIRE_BOOTSTRAP_DONE);
     }

@@ -399,10 +399,10 @@ void manager_on_leader_changed(struct metadata_manager *manager, const struct sh
 }
 
 /* Return whether log @id was reassigned away from this node. If so, all assignment epochs up to
- * *@ret_stay have ended. */
+ * *@ret_assignment_epoch have ended. */
 static bool has_left(const struct metadata_manager *manager,
                      const struct log_id *id,
-                     uint32_t *ret_stay)
+                     uint32_t *ret_assignment_epoch)
 {
     struct cluster_partition partition;
     bool is_over = false;
@@ -414,7 +414,7 @@ static bool has_left(const struct metadata_manager *manager,
     }
     const struct replica_id *holder =
         cluster_partition_replica_on(&partition, manager->broker->node->self.node, &is_over);
-    *ret_stay = partition.reassignments;
+    *ret_assignment_epoch = partition.reassignments;
     return !holder || is_over;
 }
 

@@ -93,7 +93,7 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
         /* The leader always has a copy, so report at least one. */
         receipt->replicas_in_memory = reached.copies > 0 ? reached.copies : 1;
-        receipt->replicas_durable = reached.copies_durable;
+        receipt->replicas_durable = reached.replicas_durable;
     } else if (request->as.produce.args.acks == ACKS_ALL) {
         /* Per-replica counts are unavailable after a leader change or for an old duplicate, so
          * report the write quorum. */

@@ -31,83 +31,83 @@ static uint64_t bucket_last(uint64_t ns)
     return (((ns >> shift) + 1) << shift) - 1;
 }
 
-static void put_histogram(const char *name, const struct histogram *times, struct text *text)
+static void put_histogram(const char *name, const struct histogram *times, struct strbuf *text)
 {
     struct histogram_bucket fine;
     uint64_t last = 0;
     uint64_t count = 0;
     size_t cursor = 0;
-    text_format(text, "\"%s\":{\"count\":%" PRIu64 ",\"sum\":%" PRIu64 ",\"buckets\":[", name,
-                times->count, times->sum);
+    strbuf_format(text, "\"%s\":{\"count\":%" PRIu64 ",\"sum\":%" PRIu64 ",\"buckets\":[", name,
+                  times->count, times->sum);
     while (histogram_next(times, &cursor, &fine)) {
         if (count > 0 && bucket_last(fine.first) != last) {
-            text_format(text, "[%" PRIu64 ",%" PRIu64 "],", last, count);
+            strbuf_format(text, "[%" PRIu64 ",%" PRIu64 "],", last, count);
             count = 0;
         }
         last = bucket_last(fine.first);
         count += fine.count;
     }
     if (count > 0) {
-        text_format(text, "[%" PRIu64 ",%" PRIu64 "]", last, count);
+        strbuf_format(text, "[%" PRIu64 ",%" PRIu64 "]", last, count);
     }
-    text_put(text, "]}");
+    strbuf_put(text, "]}");
 }
 
 /* -- The shard -- */
 
-static void put_wal(const struct broker_shard *broker, struct text *text)
+static void put_wal(const struct broker_shard *broker, struct strbuf *text)
 {
     const struct stats_counters *numbers = broker->counters;
     struct shard_counters counters;
     shard_count(broker->shard, &counters);
     ASSERT(numbers != NULL);
-    text_format(text,
-                ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
-                ",\"wal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
-                ",\"flushes\":%" PRIu64 ",\"flush_bytes\":%" PRIu64 ",\"waiting_ms\":%" PRIu64
-                ",\"full_ms\":%" PRIu64 ",",
-                counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
-                counters.append_bytes, counters.flushes, counters.flush_bytes,
-                counters.waiting_ns / NS_PER_MS, counters.full_ns / NS_PER_MS);
+    strbuf_format(text,
+                  ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
+                  ",\"wal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
+                  ",\"flushes\":%" PRIu64 ",\"flush_bytes\":%" PRIu64 ",\"waiting_ms\":%" PRIu64
+                  ",\"full_ms\":%" PRIu64 ",",
+                  counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
+                  counters.append_bytes, counters.flushes, counters.flush_bytes,
+                  counters.waiting_ns / NS_PER_MS, counters.full_ns / NS_PER_MS);
     put_histogram("append_ns", &numbers->wal.append_ns, text);
-    text_put(text, ",");
+    strbuf_put(text, ",");
     put_histogram("flush_ns", &numbers->wal.flush_ns, text);
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_requests(const struct broker_shard *broker, struct text *text)
+static void put_requests(const struct broker_shard *broker, struct strbuf *text)
 {
-    text_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", broker->request_count);
+    strbuf_format(text, ",\"requests_waiting\":%" PRIu32 ",\"requests\":{", broker->request_count);
     for (int kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         const struct stats_requests *requests = &broker->counters->requests[kind];
-        text_format(text,
-                    "%s\"%s\":{\"done\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"records\":%" PRIu64
-                    ",\"bytes\":%" PRIu64 ",",
-                    kind > 0 ? "," : "", stats_request_name((enum stats_request)kind),
-                    requests->done_count, requests->failed_count, requests->records,
-                    requests->bytes);
+        strbuf_format(text,
+                      "%s\"%s\":{\"done\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"records\":%" PRIu64
+                      ",\"bytes\":%" PRIu64 ",",
+                      kind > 0 ? "," : "", stats_request_name((enum stats_request)kind),
+                      requests->done_count, requests->failed_count, requests->records,
+                      requests->bytes);
         put_histogram("latency_ns", &requests->latency_ns, text);
-        text_put(text, "}");
+        strbuf_put(text, "}");
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
-static void put_peers(const struct broker_shard *broker, struct text *text)
+static void put_peers(const struct broker_shard *broker, struct strbuf *text)
 {
     ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
-    text_put(text, ",\"peers\":[");
+    strbuf_put(text, ",\"peers\":[");
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
         bool was_heard = peer->heard_ns > 0 && peer->heard_ns < broker->now_ns;
         uint64_t silent_ns = was_heard ? broker->now_ns - peer->heard_ns : 0;
-        text_format(text,
-                    "%s{\"node\":%" PRId32 ",\"is_live\":%s,\"silent_ms\":%" PRIu64
-                    ",\"round_trip_ns\":%" PRIu64 "}",
-                    index > 0 ? "," : "", peer->member.node.value,
-                    peer_is_alive(peer) ? "true" : "false", silent_ns / NS_PER_MS,
-                    peer->round_trip_ns);
+        strbuf_format(text,
+                      "%s{\"node\":%" PRId32 ",\"is_live\":%s,\"silent_ms\":%" PRIu64
+                      ",\"round_trip_ns\":%" PRIu64 "}",
+                      index > 0 ? "," : "", peer->member.node.value,
+                      peer_is_alive(peer) ? "true" : "false", silent_ns / NS_PER_MS,
+                      peer->round_trip_ns);
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
 }
 
 /* -- Replicas -- */
@@ -125,7 +125,7 @@ static bool is_joining(const struct hosted_partition *hosted)
     return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 
-static void put_partition(const struct hosted_partition *hosted, struct text *text)
+static void put_partition(const struct hosted_partition *hosted, struct strbuf *text)
 {
     static const char *const roles[] = {"follower", "candidate", "leader", "stopped"};
     const struct partition *partition = hosted->partition;
@@ -133,62 +133,62 @@ static void put_partition(const struct hosted_partition *hosted, struct text *te
     int32_t promise = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
     uint64_t since_ns = hosted->broker->now_ns - hosted->leader_ns;
     struct pyr_error error;
-    text_put(text, "{\"log\":");
-    text_put_json_string(text, string_bytes(partition->name));
+    strbuf_put(text, "{\"log\":");
+    strbuf_put_json_string(text, string_bytes(partition->name));
     ASSERT(consensus->role < sizeof roles / sizeof *roles);
-    text_format(text,
-                ",\"role\":\"%s\",\"epoch\":%" PRId32 ",\"leader\":%" PRId32 ",\"start\":%" PRId64
-                ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64
-                ",\"failed_elections\":%" PRIu32,
-                roles[consensus->role], promise, hosted_leader(hosted).value,
-                partition->offset_start, partition->offset_committed, partition->offset_end,
-                since_ns / NS_PER_MS, consensus->failures);
+    strbuf_format(text,
+                  ",\"role\":\"%s\",\"epoch\":%" PRId32 ",\"leader\":%" PRId32 ",\"start\":%" PRId64
+                  ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64
+                  ",\"failed_elections\":%" PRIu32,
+                  roles[consensus->role], promise, hosted_leader(hosted).value,
+                  partition->offset_start, partition->offset_committed, partition->offset_end,
+                  since_ns / NS_PER_MS, consensus->failures);
     if (partition->quarantined > 0) {
-        text_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
+        strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);
     }
     if (is_joining(hosted)) {
-        text_put(text, ",\"joins\":1");
+        strbuf_put(text, ",\"joins\":1");
     }
     if (consensus_is_recovering(consensus)) {
-        text_put(text, ",\"recovering\":1");
+        strbuf_put(text, ",\"recovering\":1");
     }
     if (hosted_is_unconfirmed(hosted)) {
-        text_put(text, ",\"unconfirmed\":1");
+        strbuf_put(text, ",\"unconfirmed\":1");
     }
     uint32_t unheard = consensus_unresponsive_voters(consensus);
     uint32_t awaited = unheard != 0 ? unheard : consensus_awaited_voters(consensus);
     if (awaited != 0) {
-        text_format(text, ",\"awaits\":%" PRId32,
-                    consensus->set.members[__builtin_ctz(awaited)].node.value);
+        strbuf_format(text, ",\"awaits\":%" PRId32,
+                      consensus->set.members[__builtin_ctz(awaited)].node.value);
     }
     if (consensus->set.half_count > 1) {
-        text_put(text, ",\"changes\":1");
+        strbuf_put(text, ",\"changes\":1");
     }
     if (replica_health(hosted->replica, &error) != PYR_OK) {
-        text_put(text, ",\"error\":");
-        text_put_json_string(text, string_bytes(error.message));
+        strbuf_put(text, ",\"error\":");
+        strbuf_put_json_string(text, string_bytes(error.message));
     }
-    text_put(text, "}");
+    strbuf_put(text, "}");
 }
 
 /* Write the replicas from hash bucket @bucket onward, until the page is full. */
-static void put_partitions(struct broker_shard *broker, int64_t bucket, struct text *text)
+static void put_partitions(struct broker_shard *broker, int64_t bucket, struct strbuf *text)
 {
     uint32_t rows = 0;
     ASSERT(bucket >= 0);
-    text_put(text, ",\"partitions\":[");
+    strbuf_put(text, ",\"partitions\":[");
     while (bucket < HOSTED_BUCKETS && rows < STATUS_ROWS_MAX &&
            text->count < WIRE_STATUS_BYTES_MAX / 2) {
         for (struct hosted_partition *one = broker->hosted_partitions[bucket]; one;
              one = one->next) {
-            text_put(text, rows++ > 0 ? "," : "");
+            strbuf_put(text, rows++ > 0 ? "," : "");
             put_partition(one, text);
         }
         bucket++;
     }
-    text_put(text, "]");
+    strbuf_put(text, "]");
     if (bucket < HOSTED_BUCKETS) {
-        text_format(text, ",\"next\":\"%" PRId64 "\"", bucket);
+        strbuf_format(text, ",\"next\":\"%" PRId64 "\"", bucket);
     }
 }
 
@@ -196,7 +196,7 @@ void handle_node_status(struct broker_shard *broker, struct request *request, st
 {
     static const struct parse_range buckets = {0, HOSTED_BUCKETS - 1};
     char word[WIRE_NAME_BYTES_MAX + 1];
-    struct text text = text_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
+    struct strbuf text = strbuf_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
     struct pyr_error error;
     int64_t bucket = 0;
     ASSERT(request->kind == WIRE_NODE_STATUS);
@@ -205,17 +205,18 @@ void handle_node_status(struct broker_shard *broker, struct request *request, st
         request_fail(broker, request, &error, (struct node_id){0});
         return;
     }
-    text_format(&text,
-                "{\"node\":%" PRId32 ",\"shard\":%" PRIu32 ",\"shards\":%" PRIu32
-                ",\"now_ns\":%" PRIu64 ",\"wall_ms\":%" PRId64
-                ",\"is_formed\":%s,\"is_stopping\":%s",
-                broker->node->self.node.value, broker->index, broker->node->dir->shards,
-                broker->now_ns, io_now_wall_ms(broker->io),
-                broker->node->identity->state == IDENTITY_FORMED ? "true" : "false",
-                broker->is_stopping ? "true" : "false");
+    strbuf_format(&text,
+                  "{\"node\":%" PRId32 ",\"shard\":%" PRIu32 ",\"shards\":%" PRIu32
+                  ",\"now_ns\":%" PRIu64 ",\"wall_ms\":%" PRId64
+                  ",\"is_formed\":%s,\"is_stopping\":%s",
+                  broker->node->self.node.value, broker->index, broker->node->dir->shards,
+                  broker->now_ns, io_now_wall_ms(broker->io),
+                  broker->node->identity->state == IDENTITY_FORMED ? "true" : "false",
+                  broker->is_stopping ? "true" : "false");
     const struct dir *dir = broker->node->dir;
     if (broker->index == 0 && dir->quarantined_before + dir->quarantined > 0) {
-        text_format(&text, ",\"quarantine\":%" PRIu64, dir->quarantined_before + dir->quarantined);
+        strbuf_format(&text, ",\"quarantine\":%" PRIu64,
+                      dir->quarantined_before + dir->quarantined);
     }
     if (broker->counters) {
         put_wal(broker, &text);
@@ -223,7 +224,7 @@ void handle_node_status(struct broker_shard *broker, struct request *request, st
     }
     put_peers(broker, &text);
     put_partitions(broker, bucket, &text);
-    text_put(&text, "}");
+    strbuf_put(&text, "}");
     if (text.is_truncated) {
         (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");
         request_fail(broker, request, &error, (struct node_id){0});

@@ -14,7 +14,7 @@ ASSERT_STATIC(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made
 #define LIST_UNSPLITTABLE (ARENA_LISTS - 1)
 
 /* A range of units inside a free block. */
-struct spot {
+struct unit_range {
     struct arena_block *block; /* NULL if none was found. */
     uint32_t index;            /* First unit, relative to the arena. */
     uint32_t units;
@@ -116,24 +116,24 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
 
 /* -- Splitting and merging -- */
 
-/* Split the free block down to the range @spot. The other halves stay free. */
-static struct arena_block *split_block(struct arenas *arenas, const struct spot *spot)
+/* Split the free block down to the range @unit_range. The other halves stay free. */
+static struct arena_block *split_block(struct arenas *arenas, const struct unit_range *unit_range)
 {
-    struct arena_block *block = spot->block;
+    struct arena_block *block = unit_range->block;
     ASSERT(block->is_free);
-    ASSERT(block_units(block) >= spot->units);
+    ASSERT(block_units(block) >= unit_range->units);
 
     free_remove(arenas, block);
-    while (block_units(block) > spot->units) {
+    while (block_units(block) > unit_range->units) {
         struct arena_block *upper = block + block_units(block) / 2;
         ASSERT(upper->bytes == 0); /* ARN-1 */
         block->bytes /= 2;
         upper->bytes = block->bytes;
-        bool is_upper = spot->index >= block_index(upper);
+        bool is_upper = unit_range->index >= block_index(upper);
         free_push(arenas, is_upper ? block : upper);
         block = is_upper ? upper : block;
     }
-    ASSERT(block_index(block) == spot->index);
+    ASSERT(block_index(block) == unit_range->index);
     return block;
 }
 
@@ -175,7 +175,9 @@ static uint32_t units_within(const struct arenas *arenas, size_t bytes)
 }
 
 /* Find an aligned range of @units units in @block whose pages are already faulted in. */
-static bool block_find_touched(struct arena_block *block, uint32_t units, struct spot *spot)
+static bool block_find_touched(struct arena_block *block,
+                               uint32_t units,
+                               struct unit_range *unit_range)
 {
     ASSERT(block->is_free);
     ASSERT(block_units(block) >= units);
@@ -184,7 +186,7 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
     for (uint32_t index = block_index(block); index < end; index += units) {
         uint32_t mask = units_mask(index, units);
         if ((block->arena->touched & mask) == mask) {
-            *spot = (struct spot){block, index, units};
+            *unit_range = (struct unit_range){block, index, units};
             return true;
         }
     }
@@ -193,38 +195,38 @@ static bool block_find_touched(struct arena_block *block, uint32_t units, struct
 
 /* Find @units free units whose pages are already faulted in, preferring the smallest and then the
  * most recently freed block. */
-static struct spot find_touched(const struct arenas *arenas, uint32_t units)
+static struct unit_range find_touched(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
-    struct spot spot = {0};
-    for (uint32_t list = units_list(units); !spot.block && list < LIST_UNSPLITTABLE; list++) {
+    struct unit_range unit_range = {0};
+    for (uint32_t list = units_list(units); !unit_range.block && list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
-        while (block && !block_find_touched(block, units, &spot)) {
+        while (block && !block_find_touched(block, units, &unit_range)) {
             block = block->next;
         }
     }
-    return spot;
+    return unit_range;
 }
 
 /* Find @units free units, whether or not their pages are faulted in. */
-static struct spot find_any(const struct arenas *arenas, uint32_t units)
+static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
 {
     ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
 
     for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
         if (block) {
-            return (struct spot){block, block_index(block), units};
+            return (struct unit_range){block, block_index(block), units};
         }
     }
-    return (struct spot){0};
+    return (struct unit_range){0};
 }
 
 /* Find the smallest unsplittable block of between @bytes_min and @bytes_max. */
-static struct spot find_unsplittable(const struct arenas *arenas,
-                                     size_t bytes_min,
-                                     size_t bytes_max)
+static struct unit_range find_unsplittable(const struct arenas *arenas,
+                                           size_t bytes_min,
+                                           size_t bytes_max)
 {
     ASSERT(bytes_min <= bytes_max);
 
@@ -236,7 +238,7 @@ static struct spot find_unsplittable(const struct arenas *arenas,
             found = block;
         }
     }
-    return (struct spot){found, 0, 1};
+    return (struct unit_range){found, 0, 1};
 }
 
 struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted)
@@ -244,21 +246,23 @@ struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t 
     ASSERT(bytes_min > 0);
     ASSERT(bytes_min <= bytes_wanted);
 
-    struct spot spot = {0};
+    struct unit_range unit_range = {0};
     uint32_t most = units_within(arenas, bytes_wanted);
-    for (uint32_t units = most; !spot.block && units * ARENA_UNIT_BYTES >= bytes_min; units /= 2) {
-        spot = find_touched(arenas, units);
+    for (uint32_t units = most; !unit_range.block && units * ARENA_UNIT_BYTES >= bytes_min;
+         units /= 2) {
+        unit_range = find_touched(arenas, units);
     }
-    if (!spot.block) {
-        spot = find_unsplittable(arenas, bytes_min, bytes_wanted);
+    if (!unit_range.block) {
+        unit_range = find_unsplittable(arenas, bytes_min, bytes_wanted);
     }
-    for (uint32_t units = most; !spot.block && units * ARENA_UNIT_BYTES >= bytes_min; units /= 2) {
-        spot = find_any(arenas, units);
+    for (uint32_t units = most; !unit_range.block && units * ARENA_UNIT_BYTES >= bytes_min;
+         units /= 2) {
+        unit_range = find_any(arenas, units);
     }
-    if (!spot.block) {
+    if (!unit_range.block) {
         return NULL;
     }
-    struct arena_block *block = split_block(arenas, &spot);
+    struct arena_block *block = split_block(arenas, &unit_range);
     arenas->bytes_used += block->bytes;
     ASSERT(block->bytes >= bytes_min && block->bytes <= bytes_wanted);
     ASSERT(arenas->bytes_used <= arenas->bytes);
@@ -388,8 +392,8 @@ struct arena_block *arena_prefault_start(struct arenas *arenas)
     uint32_t step = IO_LARGE_PAGE_BYTES / ARENA_UNIT_BYTES;
     step = step < block_units(block) ? step : block_units(block);
     uint32_t first = (uint32_t)__builtin_ctz(cold);
-    struct spot spot = {block, first - first % step, step};
-    block = split_block(arenas, &spot);
+    struct unit_range unit_range = {block, first - first % step, step};
+    block = split_block(arenas, &unit_range);
     ASSERT(!block->is_free); /* ARN-4 */
     return block;
 }

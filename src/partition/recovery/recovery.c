@@ -504,10 +504,10 @@ static enum pyr_err recover_wal(struct shard *shard,
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
     report->bytes_scanned += found.bytes_scanned;
-    report->bytes_cut += found.bytes_cut;
+    report->bytes_truncated += found.bytes_truncated;
     report->was_clean = found.was_clean;
-    if (found.cut_reason[0] != '\0') {
-        memcpy(report->cut_reason, found.cut_reason, sizeof report->cut_reason);
+    if (found.truncate_reason[0] != '\0') {
+        memcpy(report->truncate_reason, found.truncate_reason, sizeof report->truncate_reason);
     }
     for (struct deleted *at = shard->deleted; at; at = at->next) {
         at->position = shard->position_end; /* DEL-2 */

@@ -219,7 +219,7 @@ enum pyr_err replica_receipt(const struct replica *replica,
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         receipt.copies +=
             consensus_voter_buffered_offset(consensus, number) >= proposal->offset_end;
-        receipt.copies_durable += consensus->matches[number] >= proposal->offset_end;
+        receipt.replicas_durable += consensus->matches[number] >= proposal->offset_end;
     }
     *ret_receipt = receipt;
     return PYR_OK;

@@ -233,8 +233,8 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
 struct replica_receipt {
     int32_t epoch; /* With the offset, identifies the append. */
     int64_t offset;
-    uint32_t copies;         /* Voters known to have it, including this one. */
-    uint32_t copies_durable; /* Voters that have it on stable storage. */
+    uint32_t copies;           /* Voters known to have it, including this one. */
+    uint32_t replicas_durable; /* Voters that have it on stable storage. */
 };
 
 /** Return the current receipt for @proposal. Returns PYR_ERR_NOT_LEADER on a non-leader, or

@@ -69,7 +69,7 @@ struct shard_report {
     uint64_t batches;
     uint64_t records;
     uint64_t bytes_scanned;
-    uint64_t bytes_cut;
+    uint64_t bytes_truncated;
     uint64_t indexes_rebuilt;
     uint64_t quarantined;
     bool was_clean;
@@ -77,7 +77,7 @@ struct shard_report {
         /* The shard count changed (partition/reshard.h). The logs were opened twice; batches and
          * records are from the first time. */
         was_resharded;
-    char cut_reason[160];
+    char truncate_reason[160];
 };
 
 /* Scrub statistics since the shard was opened, summed over its logs. */

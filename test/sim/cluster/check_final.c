@@ -209,15 +209,15 @@ const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)
 
 /* Append the voters and learners (+) of @config, each as a node ID and a short hash of its storage
  * ID. */
-static void put_config(struct text *text, const struct quorum_config *config)
+static void put_config(struct strbuf *text, const struct quorum_config *config)
 {
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
         int32_t learner = index - config->rules.voter_count;
         const struct replica_id *member =
             learner < 0 ? &config->voters[index] : &config->learners[learner];
         const struct bytes storage = {(const uint8_t *)&member->storage, sizeof member->storage};
-        text_format(text, " %s%d:%02x", learner < 0 ? "" : "+", (int)member->node.value,
-                    (uint8_t)checksum_hash64(0, storage));
+        strbuf_format(text, " %s%d:%02x", learner < 0 ? "" : "+", (int)member->node.value,
+                      (uint8_t)checksum_hash64(0, storage));
     }
 }
 
@@ -227,20 +227,20 @@ static void trace_replica(struct fuzz *fuzz, const struct hosted_partition *host
     const struct consensus *consensus = replica_consensus(hosted->replica);
     struct replica_config now;
     char line[512];
-    struct text text = text_of(line, sizeof line);
+    struct strbuf text = strbuf_of(line, sizeof line);
     replica_config(hosted->replica, &now);
     put_config(&text, &(struct quorum_config){.rules.voter_count = 1, .voters = {hosted->self}});
-    text_format(&text,
-                "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
-                consensus->role == CONSENSUS_LEADER ? " leads" : "",
-                consensus->role == CONSENSUS_STOPPED ? " has stopped" : "",
-                consensus->is_checking_rollback ? " is checking for a rollback" : "",
-                consensus->promised_epoch / EPOCH_NODES, consensus->promised_epoch % EPOCH_NODES,
-                (long long)log->offset_start, (long long)log->offset_end,
-                (long long)log->offset_committed, now.is_changing ? " changing" : "");
+    strbuf_format(&text,
+                  "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
+                  consensus->role == CONSENSUS_LEADER ? " leads" : "",
+                  consensus->role == CONSENSUS_STOPPED ? " has stopped" : "",
+                  consensus->is_checking_rollback ? " is checking for a rollback" : "",
+                  consensus->promised_epoch / EPOCH_NODES, consensus->promised_epoch % EPOCH_NODES,
+                  (long long)log->offset_start, (long long)log->offset_end,
+                  (long long)log->offset_committed, now.is_changing ? " changing" : "");
     put_config(&text, &now.config);
     if (hosted->has_target) {
-        text_format(&text, "; reassignment %u targets", hosted->move);
+        strbuf_format(&text, "; reassignment %u targets", hosted->move);
         put_config(&text, &hosted->wanted);
     }
     fuzz_trace(fuzz, "log '%s' at%s", log->name, line);

@@ -274,11 +274,11 @@ int sim_file_read_at(struct io *io,
 }
 
 /* Treats every second block of a file as being in the page cache. */
-int sim_file_read_hosted(struct io *io,
-                         struct io_file *base,
-                         struct bytes_mut span,
-                         int64_t position,
-                         size_t *ret_count)
+int sim_file_read_resident(struct io *io,
+                           struct io_file *base,
+                           struct bytes_mut span,
+                           int64_t position,
+                           size_t *ret_count)
 {
     bool is_there = (position / BLOCK_BYTES) % 2 == 0;
     return is_there ? sim_file_read_at(io, base, span, position, ret_count) : EAGAIN;
@@ -406,7 +406,7 @@ void sim_file_unmap(struct io *io, const uint8_t *data, size_t count)
     free(mapping);
 }
 
-bool sim_file_map_is_hosted(struct io *io, struct bytes span)
+bool sim_file_map_is_resident(struct io *io, struct bytes span)
 {
     (void)span;
 

@@ -148,7 +148,7 @@ void sim_suspend(struct sim *sim, uint64_t ns);
 /** Step the wall clock by @ms, which may be negative. */
 void sim_step_wall(struct sim *sim, int64_t ms);
 
-/** Make io_map_is_hosted() return false, as for a file that is not in the page cache. */
+/** Make io_map_is_resident() return false, as for a file that is not in the page cache. */
 void sim_set_cold(struct sim *sim, bool is_cold);
 
 /** Make cached reads return zeros for paths containing @name, as if the page cache had missed

@@ -131,11 +131,11 @@ int sim_file_read_at(struct io *io,
                      struct bytes_mut span,
                      int64_t position,
                      size_t *ret_count);
-int sim_file_read_hosted(struct io *io,
-                         struct io_file *base,
-                         struct bytes_mut span,
-                         int64_t position,
-                         size_t *ret_count);
+int sim_file_read_resident(struct io *io,
+                           struct io_file *base,
+                           struct bytes_mut span,
+                           int64_t position,
+                           size_t *ret_count);
 int sim_file_write_at(struct io *io,
                       struct io_file *base,
                       struct bytes span,
@@ -149,7 +149,7 @@ int sim_file_truncate(struct io *io, struct io_file *base, int64_t bytes);
 int sim_file_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes);
 int sim_file_map(struct io *io, struct io_file *base, size_t count, const uint8_t **ret_data);
 void sim_file_unmap(struct io *io, const uint8_t *data, size_t count);
-bool sim_file_map_is_hosted(struct io *io, struct bytes span);
+bool sim_file_map_is_resident(struct io *io, struct bytes span);
 int sim_file_rename(struct io *io, const char *from, const char *to);
 int sim_file_remove(struct io *io, const char *path);
 int sim_file_make_dir(struct io *io, const char *path);

@@ -15,57 +15,57 @@
 
 enum { LINE_BYTES = 512, WHAT_COLUMN = 56 };
 
-static void put_epoch(struct text *text, int32_t epoch)
+static void put_epoch(struct strbuf *text, int32_t epoch)
 {
     if (epoch == EPOCH_NONE) {
-        text_put(text, "-");
+        strbuf_put(text, "-");
         return;
     }
     epoch_put_text(text, epoch);
 }
 
-static void put_column(struct text *text, const struct world *world, int32_t number, uint32_t log)
+static void put_column(struct strbuf *text, const struct world *world, int32_t number, uint32_t log)
 {
     static const char *const roles[] = {"F", "C", "L", "S"};
     const struct world_node *node = &world->nodes[number];
     const struct world_replica *replica = &node->replicas[log];
-    text_format(text, "| %d ", number + 1);
+    strbuf_format(text, "| %d ", number + 1);
     if (node->state != NODE_UP || !replica->replica) {
-        text_put(text, node->state == NODE_OPENING ? "starting " : "down ");
+        strbuf_put(text, node->state == NODE_OPENING ? "starting " : "down ");
         return;
     }
     const struct consensus *core = replica_consensus(replica->replica);
-    text_put(text, roles[core->role]);
-    text_put(text, " ");
+    strbuf_put(text, roles[core->role]);
+    strbuf_put(text, " ");
     put_epoch(text, core->promised_epoch);
-    text_format(text, " %" PRId64 "/%" PRId64 "%s ", core->epochs.offset_end, core->committed,
-                node->paused_ns > world->now_ns ? " paused" : "");
+    strbuf_format(text, " %" PRId64 "/%" PRId64 "%s ", core->epochs.offset_end, core->committed,
+                  node->paused_ns > world->now_ns ? " paused" : "");
 }
 
-static void put_time(struct text *text, const struct world *world)
+static void put_time(struct strbuf *text, const struct world *world)
 {
-    text_format(text, "[%10.3f] ", (double)world->now_ns / (double)NS_PER_MS);
+    strbuf_format(text, "[%10.3f] ", (double)world->now_ns / (double)NS_PER_MS);
 }
 
 void history_line(struct world *world, int32_t node, uint32_t log, const char *format, ...)
 {
     char line[LINE_BYTES];
-    struct text text = text_of(line, sizeof line);
+    struct strbuf text = strbuf_of(line, sizeof line);
     put_time(&text, world);
     if (node != NO_NODE) {
-        text_format(&text, "node %d ", node + 1);
+        strbuf_format(&text, "node %d ", node + 1);
     }
     if (log < world->options->logs) {
-        text_format(&text, "log %u: ", log);
+        strbuf_format(&text, "log %u: ", log);
     }
     char what[LINE_BYTES / 2];
     va_list arguments;
     va_start(arguments, format);
     (void)vsnprintf(what, sizeof what, format, arguments);
     va_end(arguments);
-    text_put(&text, what);
+    strbuf_put(&text, what);
     while (text.count < WHAT_COLUMN) {
-        text_put(&text, " ");
+        strbuf_put(&text, " ");
     }
     for (int32_t number = 0; log < world->options->logs && number < world->options->nodes;
          number++) {
@@ -74,7 +74,7 @@ void history_line(struct world *world, int32_t node, uint32_t log, const char *f
     (void)fprintf(world->options->history, "%s\n", line);
 }
 
-static void put_message(struct text *text, const struct consensus_message *message)
+static void put_message(struct strbuf *text, const struct consensus_message *message)
 {
     static const char *const names[CONSENSUS_MESSAGE_KINDS] = {"none",
                                                                "prevote",
@@ -90,26 +90,26 @@ static void put_message(struct text *text, const struct consensus_message *messa
                                                                "repair",
                                                                "repair response"};
     static const char *const outcomes[] = {"refused", "match", "diverged", "unknown"};
-    text_format(text, "%s epoch ", names[message->kind]);
+    strbuf_format(text, "%s epoch ", names[message->kind]);
     put_epoch(text, message->epoch);
-    text_put(text, " promise ");
+    strbuf_put(text, " promise ");
     put_epoch(text, message->promised_epoch);
     if (message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE) {
-        text_put(text, " log ");
+        strbuf_put(text, " log ");
         quorum_position_put_text(text, message->as.vote_request.log);
     } else if (message->kind == CONSENSUS_PREVOTE_RESPONSE ||
                message->kind == CONSENSUS_VOTE_RESPONSE) {
-        text_put(text, message->as.vote_response.is_granted ? " granted" : " refused");
+        strbuf_put(text, message->as.vote_response.is_granted ? " granted" : " refused");
     } else if (message->kind == CONSENSUS_APPEND) {
-        text_put(text, " after ");
+        strbuf_put(text, " after ");
         quorum_position_put_text(text, message->as.batches.before);
-        text_format(text, " to %" PRId64 " epoch ", message->as.batches.offset_end);
+        strbuf_format(text, " to %" PRId64 " epoch ", message->as.batches.offset_end);
         put_epoch(text, message->as.batches.epoch);
-        text_format(text, " committed %" PRId64, message->as.batches.committed);
+        strbuf_format(text, " committed %" PRId64, message->as.batches.committed);
     } else if (message->kind == CONSENSUS_APPEND_RESPONSE) {
         const struct consensus_append_response *response = &message->as.response;
-        text_format(text, " %s place %" PRId64 " durable %" PRId64, outcomes[response->outcome],
-                    response->position, response->durable);
+        strbuf_format(text, " %s place %" PRId64 " durable %" PRId64, outcomes[response->outcome],
+                      response->position, response->durable);
     }
 }
 
@@ -119,15 +119,15 @@ void history_msg(struct world *world, const struct world_msg *msg, const char *w
         return;
     }
     char line[LINE_BYTES];
-    struct text text = text_of(line, sizeof line);
+    struct strbuf text = strbuf_of(line, sizeof line);
     put_time(&text, world);
-    text_format(&text, "  %d -> %d log %u %s: ", msg->from + 1, msg->to + 1, msg->log, what);
+    strbuf_format(&text, "  %d -> %d log %u %s: ", msg->from + 1, msg->to + 1, msg->log, what);
     if (msg->kind == MSG_MESSAGE) {
         put_message(&text, &msg->inner.message);
     } else {
-        text_put(&text, msg->kind == MSG_LIVE ? "heartbeat epoch " : "confirm epoch ");
+        strbuf_put(&text, msg->kind == MSG_LIVE ? "heartbeat epoch " : "confirm epoch ");
         put_epoch(&text, msg->epoch);
-        text_format(&text, " committed %" PRId64, msg->committed);
+        strbuf_format(&text, " committed %" PRId64, msg->committed);
     }
     (void)fprintf(world->options->history, "%s\n", line);
 }

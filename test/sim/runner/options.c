@@ -108,13 +108,13 @@ static bool is_unit(const char *text)
 /* Build an option name from @prefix and the field name @from: use dashes and drop "_ns". */
 static void name_make(char *name, const char *prefix, const char *from)
 {
-    struct text text = text_of(name, NAME_BYTES);
-    text_put(&text, prefix);
+    struct strbuf text = strbuf_of(name, NAME_BYTES);
+    strbuf_put(&text, prefix);
     while (*from) {
         const size_t skipped = is_unit(from) ? 3 : 0;
         from += skipped;
         const size_t count = skipped > 0 ? 0 : *from == '_' ? 1 : strcspn(from, "_");
-        text_format(&text, "%.*s", (int)count, *from == '_' ? "-" : from);
+        strbuf_format(&text, "%.*s", (int)count, *from == '_' ? "-" : from);
         from += count;
     }
     ASSERT(!text.is_truncated);

@@ -22,38 +22,38 @@ static uint64_t seeds_asked(const struct sim_report *report)
 }
 
 /* Append the list of failing seeds. */
-static void put_violated(struct text *text, const struct sim_tally *tally)
+static void put_violated(struct strbuf *text, const struct sim_tally *tally)
 {
     size_t named = tally->violation_count < SEEDS_NAMED ? tally->violation_count : SEEDS_NAMED;
     ASSERT(named <= tally->violated);
     for (size_t index = 0; index < named; index++) {
-        text_format(text, "%s%" PRIu64, index > 0 ? ", " : "", tally->violations[index].seed);
+        strbuf_format(text, "%s%" PRIu64, index > 0 ? ", " : "", tally->violations[index].seed);
     }
     if (named < tally->violated) {
-        text_format(text, " and %" PRIu64 " more", tally->violated - named);
+        strbuf_format(text, " and %" PRIu64 " more", tally->violated - named);
     }
 }
 
-void sim_report_put_verdict(struct text *text, const struct sim_report *report)
+void sim_report_put_verdict(struct strbuf *text, const struct sim_report *report)
 {
     const struct sim_tally *tally = report->tally;
     uint64_t asked = seeds_asked(report);
     ASSERT(tally->done <= asked);
     if (report->was_interrupted) {
-        text_put(text, "interrupted: ");
+        strbuf_put(text, "interrupted: ");
     }
     if (tally->violated > 0) {
-        text_format(text, "%" PRIu64 " of %" PRIu64 " seed%s violated: ", tally->violated,
-                    tally->done, tally->done == 1 ? "" : "s");
+        strbuf_format(text, "%" PRIu64 " of %" PRIu64 " seed%s violated: ", tally->violated,
+                      tally->done, tally->done == 1 ? "" : "s");
         put_violated(text, tally);
         return;
     }
-    text_format(text, "%" PRIu64, tally->done);
+    strbuf_format(text, "%" PRIu64, tally->done);
     if (report->was_interrupted) {
-        text_format(text, " of %" PRIu64, asked);
+        strbuf_format(text, " of %" PRIu64, asked);
     }
-    text_format(text, " seed%s, %" PRIu64 " counted, no violation", asked == 1 ? "" : "s",
-                tally->counted);
+    strbuf_format(text, " seed%s, %" PRIu64 " counted, no violation", asked == 1 ? "" : "s",
+                  tally->counted);
 }
 
 int sim_report_status(const struct sim_report *report)
@@ -86,11 +86,11 @@ void sim_report_print(const struct sim_report *report, FILE *out)
     const struct sim_tally *tally = report->tally;
     ASSERT(tally->done <= seeds_asked(report));
     (void)fprintf(out, "%s events in %s of virtual time; ",
-                  show_count(tally->counts[WORLD_COUNT_events]).text,
-                  show_duration(tally->virtual_ns).text);
+                  format_count(tally->counts[WORLD_COUNT_events]).text,
+                  format_duration(tally->virtual_ns).text);
     print_speed(tally, out);
     (void)fprintf(out, "\n%" PRIu64 " seeds were run twice; longest time to converge: %s\n",
-                  tally->repeated, show_duration(tally->heal_ns_max).text);
+                  tally->repeated, format_duration(tally->heal_ns_max).text);
 }
 
 /* -- Markdown report -- */
@@ -99,7 +99,7 @@ static void write_head(const struct sim_report *report, FILE *file)
 {
     const struct sim_tally *tally = report->tally;
     char line[VERDICT_BYTES];
-    struct text verdict = text_of(line, sizeof line);
+    struct strbuf verdict = strbuf_of(line, sizeof line);
     sim_report_put_verdict(&verdict, report);
     ASSERT(verdict.count > 0);
     (void)fprintf(file,
@@ -111,7 +111,7 @@ static void write_head(const struct sim_report *report, FILE *file)
                   "2 leader changes and 1 log truncation.\n\n"
                   "| | |\n"
                   "|---|---|\n",
-                  show_count(tally->done).text);
+                  format_count(tally->done).text);
     (void)fprintf(file, "| verdict | **%s** |\n", verdict.data);
     (void)fprintf(file, "| command | `pyralog-sim --seeds=%" PRIu64 "-%" PRIu64 "%s` |\n",
                   report->seed_first, report->seed_last, report->overrides);
@@ -121,23 +121,23 @@ static void write_head(const struct sim_report *report, FILE *file)
         (void)fprintf(file, " %" PRIu64 "-%" PRIu64, tally->ranges[index].first,
                       tally->ranges[index].last);
     }
-    (void)fprintf(file, " |\n| counted | %s, %.1f %% |\n", show_count(tally->counted).text,
+    (void)fprintf(file, " |\n| counted | %s, %.1f %% |\n", format_count(tally->counted).text,
                   100 * per((double)tally->counted, (double)tally->done));
     (void)fprintf(file, "| run twice with identical results | %s |\n",
-                  show_count(tally->repeated).text);
-    (void)fprintf(file, "| virtual time | %s |\n", show_duration(tally->virtual_ns).text);
-    (void)fprintf(file, "| time taken | %s elapsed, %s CPU |\n", show_duration(tally->wall_ns).text,
-                  show_duration(tally->processor_ns).text);
+                  format_count(tally->repeated).text);
+    (void)fprintf(file, "| virtual time | %s |\n", format_duration(tally->virtual_ns).text);
+    (void)fprintf(file, "| time taken | %s elapsed, %s CPU |\n",
+                  format_duration(tally->wall_ns).text, format_duration(tally->processor_ns).text);
     (void)fprintf(file, "| speed | ");
     print_speed(tally, file);
     (void)fprintf(file, " |\n| longest time to converge after faults ended | %s |\n",
-                  show_duration(tally->heal_ns_max).text);
+                  format_duration(tally->heal_ns_max).text);
 }
 
 static void write_row(const char *name, uint64_t value, const struct sim_tally *tally, FILE *file)
 {
     ASSERT(name != NULL);
-    (void)fprintf(file, "| %s | %s | %.2f |\n", name, show_count(value).text,
+    (void)fprintf(file, "| %s | %s | %.2f |\n", name, format_count(value).text,
                   per((double)value, (double)tally->done));
 }
 
@@ -171,9 +171,9 @@ static void write_events(const struct sim_tally *tally, FILE *file)
         uint64_t seeds = tally->events[bucket];
         uint64_t first = UINT64_C(1) << bucket;
         if (seeds > 0) {
-            (void)fprintf(file, "| %s to %s | %s | %s |\n", show_count(first).text,
-                          show_count(2 * first - 1).text, show_count(seeds).text,
-                          show_bar((double)seeds, (double)most, BAR_COLUMNS).text);
+            (void)fprintf(file, "| %s to %s | %s | %s |\n", format_count(first).text,
+                          format_count(2 * first - 1).text, format_count(seeds).text,
+                          format_bar((double)seeds, (double)most, BAR_COLUMNS).text);
         }
     }
 }

@@ -24,8 +24,8 @@ struct sim_report {
     bool was_interrupted;
 };
 
-/** Append the verdict line to @text. */
-void sim_report_put_verdict(struct text *text, const struct sim_report *report);
+/** Append the verdict line to @strbuf. */
+void sim_report_put_verdict(struct strbuf *text, const struct sim_report *report);
 
 /** Return the exit status for @report. */
 int sim_report_status(const struct sim_report *report);

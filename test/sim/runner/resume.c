@@ -47,13 +47,13 @@ static uint32_t program_checksum(void)
     return crc;
 }
 
-void sim_put_build_id(struct text *text)
+void sim_put_build_id(struct strbuf *text)
 {
     static const char commit[] = EMBED_COMMIT;
     bool is_clean = strcmp(commit, "unknown") != 0 && !strchr(commit, '-');
-    text_format(text, PYR_VERSION " %s", commit);
+    strbuf_format(text, PYR_VERSION " %s", commit);
     if (!is_clean) {
-        text_format(text, " program %08" PRIx32, program_checksum());
+        strbuf_format(text, " program %08" PRIx32, program_checksum());
     }
     ASSERT(!text->is_truncated);
 }
@@ -96,8 +96,8 @@ enum pyr_err sim_resume_write(const struct sim_resume *resume,
                               struct pyr_error *reterr)
 {
     char path[PATH_BYTES];
-    struct text name = text_of(path, sizeof path);
-    text_format(&name, "%s.new", resume->path);
+    struct strbuf name = strbuf_of(path, sizeof path);
+    strbuf_format(&name, "%s.new", resume->path);
     if (name.is_truncated) {
         return err_set(reterr, PYR_ERR_INVALID, "--resume: the path is too long");
     }

@@ -226,7 +226,7 @@ enum pyr_err sim_set_expand(const struct sim_options *options,
 /* -- Formatting -- */
 
 /* Append "--option=value" in command-line syntax. */
-static void put_value(struct text *text, const struct args_option *option, uint64_t value)
+static void put_value(struct strbuf *text, const struct args_option *option, uint64_t value)
 {
     static const struct {
         const char *name;
@@ -234,22 +234,22 @@ static void put_value(struct text *text, const struct args_option *option, uint6
     } units[] = {{"s", WORLD_S}, {"ms", WORLD_MS}, {"us", 1000}, {"ns", 1}};
 
     ASSERT(option->name != NULL);
-    text_format(text, "--%s=", option->name);
+    strbuf_format(text, "--%s=", option->name);
     if (option->kind == ARGS_DURATION && value > 0) {
         size_t unit = 0;
         while (value % units[unit].times != 0) {
             unit++;
         }
-        text_format(text, "%" PRIu64 "%s", value / units[unit].times, units[unit].name);
+        strbuf_format(text, "%" PRIu64 "%s", value / units[unit].times, units[unit].name);
     } else if (option->kind == ARGS_BYTES && value > 0 && value % KIB == 0) {
-        text_format(text, "%" PRIu64 "KiB", value / KIB);
+        strbuf_format(text, "%" PRIu64 "KiB", value / KIB);
     } else {
-        text_format(text, "%" PRIu64, value);
+        strbuf_format(text, "%" PRIu64, value);
     }
 }
 
 /* Print one word of a command, wrapping if needed, and return the new column. */
-static size_t word_print(const struct text *word, size_t column, FILE *out)
+static size_t word_print(const struct strbuf *word, size_t column, FILE *out)
 {
     ASSERT(word->count > 0);
     if (column + 1 + word->count > LINE_COLUMNS) {
@@ -263,20 +263,20 @@ static size_t word_print(const struct text *word, size_t column, FILE *out)
 void sim_set_print(const struct args_command *command, const struct world_options *world, FILE *out)
 {
     char buffer[WORD_BYTES];
-    struct text word = text_of(buffer, sizeof buffer);
+    struct strbuf word = strbuf_of(buffer, sizeof buffer);
     size_t column = strlen(command->words);
     ASSERT(column > 0);
     (void)fprintf(out, "%s", command->words);
-    text_format(&word, "--seed=%" PRIu64, world->seed);
+    strbuf_format(&word, "--seed=%" PRIu64, world->seed);
     column = word_print(&word, column, out);
     for (int number = 0; number < SIM_NUMBER_END; number++) {
-        text_clear(&word);
+        strbuf_clear(&word);
         put_value(&word, sim_number_option(command, (enum sim_number)number),
                   sim_set_number(world, (enum sim_number)number));
         column = word_print(&word, column, out);
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        text_clear(&word);
+        strbuf_clear(&word);
         put_value(&word, sim_weight_option(command, (enum world_fault)fault),
                   world->weights[fault]);
         column = word_print(&word, column, out);
@@ -286,19 +286,19 @@ void sim_set_print(const struct args_command *command, const struct world_option
 
 void sim_set_put_overrides(const struct args_command *command,
                            const struct sim_options *options,
-                           struct text *text)
+                           struct strbuf *text)
 {
     ASSERT(command->option_count > 0);
     for (int number = 0; number < SIM_NUMBER_END; number++) {
         if (options->numbers[number] != SIM_UNSET) {
-            text_put(text, " ");
+            strbuf_put(text, " ");
             put_value(text, sim_number_option(command, (enum sim_number)number),
                       (uint64_t)options->numbers[number]);
         }
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         if (options->weights[fault] != SIM_UNSET) {
-            text_put(text, " ");
+            strbuf_put(text, " ");
             put_value(text, sim_weight_option(command, (enum world_fault)fault),
                       (uint64_t)options->weights[fault]);
         }

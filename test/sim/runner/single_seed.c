@@ -64,18 +64,19 @@ static void print_result(const struct world_result *result)
 {
     for (int count = 0; count < WORLD_COUNT_END; count++) {
         (void)printf("  %-24s %12s\n", world_count_name((enum world_count)count),
-                     show_count(result->counts[count]).text);
+                     format_count(result->counts[count]).text);
     }
     for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
         if (result->faults[fault] > 0) {
             (void)printf("  fault: %-17s %12s\n", world_fault_name((enum world_fault)fault),
-                         show_count(result->faults[fault]).text);
+                         format_count(result->faults[fault]).text);
         }
     }
     ASSERT(result->fault_phase_ns <= result->virtual_ns);
     (void)printf("virtual time %s, of which %s with faults; the core converged after %s\n",
-                 show_duration(result->virtual_ns).text, show_duration(result->fault_phase_ns).text,
-                 show_duration(result->heal_ns).text);
+                 format_duration(result->virtual_ns).text,
+                 format_duration(result->fault_phase_ns).text,
+                 format_duration(result->heal_ns).text);
     (void)printf("hash %016" PRIx64 "\n", result->hash);
 }
 
@@ -110,7 +111,7 @@ int sim_run_one(const struct args_command *command, const struct sim_options *op
     struct pyr_error error;
     bool was_interrupted = false;
     char line[VERDICT_BYTES];
-    struct text text = text_of(line, sizeof line);
+    struct strbuf text = strbuf_of(line, sizeof line);
     ASSERT(options->seed_first == options->seed_last);
     if (run_in_worker(options, &outcome, &was_interrupted, &error) != PYR_OK) {
         return args_fail(command, &error);
@@ -139,7 +140,7 @@ int sim_run_one(const struct args_command *command, const struct sim_options *op
                                       .seed_first = outcome.seed,
                                       .seed_last = outcome.seed,
                                       .was_interrupted = was_interrupted};
-    text_clear(&text);
+    strbuf_clear(&text);
     sim_report_put_verdict(&text, &report);
     (void)printf("%s\n", text.data);
     sim_tally_deinit(&tally);

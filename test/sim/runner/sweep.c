@@ -57,8 +57,8 @@ static void progress_print(const struct sweep *sweep, uint64_t now_ns)
     double pace = seconds > 0 ? done_here / seconds : 0;
     ASSERT(tally->done <= asked);
     (void)fprintf(stderr, "%s  %s of %s seeds  %.1f/s  %" PRIu64 " violated",
-                  sweep->is_terminal ? "\r\033[K" : "", show_count(tally->done).text,
-                  show_count(asked).text, pace, tally->violated);
+                  sweep->is_terminal ? "\r\033[K" : "", format_count(tally->done).text,
+                  format_count(asked).text, pace, tally->violated);
     if (pace > 0) {
         unsigned left = (unsigned)((double)(asked - tally->done) / pace);
         (void)fprintf(stderr, "  %um%02us left", left / 60, left % 60);
@@ -183,9 +183,9 @@ static void sweep_init(struct sweep *sweep,
                             .options = options,
                             .next = options->seed_first,
                             .is_handing_out = true,
-                            .is_terminal = show_is_terminal(stderr)};
-    struct text build = text_of(sweep->build, sizeof sweep->build);
-    struct text overrides = text_of(sweep->overrides, sizeof sweep->overrides);
+                            .is_terminal = format_is_terminal(stderr)};
+    struct strbuf build = strbuf_of(sweep->build, sizeof sweep->build);
+    struct strbuf overrides = strbuf_of(sweep->overrides, sizeof sweep->overrides);
     sim_put_build_id(&build);
     sim_set_put_overrides(command, options, &overrides);
     sweep->resume = (struct sim_resume){options->resume, sweep->build, sweep->overrides};
@@ -257,7 +257,7 @@ static int sweep_end(struct sweep *sweep, size_t jobs)
         status = 1;
     }
     char line[VERDICT_BYTES];
-    struct text verdict = text_of(line, sizeof line);
+    struct strbuf verdict = strbuf_of(line, sizeof line);
     sim_report_put_verdict(&verdict, &report);
     ASSERT(verdict.count > 0);
     (void)printf("%s\n", verdict.data);

@@ -253,9 +253,9 @@ enum pyr_err sim_workers_assign(struct sim_workers *workers,
 
 /* -- Outcomes -- */
 
-/* Append the first assertion or sanitizer error in the worker's stderr to @text, or else its first
- * line. */
-static void read_errors(int errors_fd, struct text *text)
+/* Append the first assertion or sanitizer error in the worker's stderr to @strbuf, or else its
+ * first line. */
+static void read_errors(int errors_fd, struct strbuf *text)
 {
     char errors[2048];
     ssize_t count = pread(errors_fd, errors, sizeof errors - 1, 0);
@@ -265,27 +265,27 @@ static void read_errors(int errors_fd, struct text *text)
     mark = mark ? mark : strstr(errors, "ERROR: ");
     mark = mark ? mark : strstr(errors, "runtime error");
     const char *line = mark ? mark : errors;
-    text_format(text, "%.*s", (int)strcspn(line, "\n"), line);
+    strbuf_format(text, "%.*s", (int)strcspn(line, "\n"), line);
 }
 
 /* Build the outcome for a worker that died or timed out, killing it if necessary. */
 static void worker_fail(struct sim_worker *worker, bool is_slow, struct sim_outcome *ret_outcome)
 {
     struct sim_outcome outcome = {.seed = worker->seed};
-    struct text text = text_of(outcome.result.violation, sizeof outcome.result.violation);
+    struct strbuf text = strbuf_of(outcome.result.violation, sizeof outcome.result.violation);
     ASSERT(worker->is_busy);
     outcome.result.verdict = WORLD_VIOLATED;
     if (is_slow) {
         (void)kill(worker->pid, SIGKILL);
-        text_put(&text, SIM_SLOW_TEXT);
+        strbuf_put(&text, SIM_SLOW_TEXT);
     } else {
         read_errors(worker->errors_fd, &text);
     }
     int status = worker_reap(worker);
     if (text.count == 0 && WIFSIGNALED(status)) {
-        text_format(&text, "the worker was killed by signal %d", WTERMSIG(status));
+        strbuf_format(&text, "the worker was killed by signal %d", WTERMSIG(status));
     } else if (text.count == 0) {
-        text_format(&text, "the worker exited with status %d", WEXITSTATUS(status));
+        strbuf_format(&text, "the worker exited with status %d", WEXITSTATUS(status));
     }
     *ret_outcome = outcome;
 }

@@ -12,13 +12,13 @@ TEST(text, never_overflows_its_buffer)
     char buffer[24];
     for (size_t space = 1; space < sizeof buffer; space++) {
         memset(buffer, '#', sizeof buffer);
-        struct text text = text_of(buffer, space);
+        struct strbuf text = strbuf_of(buffer, space);
         for (int round = 0; round < 5; round++) {
-            text_put(&text, "ab");
+            strbuf_put(&text, "ab");
             CHECK_INT(strlen(buffer), text.count);
-            text_format(&text, "%d", 100 + round);
+            strbuf_format(&text, "%d", 100 + round);
             CHECK_INT(strlen(buffer), text.count);
-            text_put_json_string(&text, bytes_of_text("\n\x01"));
+            strbuf_put_json_string(&text, bytes_of_text("\n\x01"));
             CHECK_INT(strlen(buffer), text.count);
         }
         CHECK(text.is_truncated);
@@ -29,15 +29,15 @@ TEST(text, never_overflows_its_buffer)
 TEST(text, appends_nothing_after_truncation)
 {
     char buffer[8];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    text_put(&text, "12345678901");
-    text_put(&text, "x");
-    text_format(&text, "y");
+    strbuf_put(&text, "12345678901");
+    strbuf_put(&text, "x");
+    strbuf_format(&text, "y");
 
     CHECK_TEXT(buffer, "1234567");
     CHECK(text.is_truncated);
-    text_clear(&text);
+    strbuf_clear(&text);
     CHECK_TEXT(buffer, "");
     CHECK(!text.is_truncated);
 }
@@ -46,17 +46,17 @@ TEST(text, appends_nothing_after_truncation)
 TEST(text, fills_its_buffer_to_the_last_byte)
 {
     char buffer[8];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    text_format(&text, "%s", "123");
-    text_put(&text, "4567");
+    strbuf_format(&text, "%s", "123");
+    strbuf_put(&text, "4567");
 
     CHECK_TEXT(buffer, "1234567");
     CHECK(!text.is_truncated);
 }
 
 /* TXT-2: required escapes and invalid UTF-8. */
-TEST(text_put_json_string, escapes_what_json_cannot_hold)
+TEST(strbuf_put_json_string, escapes_what_json_cannot_hold)
 {
     static const struct {
         const char *value;
@@ -79,30 +79,30 @@ TEST(text_put_json_string, escapes_what_json_cannot_hold)
 
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         char buffer[128];
-        struct text text = text_of(buffer, sizeof buffer);
-        text_put_json_string(&text, bytes_of_text(rows[index].value));
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        strbuf_put_json_string(&text, bytes_of_text(rows[index].value));
         CHECK_TEXT(buffer, rows[index].expected);
         CHECK(!text.is_truncated);
     }
 }
 
-TEST(text_put_json_string, escapes_nul_bytes)
+TEST(strbuf_put_json_string, escapes_nul_bytes)
 {
     char buffer[32];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    text_put_json_string(&text, (struct bytes){(const uint8_t *)"a\0b", 3});
+    strbuf_put_json_string(&text, (struct bytes){(const uint8_t *)"a\0b", 3});
 
     CHECK_TEXT(buffer, "\"a\\u0000b\"");
 }
 
-TEST(text_put_json_string, leaves_out_a_string_that_does_not_fit)
+TEST(strbuf_put_json_string, leaves_out_a_string_that_does_not_fit)
 {
     char buffer[12];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    text_put(&text, "x:");
-    text_put_json_string(&text, bytes_of_text("123456789"));
+    strbuf_put(&text, "x:");
+    strbuf_put_json_string(&text, bytes_of_text("123456789"));
 
     CHECK_TEXT(buffer, "x:");
     CHECK(text.is_truncated);

@@ -77,7 +77,7 @@ static enum pyr_err produce(struct fixture *fixture, struct client_producer *pro
     struct client_batch batch = batch_of(fixture, number);
     struct client_receipt receipt;
     enum pyr_err err = client_produce(producer, &batch, &receipt, NULL);
-    CHECK(err != PYR_OK || receipt.copies_durable == 2);
+    CHECK(err != PYR_OK || receipt.replicas_durable == 2);
     return err;
 }
 

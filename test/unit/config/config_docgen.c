@@ -46,7 +46,7 @@ static size_t check(const char *name)
 
 int main(int argc, char **argv)
 {
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
     if (argc == 2 && strcmp(argv[1], "schema") == 0) {
         config_put_schema(config_table(), &text);
     } else if (argc == 2 && strcmp(argv[1], "markdown") == 0) {

@@ -12,7 +12,7 @@ static struct config_case one;
 TEST(config_put_schema, describes_texts_and_lists)
 {
     static char space[4096];
-    struct text text = text_of(space, sizeof space);
+    struct strbuf text = strbuf_of(space, sizeof space);
     config_case_init_other(&one);
     config_put_schema(one.target.table, &text);
 
@@ -45,7 +45,7 @@ TEST(config_put_schema, describes_texts_and_lists)
 TEST(config_put_markdown, describes_texts_and_lists)
 {
     static char space[4096];
-    struct text text = text_of(space, sizeof space);
+    struct strbuf text = strbuf_of(space, sizeof space);
     config_case_init_other(&one);
     config_put_markdown(one.target.table, &text);
 

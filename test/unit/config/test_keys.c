@@ -126,7 +126,7 @@ TEST(config_keys, each_has_its_default_its_bounds_and_its_field)
         const struct expected_key *expected = &expected_keys[index];
         const struct config_key *key = &config_table()->keys[index];
         char buffer[64];
-        struct text text = text_of(buffer, sizeof buffer);
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
         config_case_init(&one);
 
         CHECK_TEXT(key->path, expected->path);
@@ -184,14 +184,14 @@ TEST(config_keys, are_unambiguous)
     const struct config_table *table = config_table();
     for (size_t left = 0; left < table->count; left++) {
         char left_buffer[CONFIG_PATH_BYTES_MAX * 2];
-        struct text left_text = text_of(left_buffer, sizeof left_buffer);
+        struct strbuf left_text = strbuf_of(left_buffer, sizeof left_buffer);
         config_put_variable(&table->keys[left], &left_text);
         CHECK(strchr(table->keys[left].path, '.') != NULL);
         CHECK(strlen(table->keys[left].path) < CONFIG_PATH_BYTES_MAX);
         CHECK(!config_is_section(table, bytes_of_text(table->keys[left].path)));
         for (size_t right = 0; right < left; right++) {
             char right_buffer[CONFIG_PATH_BYTES_MAX * 2];
-            struct text right_text = text_of(right_buffer, sizeof right_buffer);
+            struct strbuf right_text = strbuf_of(right_buffer, sizeof right_buffer);
             config_put_variable(&table->keys[right], &right_text);
             CHECK(strcmp(left_text.data, right_text.data) != 0);
         }

@@ -48,8 +48,8 @@ TEST(config_nodes, reject_invalid_lists)
 
     for (size_t index = 0; index < sizeof lists / sizeof *lists; index++) {
         char buffer[256];
-        struct text text = text_of(buffer, sizeof buffer);
-        text_format(&text, "{\"node\": {\"cluster_nodes\": %s}}", lists[index]);
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        strbuf_format(&text, "{\"node\": {\"cluster_nodes\": %s}}", lists[index]);
         config_case_init(&one);
         config_case_read(&one, buffer);
         config_case_check(&one, "c.json:1:28: node.cluster_nodes: found a list; allowed: a list of "
@@ -75,18 +75,18 @@ TEST(config_nodes, are_parsed_from_options_and_printed_as_json)
 
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
         char assignment[128];
-        struct text text = text_of(assignment, sizeof assignment);
-        text_format(&text, "node.cluster_nodes=%s", rows[index].typed);
+        struct strbuf text = strbuf_of(assignment, sizeof assignment);
+        strbuf_format(&text, "node.cluster_nodes=%s", rows[index].typed);
         config_case_init(&one);
         config_override(&one.target, assignment, &one.problems);
         config_case_check(&one, NULL);
-        text = text_of(buffer, sizeof buffer);
+        text = strbuf_of(buffer, sizeof buffer);
         config_put_nodes(nodes(), &text);
         CHECK_TEXT(buffer, rows[index].shown);
     }
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {
-        struct text text = text_of(buffer, sizeof buffer);
-        text_format(&text, "node.cluster_nodes=%s", bad[index]);
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        strbuf_format(&text, "node.cluster_nodes=%s", bad[index]);
         config_case_init(&one);
         config_override(&one.target, buffer, &one.problems);
         CHECK_INT(one.problems.count, 1);

@@ -12,7 +12,7 @@ static struct config_case one;
 static void check_origin(const char *path, const char *expected)
 {
     char buffer[64];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
     size_t index = 0;
     CHECK(config_find(one.target.table, bytes_of_text(path), &index));
     config_put_origin(&one.target, index, &text);
@@ -46,7 +46,7 @@ TEST(config_put_values, shows_each_value_with_its_origin)
 {
     static const char *const environment[] = {"PYRALOG_STORAGE_SHARDS=3", NULL};
     static char buffer[16384];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
     config_case_init(&one);
     config_case_read(&one, "{\"storage\": {\"backend\": \"posix\"}}");
     config_apply_environment(&one.target, environment, &one.problems);

@@ -228,12 +228,12 @@ TEST(config_read, enforces_its_limits)
 TEST(config_read, reports_all_problems_and_keeps_a_bounded_number)
 {
     static char text[CONFIG_FILE_BYTES_MAX];
-    struct text file = text_of(text, sizeof text);
-    text_put(&file, "{");
+    struct strbuf file = strbuf_of(text, sizeof text);
+    strbuf_put(&file, "{");
     for (int number = 0; number < CONFIG_PROBLEMS_MAX + 5; number++) {
-        text_format(&file, "\"zzzzzzzzz%d\": %d,\n", number, number);
+        strbuf_format(&file, "\"zzzzzzzzz%d\": %d,\n", number, number);
     }
-    text_put(&file, "\"storage\": {\"shards\": 65, \"must_exist\": true}}");
+    strbuf_put(&file, "\"storage\": {\"shards\": 65, \"must_exist\": true}}");
     config_case_init(&one);
     config_case_read(&one, text);
 
@@ -271,12 +271,12 @@ TEST(config_read, truncates_long_values_in_errors)
 TEST(config_read, rejects_an_overlong_key)
 {
     static char text[4 * CONFIG_PATH_BYTES_MAX];
-    struct text file = text_of(text, sizeof text);
-    text_put(&file, "{\"storage\": {\"");
+    struct strbuf file = strbuf_of(text, sizeof text);
+    strbuf_put(&file, "{\"storage\": {\"");
     for (int index = 0; index < 3 * CONFIG_PATH_BYTES_MAX; index++) {
-        text_put(&file, "a");
+        strbuf_put(&file, "a");
     }
-    text_put(&file, "\": 1}}");
+    strbuf_put(&file, "\": 1}}");
     config_case_init(&one);
     config_case_read(&one, text);
 
@@ -311,7 +311,7 @@ TEST(config_read, records_values_and_their_positions)
     };
     for (size_t index = 0; index < sizeof origins / sizeof *origins; index++) {
         char buffer[64];
-        struct text text = text_of(buffer, sizeof buffer);
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
         size_t row = 0;
         CHECK(config_find(one.target.table, bytes_of_text(origins[index][0]), &row));
         config_put_origin(&one.target, row, &text);

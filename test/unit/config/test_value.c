@@ -11,7 +11,7 @@ static struct config_case one;
 static void check_shown(const char *path, const char *typed, const char *shown)
 {
     char buffer[128];
-    struct text text = text_of(buffer, sizeof buffer);
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
     size_t index = 0;
     CHECK(config_find(one.target.table, bytes_of_text(path), &index));
     CHECK(config_parse_value(&one.target.table->keys[index], one.target.values, typed));

@@ -119,7 +119,7 @@ TEST(io_write_at, reads_back_data_up_to_the_end_of_the_file)
 }
 
 /* The read returns everything up to the end of the file, or EAGAIN. */
-TEST(io_read_hosted, reads_everything_or_nothing)
+TEST(io_read_resident, reads_everything_or_nothing)
 {
     struct io *io = backend_create(&(struct backend_options){0});
     struct io_file *file = open_new(io, backend_path(backend_dir(io), "a"));
@@ -129,13 +129,13 @@ TEST(io_read_hosted, reads_everything_or_nothing)
 
     struct bytes_mut span = {(uint8_t *)found, sizeof found};
 
-    int error = io_read_hosted(io, file, span, 5, &count);
+    int error = io_read_resident(io, file, span, 5, &count);
 
     CHECK(error == 0 || error == EAGAIN);
     if (error == 0) {
         CHECK_INT(count, 11);
         CHECK(memcmp(found, "was written", 11) == 0);
-        CHECK_INT(io_read_hosted(io, file, span, 16, &count), 0);
+        CHECK_INT(io_read_resident(io, file, span, 16, &count), 0);
         CHECK_INT(count, 0);
     }
     io_close(io, file);
@@ -239,7 +239,7 @@ TEST(io_map, shows_the_files_bytes)
     CHECK_INT(io_map(io, file, 6, &data), 0);
 
     CHECK_BYTES(data, "mapped", 6);
-    CHECK(io_map_is_hosted(io, (struct bytes){data + 2, 3}));
+    CHECK(io_map_is_resident(io, (struct bytes){data + 2, 3}));
     io_unmap(io, data, 6);
     io_close(io, file);
     io_destroy(io);

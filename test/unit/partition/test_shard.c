@@ -324,7 +324,7 @@ TEST(shard_open, after_a_clean_stop_replays_nothing)
 
     CHECK(life.report.was_clean);
     CHECK_INT(life.report.partitions, SHARD_CASE_LOGS);
-    CHECK_INT(life.report.bytes_cut, 0);
+    CHECK_INT(life.report.bytes_truncated, 0);
     CHECK_INT(life.logs[0]->offset_end, 150);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_end(&life);

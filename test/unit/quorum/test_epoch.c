@@ -112,7 +112,7 @@ TEST(epoch_put_text, shows_round_and_node)
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         char data[32];
-        struct text text = text_of(data, sizeof data);
+        struct strbuf text = strbuf_of(data, sizeof data);
         epoch_put_text(&text, cases[index].epoch);
         CHECK_TEXT(data, cases[index].expected);
     }

@@ -140,7 +140,7 @@ TEST(quorum_read_target, covers_every_write_quorum)
 TEST(quorum_position_put_text, shows_epoch_and_offset)
 {
     char data[40];
-    struct text text = text_of(data, sizeof data);
+    struct strbuf text = strbuf_of(data, sizeof data);
 
     quorum_position_put_text(&text, (struct quorum_position){7171, 4500000000});
     CHECK_TEXT(data, "7.3:4500000000");

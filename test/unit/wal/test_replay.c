@@ -58,8 +58,8 @@ TEST(replay, discards_and_reports_a_torn_tail)
 
     CHECK_TEXT(wal_case_texts(&c), "0 1");
     CHECK_INT(c.report.cut, WAL_CUT_TORN);
-    CHECK_INT(c.report.bytes_cut, BLOCK_BYTES);
-    CHECK(strstr(c.report.cut_reason, "00000000.wal' at position 16384") != NULL);
+    CHECK_INT(c.report.bytes_truncated, BLOCK_BYTES);
+    CHECK(strstr(c.report.truncate_reason, "00000000.wal' at position 16384") != NULL);
     wal_case_deinit(&c);
 }
 

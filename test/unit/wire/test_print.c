@@ -9,7 +9,7 @@ static char line[4096];
 
 static const char *print(const struct wire_message *message, size_t bytes_space)
 {
-    struct text text = text_of(line, bytes_space);
+    struct strbuf text = strbuf_of(line, bytes_space);
     wire_format(message, &text);
     return line;
 }

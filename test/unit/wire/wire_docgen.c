@@ -160,7 +160,7 @@ static void make_sample(struct wire_message *message)
 /* Encode @message and print it as text and hex. Return false on failure. */
 static bool message_print(const struct wire_message *message, FILE *file)
 {
-    struct text text = text_of(line, sizeof line);
+    struct strbuf text = strbuf_of(line, sizeof line);
     wire_format(message, &text);
     size_t bytes = 0;
     struct bytes_mut out = {frame_data, sizeof frame_data};
@@ -170,11 +170,11 @@ static bool message_print(const struct wire_message *message, FILE *file)
     if (message->payload.count > 0) {
         memmove(frame_data + bytes, message->payload.data, message->payload.count);
     }
-    text_put(&text, "\n");
+    strbuf_put(&text, "\n");
     for (size_t index = 0; index < bytes + message->payload.count; index++) {
-        text_format(&text, "%02x", frame_data[index]);
+        strbuf_format(&text, "%02x", frame_data[index]);
     }
-    text_put(&text, "\n");
+    strbuf_put(&text, "\n");
     return !text.is_truncated && (!file || fputs(line, file) >= 0);
 }
 
