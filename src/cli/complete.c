@@ -15,7 +15,6 @@ static void print_nouns(FILE *out)
     for (size_t index = 0; commands_at(index); index++) {
         const char *words = strchr(commands_at(index)->words, ' ') + 1;
         size_t bytes = strcspn(words, " ");
-        ASSERT(bytes > 0);
         if (strncmp(last, words, bytes) != 0) {
             (void)fprintf(out, "%.*s ", (int)bytes, words);
         }
@@ -30,7 +29,6 @@ static void print_verbs(FILE *out)
     for (size_t index = 0; commands_at(index); index++) {
         const char *words = strchr(commands_at(index)->words, ' ') + 1;
         int bytes = (int)strcspn(words, " ");
-        ASSERT(bytes > 0);
         if (words[bytes] == '\0') {
             continue;
         }
@@ -104,7 +102,6 @@ static void print_pyralog(FILE *out)
     for (size_t index = 0; commands_at(index); index++) {
         const struct args_command *command = commands_at(index);
         const char *words = strchr(command->words, ' ') + 1;
-        ASSERT(words[0] != '\0');
         (void)fprintf(out, "  \"%s%s) case $option in\n", words,
                       strchr(words, ' ') ? "\"" : " \"*");
         completion_bash_values(command, out);

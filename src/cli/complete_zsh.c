@@ -27,7 +27,6 @@ static void put_described(const char *noun, size_t bytes, FILE *out)
         size_t count = strcspn(words, " ");
         bool is_its = noun && count == bytes && strncmp(words, noun, bytes) == 0;
         bool is_new = strncmp(words, last, count + 1) != 0;
-        ASSERT(count > 0);
         last = words;
         if (noun ? !is_its : !is_new) {
             continue;
@@ -48,7 +47,6 @@ static void put_nouns(FILE *out)
     for (size_t index = 0; commands_at(index); index++) {
         const char *words = words_of(commands_at(index));
         size_t count = strcspn(words, " ");
-        ASSERT(count > 0);
         if (words[count] == ' ' && strncmp(words, last, count + 1) != 0) {
             (void)fprintf(out, "  (%.*s) described=(", (int)count, words);
             put_described(words, count, out);
@@ -81,7 +79,6 @@ void complete_zsh(FILE *out)
                 "    (( CURRENT-- ))\n  fi\n  case $typed in\n",
                 out);
     for (size_t index = 0; commands_at(index); index++) {
-        ASSERT(commands_at(index)->usage != NULL);
         (void)fprintf(out, "  ('%s')\n", words_of(commands_at(index)));
         completion_zsh_arguments(commands_at(index), complete_operands(commands_at(index)), out);
         (void)fputs("    ;;\n", out);

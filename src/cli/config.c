@@ -30,7 +30,6 @@ static int load_config(const struct args_command *command,
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count <= 1);
     return config_args_load(command, found.operand_count > 0 ? found.operands[0] : NULL,
                             &options.assignments, ret_settings);
 }
@@ -88,7 +87,6 @@ static int schema_run(const struct args_command *command, int argc, char **argv)
 {
     struct args_found found;
     int status = args_parse_or_help(command, argc, argv, NULL, &found);
-    ASSERT(command->option_count == 0);
     return status >= 0 ? status : page_print(put_schema, NULL);
 }
 

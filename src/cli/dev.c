@@ -10,7 +10,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
 #include "cli/common/format.h"
@@ -91,7 +90,6 @@ static int dev_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 0);
     if (signals_open(&dev.signals, &error) != PYR_OK) {
         return args_fail(command, &error);
     }

@@ -142,8 +142,6 @@ static bool stop(struct serving *serving, struct server *server)
 /* Print advice for recovering from a corrupt data directory. */
 static void print_recovery_advice(const struct config *config)
 {
-    ASSERT(config->node.data_dir[0] != 0);
-
     const char *dir = config->node.data_dir;
     if (config->node.cluster_nodes.count > 1) {
         (void)fprintf(stderr,
@@ -200,7 +198,6 @@ static int serve_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 0);
     status = config_args_load(command, serving.options.file, &serving.options.assignments,
                               &serving.settings);
     if (status >= 0) {

@@ -15,7 +15,6 @@ void pyr_client_options_init(struct pyr_client_options *options)
     *options = (struct pyr_client_options){.timeout_ms = CLIENT_TIMEOUT_MS_DEFAULT,
                                            .connections = 1,
                                            .memory_bytes_max = CLIENT_MEMORY_BYTES_DEFAULT};
-    ASSERT(options->timeout_ms > 0);
 }
 
 /* Free @client, which may be partly initialized. */
@@ -70,7 +69,6 @@ enum pyr_err pyr_client_open(const char *addresses,
     struct pyr_client_options defaults;
     pyr_client_options_init(&defaults);
     const struct pyr_client_options *given = options ? options : &defaults;
-    ASSERT(ret_client);
 
     if (given->connections > CLIENT_CONNECTIONS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "too many connections per node: %u (maximum %d)",
@@ -93,7 +91,6 @@ enum pyr_err pyr_client_open(const char *addresses,
 void pyr_client_close(struct pyr_client *client)
 {
     if (client && api_check_fork(client, NULL) == PYR_OK) {
-        ASSERT(client->client);
         api_client_free(client);
     }
 }
@@ -132,7 +129,6 @@ enum pyr_err api_topic_open(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(client->client);
     err = client_topic_open(client->client, name, 0, ret_topic, reterr);
     return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no topic '%s'", name) : err;
 }

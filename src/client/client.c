@@ -84,7 +84,6 @@ static void *housekeeper_run(void *arg)
             housekeeper_sleep(client, next_ns < idle_until_ns ? next_ns : idle_until_ns);
         }
     }
-    ASSERT(client->is_closing);
     client_unlock(client);
     return NULL;
 }
@@ -110,8 +109,6 @@ void client_timer_start(struct client *client, struct client_timer *timer, uint6
 
 void client_timer_stop(struct client *client, struct client_timer *timer)
 {
-    ASSERT(timer->run);
-
     client_lock(client);
     while (timer->is_running) {
         (void)pthread_cond_wait(&client->progress, &client->lock);
@@ -163,7 +160,6 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
         }
         text += bytes + (text[bytes] == ',');
     }
-    ASSERT(client->node_count <= CLIENT_NODES_MAX);
     return err == PYR_OK && client->node_count == 0
                ? err_set(reterr, PYR_ERR_INVALID, "no node address given")
                : err;

@@ -263,7 +263,6 @@ void links_on_closed(struct client *client, uint64_t connection)
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
     if (link) {
-        ASSERT(node);
         link->connection = 0;
         link->is_unresponsive = false;
         if (node->version == 0) {
@@ -306,7 +305,6 @@ void links_on_response(struct client *client, uint64_t connection, uint64_t now_
     struct client_node *node = NULL;
     struct client_link *link = link_of(client, connection, &node);
     if (link) {
-        ASSERT(node);
         link->last_response_ns = now_ns;
         link->is_unresponsive = false;
     }

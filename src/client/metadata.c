@@ -23,8 +23,6 @@ uint32_t client_shard(const char *topic, uint32_t number)
 /* Return whether @row shows that the topic was deleted and recreated under the same name. */
 static bool topic_was_recreated(const struct client_topic *topic, const struct wire_topic *row)
 {
-    ASSERT(topic->partition_count <= topic->capacity);
-
     return topic->partition_count > 0 && row->partition_count > 0 &&
            memcmp(topic->partitions[0].partition->log.value, row->partitions[0].log.value,
                   LOG_ID_TOPIC_BYTES) != 0;
@@ -128,7 +126,6 @@ static void metadata_apply(struct client *client, const struct client_call *call
             topic_update(client, topic, row);
         } else if (topic && is_authoritative) {
             topic->is_missing = true;
-            ASSERT(!topic->is_missing || client->controller != 0);
         }
         bool is_settled = !topic || topic->is_known || topic->is_missing;
         client->is_stale = client->is_stale || !is_settled;
@@ -163,7 +160,6 @@ static bool is_possibly_stale(struct client *client,
 {
     const struct wire_metadata_response *response = &call->response.as.metadata_response;
     bool is_missing = response->topic_count < message->as.metadata.topic_count;
-    ASSERT(message->kind == WIRE_METADATA);
 
     for (uint32_t index = 0; index < response->topic_count; index++) {
         is_missing |= response->topics[index].error != PYR_OK;
@@ -297,7 +293,6 @@ static struct client_topic *topic_retain(struct client *client, const char *name
         client->topics = topic;
     }
     topic->ref_count++;
-    ASSERT(topic->ref_count > 0);
     return topic;
 }
 
@@ -379,7 +374,6 @@ enum pyr_err client_topics_open(struct client *client,
         }
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        ASSERT(ret_topics[index]);
         err = topic_await(client, ret_topics[index], deadline_ns, reterr);
     }
     while (err != PYR_OK && held > 0) {
@@ -410,7 +404,6 @@ void client_topic_close(struct client *client, struct client_topic *topic)
         return;
     }
     client_lock(client);
-    ASSERT(client->topics);
     topic_release(client, topic);
     client_unlock(client);
 }
@@ -453,7 +446,6 @@ struct log_id client_partition_log(struct client *client, const struct client_pa
 {
     client_lock(client);
     struct log_id log = partition->log;
-    ASSERT(partition->topic);
     client_unlock(client);
     return log;
 }

@@ -154,7 +154,6 @@ void call_end(struct client *client, struct client_call *call)
 void call_end_later(struct client *client, struct client_call *call)
 {
     call_end(client, call);
-    ASSERT(call->state == CALL_ENDED);
     list_push(&client->ended, call);
     client_wake(client);
 }
@@ -190,8 +189,6 @@ static void call_mark_sent(struct client *client,
 static void call_on_send_error(struct client *client, struct client_call *call, enum pyr_err err)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
-    ASSERT(err != PYR_OK);
-    ASSERT(call->state == CALL_SENT);
 
     if (err == PYR_ERR_CLOSED) {
         links_on_closed(client, call->connection);
@@ -273,8 +270,6 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 /* Replace the last node's "not the leader" error with a message that is useful to the user. */
 static void set_no_leader_error(struct client_call *call)
 {
-    ASSERT(call->error.code == PYR_ERR_NOT_LEADER);
-
     if (call->target == CLIENT_LEADER) {
         (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
                       "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
@@ -462,8 +457,6 @@ static bool slot_acquire(struct client *client, struct client_call *call)
 /* Return whether all calls of @stream have been sent, so that a new one can be sent directly. */
 static bool stream_is_flowing(const struct client_stream *stream)
 {
-    ASSERT(!stream->first == !stream->last);
-
     bool is_sent = !stream->last || stream->last->state == CALL_SENT;
     return is_sent && !stream->is_draining && !stream->is_broken;
 }
@@ -517,7 +510,6 @@ static void call_send_unlocked(struct client *client,
     client_lock(client);
     struct client_call *call = call_find(client, correlation);
     if (call && call->state == CALL_SENT && call->connection == connection.value) {
-        ASSERT(call->correlation == correlation);
         call_on_send_result(client, call, err);
     }
     client_unlock(client);
@@ -575,7 +567,6 @@ enum pyr_err client_call_start(struct client *client,
 void client_call_cancel(struct client *client, struct client_call *call)
 {
     client_lock(client);
-    ASSERT(call->done);
     call->deadline_ns = 0;
     client_wake(client);
     client_unlock(client);

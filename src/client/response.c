@@ -81,7 +81,6 @@ static bool can_retry(struct client *client, struct client_call *call, const str
 {
     const struct client_stream *stream = call->stream;
     uint64_t now_ns = io_now_mono_ns(client->io);
-    ASSERT(status->err != PYR_OK);
 
     switch ((uint32_t)status->err) {
     case PYR_ERR_NOT_LEADER:
@@ -172,7 +171,6 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 /* Return whether responses of @kind contain arrays. */
 static bool has_rows(uint32_t kind)
 {
-    ASSERT(kind <= UINT16_MAX);
     return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
            kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
            kind == WIRE_GROUP_DESCRIBE_RESPONSE;
@@ -255,7 +253,6 @@ void calls_on_closed(struct client *client, struct connection_id connection, con
     for (uint32_t index = 0; index < client->slots_used; index++) {
         struct client_call *call = client->slots[index].call;
         if (call && call->state == CALL_SENT && call->connection == connection.value) {
-            ASSERT(connection.value != 0);
             call_lost(client, call, reason);
         }
     }

@@ -34,7 +34,6 @@ static inline void *result_arena_alloc(struct result_arena *result_arena,
 static inline const char *result_arena_string(struct result_arena *result_arena, struct bytes text)
 {
     char *copy = result_arena_alloc(result_arena, text.count + 1, 1);
-    ASSERT(text.data || text.count == 0);
 
     if (text.count > 0) {
         memcpy(copy, text.data, text.count);

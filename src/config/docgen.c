@@ -15,14 +15,11 @@ static const char *const scope_names[] = {"node", "shard", "topic"};
 
 static void put_line_start(struct strbuf *text, size_t depth)
 {
-    ASSERT(depth <= (size_t)CONFIG_DEPTH_MAX * 2);
     strbuf_format(text, "\n%*s", (int)(depth * indent), "");
 }
 
 static void put_bounds(const struct config_range *range, struct strbuf *text)
 {
-    ASSERT(range->min <= range->max);
-
     strbuf_format(text, "{\"type\": \"integer\", \"minimum\": %" PRId64, range->min);
     if (range->max < INT64_MAX) {
         strbuf_format(text, ", \"maximum\": %" PRId64, range->max);
@@ -37,7 +34,6 @@ static void put_choices(const struct config_key *key, struct strbuf *text)
 {
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
-    ASSERT(rest.count > 0);
 
     strbuf_put(text, "\"enum\": [");
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {

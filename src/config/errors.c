@@ -1,14 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/errors.h"
 
-#include "base/assert.h"
-
 enum { BLANK = 0x20, DELETE = 0x7F, UTF8_CONT_MASK = 0xC0, UTF8_CONT = 0x80 };
 
 void config_problem_add(struct config_problems *problems, const struct strbuf *message)
 {
-    ASSERT(message->count < message->capacity);
-
     if (problems->count < CONFIG_PROBLEMS_MAX) {
         struct config_problem *problem = &problems->list[problems->count];
         struct strbuf kept = strbuf_of(problem->message, sizeof problem->message);

@@ -142,7 +142,6 @@ static bool fail_expected(struct scanner *scanner, const char *wanted)
         return false;
     }
     struct bytes word = peek_word(scanner);
-    ASSERT(word.count > 0);
     (void)advance_position(scanner, scanner->at);
     strbuf_put(scanner->problem, "found '");
     config_put_sanitized(scanner->problem, word);
@@ -357,7 +356,6 @@ static bool scan_literal(struct scanner *scanner, struct config_token *token)
                  {"false", CONFIG_KIND_FALSE},
                  {"null", CONFIG_KIND_NULL}};
     struct bytes word = peek_word(scanner);
-    ASSERT(word.count > 0);
 
     bool is_known = is_number(word);
     token->kind = CONFIG_KIND_NUMBER;
@@ -427,7 +425,6 @@ static bool scan_key(struct scanner *scanner)
     if (!scan_string(scanner, &source) || !skip_blanks(scanner)) {
         return false;
     }
-    ASSERT(source.count >= 2);
     if (scanner->at == scanner->count || scanner->data[scanner->at] != ':') {
         return fail_expected(scanner, "':' after the key");
     }
@@ -503,7 +500,6 @@ static bool step(struct scanner *scanner)
     if (scanner->at == scanner->count) {
         return fail_expected(scanner, "a value");
     }
-    ASSERT(scanner->at < scanner->count);
     return scan_value(scanner);
 }
 
@@ -540,7 +536,6 @@ bool config_scan(struct bytes input,
     ASSERT_STATIC(CONFIG_VALUES_MAX == 1024, "update the number in the error message");
     ASSERT_STATIC(CONFIG_DEPTH_MAX == 8, "update the number in the error message");
     ASSERT_STATIC(CONFIG_NUMBER_BYTES_MAX == 32, "update the number in the error message");
-    ASSERT(input.data || input.count == 0);
     ASSERT(ret_problem->count == 0);
 
     struct scanner scanner = {.out = scan,

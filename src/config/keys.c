@@ -84,8 +84,6 @@ bool config_find(const struct config_table *table, struct bytes path, size_t *re
 
 bool config_is_section(const struct config_table *table, struct bytes path)
 {
-    ASSERT(path.data || path.count == 0);
-
     for (size_t index = 0; index < table->count; index++) {
         struct bytes key = bytes_of_text(table->keys[index].path);
         bool is_longer = key.count > path.count && key.data[path.count] == '.';

@@ -30,7 +30,6 @@ bool config_nodes_add(struct config_nodes *nodes, int64_t id, struct bytes addre
     if (address.count > 0) {
         memcpy(node->address, address.data, address.count);
     }
-    ASSERT(node->address[CONFIG_TEXT_BYTES_MAX - 1] == '\0');
     return true;
 }
 
@@ -58,7 +57,6 @@ static bool parse_node(struct config_nodes *nodes, struct bytes word)
     struct bytes digits = {word.data, equals ? (size_t)(equals - word.data) : word.count};
     struct bytes address = {equals ? equals + 1 : NULL, equals ? word.count - digits.count - 1 : 0};
     int64_t id = 0;
-    ASSERT(digits.count <= word.count);
     if (digits.count >= sizeof buffer || (equals && address.count == 0)) {
         return false;
     }

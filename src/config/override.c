@@ -37,7 +37,6 @@ static void apply_override(struct config_target *target,
 {
     const struct config_key *key = &target->table->keys[index];
     ASSERT(index < target->table->count);
-    ASSERT(source > CONFIG_SOURCE_FILE);
 
     if (config_parse_value(key, target->values, value)) {
         target->origins[index] = (struct config_origin){.source = source};

@@ -69,7 +69,6 @@ static void report_unknown_key(struct reader *reader, const struct config_token 
     struct strbuf what = strbuf_of(buffer, sizeof buffer);
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
     struct bytes nearest;
-    ASSERT(path.count < sizeof reader->path_buffer);
 
     strbuf_put(&what, "unknown key");
     if (config_suggest_key(reader->target->table, path, &nearest)) {

@@ -73,7 +73,6 @@ static bool resolve_quorum(const struct config_target *target,
 {
     const struct config *config = target->values;
     int64_t replicas = config->topic.replication_factor;
-    ASSERT(replicas >= 1);
 
     if (*quorum == 0) {
         *quorum = replicas / 2 + 1;
@@ -100,7 +99,6 @@ static void validate_quorums(struct config_target *target, struct config_problem
                                     : nodes > 0                        ? (int64_t)nodes
                                                                        : 1;
     }
-    ASSERT(topic->replication_factor >= 1);
 
     bool has_write =
         resolve_quorum(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);

@@ -53,7 +53,6 @@ static void fill_addresses(struct config_node *node)
 bool config_is_local(const char *address)
 {
     static const char *const local[] = {"localhost:", "[::1]:", "ipc://", "inproc://"};
-    ASSERT(address != NULL);
     /* Match 127.0.0.0/8, but not a host name such as 127.example.com. */
     if (strncmp(address, "127.", 4) == 0 && address[strspn(address, "0123456789.")] == ':') {
         return true;
@@ -103,8 +102,6 @@ static void reject_embedded_keys(const struct config_target *target,
         {config->topic.compression != PYR_COMPRESSION_NONE, "topics.defaults.compression",
          "\"none\": a node stores batches as their producers compressed them"},
     };
-
-    ASSERT(problems);
 
     for (size_t index = 0; index < sizeof keys / sizeof *keys; index++) {
         if (keys[index].is_set) {

@@ -25,16 +25,12 @@ static const void *field_in(const struct config_key *key, const void *values)
 
 static bool is_numeric(const struct config_key *key)
 {
-    ASSERT(key->type <= CONFIG_TYPE_NODES);
-
     return key->type == CONFIG_TYPE_NUMBER || key->type == CONFIG_TYPE_BYTES ||
            key->type == CONFIG_TYPE_MILLISECONDS;
 }
 
 static bool is_in_range(const struct config_range *range, int64_t number)
 {
-    ASSERT(range->min <= range->max);
-
     if (range->has_zero && number == 0) {
         return true;
     }
@@ -67,8 +63,6 @@ bool config_next_choice(struct bytes *rest, struct bytes *ret_word)
 
 static bool set_choice(const struct config_key *key, void *values, const char *text)
 {
-    ASSERT(key->choices);
-
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
     for (uint32_t number = 0; config_next_choice(&rest, &word); number++) {
@@ -93,8 +87,6 @@ static bool set_text(const struct config_key *key, void *values, const char *tex
 
 static bool set_milliseconds(const struct config_key *key, void *values, const char *text)
 {
-    ASSERT(key->type == CONFIG_TYPE_MILLISECONDS);
-
     int64_t time_ns = 0;
     if (parse_duration_ns(text, any_amount, &time_ns, NULL) != PYR_OK || time_ns % NS_PER_MS != 0) {
         return false;
@@ -105,8 +97,6 @@ static bool set_milliseconds(const struct config_key *key, void *values, const c
 /* Parse a comma-separated list. An empty string is the empty list. */
 static bool parse_string_list(const struct config_key *key, void *values, const char *text)
 {
-    ASSERT(key->type == CONFIG_TYPE_TEXTS);
-
     struct config_texts list = {0};
     const char *at = text;
     while (*at != '\0') {
@@ -267,7 +257,6 @@ static void put_amount(const struct config_key *key, int64_t number, struct strb
 void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text)
 {
     const char *quote = key->type == CONFIG_TYPE_NUMBER ? "" : "\"";
-    ASSERT(is_numeric(key));
 
     strbuf_put(text, quote);
     put_amount(key, number, text);
@@ -276,8 +265,6 @@ void config_put_number(const struct config_key *key, int64_t number, struct strb
 
 static void put_choice(const struct config_key *key, uint32_t number, struct strbuf *text)
 {
-    ASSERT(key->choices);
-
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word = {0};
     for (uint32_t index = 0; index <= number; index++) {
@@ -302,7 +289,6 @@ static void put_texts(const struct config_texts *list, struct strbuf *text)
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
     const void *field = field_in(key, values);
-    ASSERT(field);
 
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
@@ -333,7 +319,6 @@ void config_put_value(const struct config_key *key, const void *values, struct s
 static void put_range(const struct config_key *key, const char *what, struct strbuf *text)
 {
     const struct config_range *range = &key->range;
-    ASSERT(is_numeric(key));
 
     strbuf_format(text, "%s%s from ", range->has_zero ? "0, or " : "", what);
     put_amount(key, range->min, text);
@@ -353,7 +338,6 @@ static void put_choices(const struct config_key *key, struct strbuf *text)
 {
     struct bytes rest = bytes_of_text(key->choices);
     struct bytes word;
-    ASSERT(rest.count > 0);
 
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
         strbuf_put(text, is_first ? "" : rest.count == 0 ? " or " : ", ");

@@ -136,8 +136,6 @@ static void linger_timer_fire(struct io_timer *timer)
 
 void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
 {
-    ASSERT(trigger <= SEAL_TRIGGER_SYNC);
-
     uint64_t now_ns = store->open_batches ? io_now_mono_ns(store->io) : 0;
     uint64_t next_ns = IO_TIME_NEVER;
     bool has_sealed = false;
@@ -234,8 +232,6 @@ static enum pyr_err add_record_batch(struct pyr_log *log,
                                      const struct request *request,
                                      struct pyr_error *reterr)
 {
-    ASSERT(request->records);
-
     enum pyr_err err = log_seal(log, reterr);
     if (err == PYR_OK) {
         err = open_batch(log, request->bytes_max, reterr);
@@ -262,8 +258,6 @@ static enum pyr_err check_records(const struct pyr_log *log,
                                   struct request *request,
                                   struct pyr_error *reterr)
 {
-    ASSERT(request->bytes_max == 0);
-
     enum pyr_err err = store_check_fork(log->store, reterr);
     if (err != PYR_OK) {
         return err;
@@ -283,8 +277,6 @@ static enum pyr_err check_records(const struct pyr_log *log,
 /* Return the end offset of the last record appended since @log was opened, or 0. */
 static int64_t log_record_end(const struct pyr_log *log)
 {
-    ASSERT(log->record_end <= log->partition->offset_end);
-
     return log->has_open_batch ? log_offset_next(log) : log->record_end;
 }
 

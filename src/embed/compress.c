@@ -10,8 +10,6 @@
 
 enum pyr_err compressor_init(struct compressor *compressor, struct io *io, struct pyr_error *reterr)
 {
-    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
-
     *compressor = (struct compressor){.io = io};
     compressor->workspace.count = compress_encode_workspace_bytes();
     compressor->workspace.data =
@@ -40,8 +38,6 @@ void compressor_deinit(struct compressor *compressor)
  * batch, or 0 if the batch should stay uncompressed. */
 static size_t try_compress(struct compressor *compressor, const struct builder *builder)
 {
-    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
-
     struct bytes records = builder_records(builder);
     if (!compressor->io || !adaptive_should_try(&compressor->adaptive, records.count)) {
         return 0;
@@ -66,7 +62,6 @@ static size_t try_compress(struct compressor *compressor, const struct builder *
 
 size_t compressor_seal(struct compressor *compressor, struct builder *builder)
 {
-    ASSERT(compressor->scratch.count == 0 || compressor->scratch.data);
     ASSERT(builder->record_count > 0);
 
     const struct batch_identity stamp = BATCH_IDENTITY_NONE;

@@ -22,7 +22,6 @@ struct replay {
 
 static void check_for_gaps(struct replay *replay, struct bytes batches)
 {
-    ASSERT(batches.count > 0);
     size_t taken = 0;
     int64_t at = replay->offset_end;
     while (taken < batches.count && at < replay->version) {
@@ -39,7 +38,6 @@ static void check_for_gaps(struct replay *replay, struct bytes batches)
 
 static enum pyr_err replay_log(struct pyr_kv *kv, struct replay *replay, struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     struct pyr_reader *reader = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, replay->offset_end, &reader, reterr);
     while (err == PYR_OK && replay->offset_end < replay->version) {

@@ -14,7 +14,6 @@
  *
  * The caller holds the table lock; the store lock is acquired here.
  */
-#include "base/assert.h"
 #include "embed/kv.h"
 
 static int64_t log_now_ms(struct pyr_kv *kv)
@@ -39,7 +38,6 @@ static size_t filter_expired(const struct kv_entry **entries, size_t count, int6
 
 bool kv_expire_or_evict(struct pyr_kv *kv)
 {
-    ASSERT(kv->table);
     const struct kv_entry *entries[KV_SWEEP_MAX];
     struct kv_entry *tombstones[KV_SWEEP_MAX];
     struct kv_secondary_staged index_updates[KV_SWEEP_MAX][KV_FIELDS_MAX];

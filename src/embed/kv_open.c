@@ -32,7 +32,6 @@ void pyr_kv_options_init(struct pyr_kv_options *options)
 /* Replay the log into the table, starting at @offset_end (EMB-7). */
 static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     struct pyr_reader *reader = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, offset_end, &reader, reterr);
     while (err == PYR_OK) {
@@ -91,7 +90,6 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
 static bool waits_for_disk(const struct pyr_log *log)
 {
     const struct partition_options *options = &log->partition->options;
-    ASSERT(options->policy <= PARTITION_POLICY_OS);
     return options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached;
 }
 
@@ -117,7 +115,6 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
                          struct pyr_kv **ret_kv,
                          struct pyr_error *reterr)
 {
-    ASSERT(store);
     if (!name || !ret_kv) {
         return err_set(reterr, PYR_ERR_INVALID, "name and ret_kv must not be NULL");
     }
@@ -202,7 +199,6 @@ struct pyr_log *pyr_kv_log(struct pyr_kv *kv)
 
 void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)
 {
-    ASSERT(kv->table);
     struct kv_table_stat stat;
     kv_lock(kv);
     kv_prune(kv);

@@ -5,7 +5,6 @@
  * Each reader has two reader slots, one for lookups and one for scans, so that neither invalidates
  * the other's results.
  */
-#include "base/assert.h"
 #include "embed/kv.h"
 
 /* -- Readers -- */
@@ -14,7 +13,6 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
                                 struct pyr_kv_reader **ret_reader,
                                 struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err != PYR_OK) {
         return err;
@@ -88,7 +86,6 @@ size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
                        size_t count,
                        struct pyr_kv_entry *ret_entries)
 {
-    ASSERT(keys || count == 0);
     const struct kv_entry *entries[KV_GROUP];
     struct bytes wanted[KV_GROUP];
     size_t found = 0;

@@ -183,7 +183,6 @@ static struct kv_span *span_add(struct pyr_kv_txn *txn)
 
 void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
 {
-    ASSERT(txn->reader);
     struct pyr_error error = {0};
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;

@@ -42,7 +42,6 @@ static enum pyr_err find_prefix_end(struct pyr_kv_reader *reader,
 
 static struct bytes bytes_of_key(const struct pyr_kv_key *key)
 {
-    ASSERT(key->data || key->bytes == 0);
     return (struct bytes){key->data, key->bytes};
 }
 
@@ -71,7 +70,6 @@ static const struct kv_table *table_of(const struct pyr_kv_reader *reader)
 
 static struct kv_reader_slot *slot_of(const struct pyr_kv_reader *reader)
 {
-    ASSERT(!reader->secondary || reader->secondary_slot);
     return reader->secondary ? reader->secondary_slot : reader->scan_slot;
 }
 

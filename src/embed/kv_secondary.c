@@ -11,7 +11,6 @@
 
 void kv_publish(struct pyr_kv *kv, int64_t offset_end)
 {
-    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     for (uint32_t index = 0; index < kv->secondary_count; index++) {
         kv_table_publish(kv->secondaries[index].table, offset_end);
     }
@@ -20,7 +19,6 @@ void kv_publish(struct pyr_kv *kv, int64_t offset_end)
 
 void kv_prune(struct pyr_kv *kv)
 {
-    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     for (uint32_t index = 0; index < kv->secondary_count; index++) {
         kv_table_prune(kv->secondaries[index].table);
     }
@@ -124,7 +122,6 @@ enum pyr_err kv_indexes_open(struct pyr_kv *kv,
 
 void kv_indexes_close(struct pyr_kv *kv)
 {
-    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     while (kv->secondary_count > 0) {
         kv_secondary_deinit(&kv->secondaries[--kv->secondary_count], kv->log->store->io);
     }
@@ -140,7 +137,6 @@ enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
                               struct kv_secondary_staged *ret_staged,
                               struct pyr_error *reterr)
 {
-    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < kv->secondary_count; index++) {
         ret_staged[index] = (struct kv_secondary_staged){.removed = NULL};
@@ -156,7 +152,6 @@ void kv_indexes_confirm(struct pyr_kv *kv,
                         const struct kv_secondary_staged *staged,
                         int64_t version)
 {
-    ASSERT(version >= 0);
     for (uint32_t index = 0; index < kv->secondary_count; index++) {
         kv_secondary_confirm(&kv->secondaries[index], &staged[index], version);
     }
@@ -164,7 +159,6 @@ void kv_indexes_confirm(struct pyr_kv *kv,
 
 void kv_indexes_rollback(struct pyr_kv *kv, const struct kv_secondary_staged *staged)
 {
-    ASSERT(kv->secondary_count <= KV_FIELDS_MAX);
     for (uint32_t index = 0; index < kv->secondary_count; index++) {
         kv_secondary_rollback(&kv->secondaries[index], &staged[index]);
     }

@@ -204,7 +204,6 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
 
 enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
@@ -261,7 +260,6 @@ static void join_snapshot_thread(struct pyr_kv *kv)
 
 void kv_snapshot_if_due(struct pyr_kv *kv)
 {
-    ASSERT(kv->table);
     bool is_due =
         kv->bytes_since_snapshot >= KV_SAVE_BYTES && kv->bytes_since_snapshot >= kv->snapshot_bytes;
     if (!is_due || atomic_load_explicit(&kv->is_snapshotting, memory_order_acquire)) {
@@ -286,7 +284,6 @@ void kv_snapshot_if_due(struct pyr_kv *kv)
 
 void kv_snapshot_on_close(struct pyr_kv *kv)
 {
-    ASSERT(kv->table);
     atomic_store_explicit(&kv->is_closing, true, memory_order_relaxed);
     join_snapshot_thread(kv);
     atomic_store_explicit(&kv->is_closing, false, memory_order_relaxed);

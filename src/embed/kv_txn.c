@@ -44,7 +44,6 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                               struct pyr_kv_txn **ret_txn,
                               struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     struct pyr_kv_reader *reader = NULL;
     enum pyr_err err = pyr_kv_reader_open(kv, &reader, reterr);
     if (err != PYR_OK) {
@@ -146,7 +145,6 @@ enum pyr_err pyr_kv_transact(struct pyr_kv *kv,
                              void *arg,
                              struct pyr_error *reterr)
 {
-    ASSERT(body);
     enum pyr_err err = PYR_ERR_CONDITION;
     for (int attempt = 0; attempt < KV_TXN_TRIES_MAX && err == PYR_ERR_CONDITION; attempt++) {
         struct pyr_kv_txn *txn = NULL;

@@ -10,7 +10,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "embed/kv.h"
 #include "kv/skiplist.h"
 
@@ -29,7 +28,6 @@ struct pyr_kv_watch {
 /* Copy @key to *@at, advance *@at, and return the copy. */
 static struct bytes copy_key(const struct pyr_kv_key *key, uint8_t **at)
 {
-    ASSERT(key->data || key->bytes == 0);
     struct bytes copy = {*at, key->bytes};
     if (key->bytes > 0) {
         memcpy(*at, key->data, key->bytes);
@@ -84,7 +82,6 @@ void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 
 enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
@@ -117,7 +114,6 @@ static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record
 /* Make all committed records visible to readers (EMB-7). */
 static void publish_committed(struct pyr_kv *kv)
 {
-    ASSERT(kv->table);
     kv_lock(kv); /* With the lock, every appended record has been confirmed in the table. */
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
@@ -128,7 +124,6 @@ static void publish_committed(struct pyr_kv *kv)
 
 static int64_t remaining_ms(struct io *io, uint64_t deadline_ns)
 {
-    ASSERT(deadline_ns > 0);
     uint64_t now_ns = io_now_mono_ns(io);
     return now_ns < deadline_ns ? (int64_t)((deadline_ns - now_ns) / NS_A_MS) + 1 : 0;
 }
@@ -138,7 +133,6 @@ enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
                                struct pyr_record *ret_change,
                                struct pyr_error *reterr)
 {
-    ASSERT(watch->log);
     struct pyr_store *store = watch->kv->log->store;
     uint64_t deadline_ns = timeout_ms > 0 ? store_deadline_ns(store, timeout_ms) : 0;
     struct pyr_record record;

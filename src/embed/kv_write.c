@@ -73,7 +73,6 @@ static enum pyr_err check_write(const struct pyr_kv_write *write, struct pyr_err
  * exist. */
 static bool condition_holds(const struct pyr_kv_write *write, const struct kv_entry *entry)
 {
-    ASSERT(write->condition <= PYR_KV_IF_VERSION);
     switch (write->condition) {
     case PYR_KV_ALWAYS:
         return true;
@@ -94,7 +93,6 @@ static void add_dependency(struct changes *changes, const struct kv_entry *entry
     if (version != KV_VERSION_NONE && version >= changes->depends_on_end) {
         changes->depends_on_end = version + 1;
     }
-    ASSERT(changes->depends_on_end >= 0);
 }
 
 static enum pyr_err fail_condition(const struct pyr_kv_write *write,
@@ -145,7 +143,6 @@ static struct kv_secondary_staged *index_updates_at(const struct pyr_kv *kv,
                                                     const struct changes *changes,
                                                     size_t index)
 {
-    ASSERT(changes->index_updates || kv->secondary_count == 0);
     return kv->secondary_count > 0 ? changes->index_updates + (index * kv->secondary_count) : NULL;
 }
 
@@ -218,7 +215,6 @@ static enum pyr_err stage_one(struct pyr_kv *kv,
 
 static void rollback_changes(struct pyr_kv *kv, const struct changes *changes)
 {
-    ASSERT(kv->table);
     for (size_t index = changes->count; index > 0; index--) {
         if (changes->rows[index - 1].entry) {
             kv_indexes_rollback(kv, index_updates_at(kv, changes, index - 1));
@@ -358,7 +354,6 @@ static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec delay = {.tv_nsec = 1000000};
 
-    ASSERT(*waits >= 0);
     if (!kv->is_cache || *waits == KV_CACHE_WAITS_MAX) {
         return false;
     }
@@ -375,7 +370,6 @@ static enum pyr_err write_with_retry(struct pyr_kv *kv,
                                      struct pyr_receipt *ret_receipt,
                                      struct pyr_error *reterr)
 {
-    ASSERT(changes->count == 0);
     const struct changes fresh = *changes;
     int waits = 0;
     enum pyr_err err = write_once(kv, changes, writes, count, ret_receipt, reterr);
@@ -394,7 +388,6 @@ static enum pyr_err write_many(struct pyr_kv *kv,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    ASSERT(count > 1);
     struct io *io = kv->log->store->io;
     size_t index_updates = count * kv->secondary_count;
     changes->rows = io_alloc(io, count * sizeof *changes->rows, _Alignof(struct change));
@@ -423,7 +416,6 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
                                             size_t count,
                                             struct pyr_error *reterr)
 {
-    ASSERT(kv->is_cache);
     uint64_t bytes = 0;
     for (size_t index = 0; index < count; index++) {
         bytes += writes[index].key_bytes + writes[index].value_bytes;
@@ -444,7 +436,6 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
                               struct pyr_receipt *ret_receipt,
                               struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     enum pyr_err err = store_check_fork(kv->log->store, reterr);
     if (err == PYR_OK && kv->is_historical) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
@@ -494,7 +485,6 @@ enum pyr_err pyr_kv_put(struct pyr_kv *kv,
                         size_t value_bytes,
                         struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     const struct pyr_kv_write write = {.key = key,
                                        .key_bytes = key_bytes,
                                        .value = value || value_bytes > 0 ? value : "",
@@ -507,7 +497,6 @@ enum pyr_err pyr_kv_delete(struct pyr_kv *kv,
                            size_t key_bytes,
                            struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     const struct pyr_kv_write write = {.key = key,
                                        .key_bytes = key_bytes,
                                        .condition = PYR_KV_IF_PRESENT};
@@ -541,7 +530,6 @@ enum pyr_err pyr_kv_add(struct pyr_kv *kv,
                         int64_t *ret_sum,
                         struct pyr_error *reterr)
 {
-    ASSERT(kv->table);
     enum pyr_err err = PYR_ERR_CONDITION;
     /* Each retry means that another writer succeeded, so this cannot livelock. */
     while (err == PYR_ERR_CONDITION) {

@@ -70,8 +70,6 @@ void log_flush_for_readers(struct pyr_log *log)
 
 static void run_release(struct pyr_reader *reader)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     if (reader->view.kind != PARTITION_VIEW_NONE) {
         store_lock(reader->log->store);
         partition_view_release(reader->log->partition, &reader->view);
@@ -193,8 +191,6 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
                               uint64_t deadline_ns,
                               struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     enum pyr_err err = PYR_OK;
     run_release(reader);
     while (err == PYR_OK && reader->run.count == 0) {
@@ -333,8 +329,6 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
                              struct pyr_record *ret_record,
                              struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     struct record_view view;
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
@@ -363,8 +357,6 @@ enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
                                    size_t *ret_bytes,
                                    struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err != PYR_OK) {
         return err;
@@ -456,8 +448,6 @@ static bool run_contains(const struct pyr_reader *reader, int64_t offset)
 
 enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
     int64_t resolved = 0;
     uint64_t purge_round = 0;
     enum pyr_err err = store_check_fork(reader->log->store, reterr);

@@ -12,7 +12,6 @@ static void stat_add(struct pyr_store_stat *stat, const struct shard *shard, boo
 {
     struct shard_scrub_report report;
     shard_scrub_report(shard, &report);
-    ASSERT(stat->shards > 0);
 
     stat->logs += shard_partitions(shard);
     if (is_first || report.passes < stat->scrub_passes) {

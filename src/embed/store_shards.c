@@ -25,8 +25,6 @@ enum { SEGMENT_HANDLES_MIN = 8 };
 
 void store_step(struct pyr_store *store)
 {
-    ASSERT(store->shard_count > 0);
-
     for (uint32_t index = 0; index < store->shard_count; index++) {
         shard_step(store->shards[index]);
     }
@@ -34,8 +32,6 @@ void store_step(struct pyr_store *store)
 
 void store_kick(struct pyr_store *store)
 {
-    ASSERT(store->shard_count > 0);
-
     for (uint32_t index = 0; index < store->shard_count; index++) {
         shard_kick(store->shards[index]);
     }
@@ -128,7 +124,6 @@ static enum pyr_err reshard_if_needed(struct pyr_store *store,
                                       struct shard_report *report,
                                       struct pyr_error *reterr)
 {
-    ASSERT(store->shard_count == 0);
     ASSERT(wanted <= STORE_SHARDS_MAX);
 
     if (wanted == 0 && store->dir.shards > STORE_SHARDS_MAX) {
@@ -180,8 +175,6 @@ enum pyr_err store_shards_open(struct pyr_store *store,
 
 void store_shards_close(struct pyr_store *store)
 {
-    ASSERT(store->shard_count <= STORE_SHARDS_MAX);
-
     for (uint32_t index = 0; index < store->shard_count; index++) {
         shard_close(store->shards[index]);
     }

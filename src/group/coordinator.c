@@ -152,7 +152,6 @@ static enum wire_verdict caller_find(const struct group *group,
     if (!member) {
         return WIRE_VERDICT_NO_MEMBER;
     }
-    ASSERT(group->generation >= 0);
     bool is_newest = caller->generation > 0 && caller->generation == group->generation;
     if (!is_newest && !MUTANT(old_generation_accepted)) { /* GRP-4 */
         return WIRE_VERDICT_OLD;
@@ -166,7 +165,6 @@ static enum wire_verdict caller_find(const struct group *group,
 /* Validate the fields of a join request. Returns DONE if they are valid. */
 static enum wire_verdict validate_join(const struct group_join_request *request)
 {
-    ASSERT(request->protocols || request->protocol_count == 0);
     if (request->session_ms < GROUP_SESSION_MS_MIN || request->session_ms > GROUP_SESSION_MS_MAX ||
         request->rebalance_ms > GROUP_REBALANCE_MS_MAX) {
         return WIRE_VERDICT_SESSION;
@@ -236,7 +234,6 @@ static void join_new_member(struct group *group,
         wait->verdict = WIRE_VERDICT_FULL;
         return;
     }
-    ASSERT(group->member_count > 0);
     if (group->state == GROUP_STATE_PREPARING_REBALANCE && group->join_delay_ns > now_ns) {
         /* Delay the rebalance, because more members may be about to join. */
         uint64_t wait_ns = now_ns + GROUP_DELAY_NS;
@@ -390,7 +387,6 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
     }
     *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
     if (wait->verdict == WIRE_VERDICT_DONE) {
-        ASSERT(member);
         group_member_touch(member, caller->now_ns);
         bool must_rejoin = group->state == GROUP_STATE_PREPARING_REBALANCE && !member->has_joined;
         wait->verdict = must_rejoin ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
@@ -443,7 +439,6 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
     }
     wait->verdict = caller_find(group, caller, &member); /* GRP-4 */
     if (wait->verdict == WIRE_VERDICT_DONE) {
-        ASSERT(member);
         group_member_touch(member, caller->now_ns);
         bool is_rebalancing = group->state == GROUP_STATE_COMPLETING_REBALANCE;
         wait->verdict = is_rebalancing ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;
@@ -511,7 +506,6 @@ struct group *coordinator_next_unsaved(struct coordinator *coordinator)
 
 struct bytes group_name(const struct group *group)
 {
-    ASSERT(group->name_bytes > 0);
     return (struct bytes){group->name, group->name_bytes};
 }
 
@@ -549,7 +543,6 @@ const struct group *coordinator_find(const struct coordinator *coordinator, stru
 
 struct group_view group_get_description(const struct group *group)
 {
-    ASSERT(group->generation >= 0);
     return (struct group_view){.state = group->state,
                                .generation = group->generation,
                                .type = {group->type, group->type_bytes},

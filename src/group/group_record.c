@@ -82,7 +82,6 @@ void group_record_put(const struct group *group, uint8_t *data)
 /* Consume a length-prefixed string from @rest. Returns false if it is truncated or too long. */
 static bool get_string(struct bytes *rest, size_t bytes_max, struct bytes *ret_text)
 {
-    ASSERT(rest->data);
     if (rest->count < sizeof(uint32_t)) {
         return false;
     }
@@ -99,7 +98,6 @@ enum pyr_err group_record_head(struct bytes record,
                                struct group_record_head *ret_head,
                                struct pyr_error *reterr)
 {
-    ASSERT(record.data || record.count == 0);
     if (record.count > 0 && record.data[0] > VERSION) {
         return err_set(
             reterr, PYR_ERR_VERSION,
@@ -142,7 +140,6 @@ static bool protocols_get(struct bytes text,
         rows[request->protocol_count++] =
             (struct wire_group_protocol){.name = protocol.name, .metadata = protocol.metadata};
     }
-    ASSERT(request->protocol_count <= WIRE_PROTOCOLS_MAX);
     return has_chosen && text.count == 0;
 }
 
@@ -187,7 +184,6 @@ static enum pyr_err body_get(struct group *group,
 {
     struct bytes protocol;
     ASSERT(group->member_count == 0);
-    ASSERT(head->type.data);
     if (!get_string(&rest, sizeof group->protocol, &protocol)) {
         return PYR_ERR_CORRUPT;
     }

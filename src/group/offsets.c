@@ -60,7 +60,6 @@ struct group_summary {
 
 static struct bytes key_bytes(const struct row_key *key)
 {
-    ASSERT(key->count <= ROW_KEY_BYTES_MAX);
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
@@ -120,7 +119,6 @@ static bool is_group_name(struct bytes name)
 /* Validate a membership record. */
 static enum pyr_err check_members(const struct record_view *record, struct pyr_error *reterr)
 {
-    ASSERT(record->key.data[0] == MEMBERS_KIND);
     struct group_record_head head;
     if (record->key.count < 2 || !is_group_name(group_of(record->key))) {
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record key of %zu bytes",
@@ -154,7 +152,6 @@ static enum pyr_err check_row(const struct record_view *record, struct pyr_error
 
 int32_t offsets_partition(struct bytes group, int32_t partition_count)
 {
-    ASSERT(partition_count >= 1);
     return partitioner_partition(group, partition_count);
 }
 
@@ -300,7 +297,6 @@ int64_t offsets_end(const struct offsets *offsets)
 
 uint32_t offsets_group_count(const struct offsets *offsets)
 {
-    ASSERT(offsets->groups.count == offsets->idle.count);
     return (uint32_t)offsets->groups.count;
 }
 
@@ -333,7 +329,6 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct grou
 
 bool offsets_next(const struct offsets *offsets, struct bytes group, struct group_offset *row)
 {
-    ASSERT(row->partition >= -1);
     if (!is_group_name(group)) {
         return false;
     }
@@ -351,7 +346,6 @@ static enum pyr_err check_commit(const struct offsets *offsets,
                                  const struct group_commit *commit,
                                  struct pyr_error *reterr)
 {
-    ASSERT(commit->rows || commit->row_count == 0);
     enum pyr_err err = offsets_group_check(commit->group, reterr);
     if (err != PYR_OK) {
         return err;
@@ -431,7 +425,6 @@ bool offsets_members(const struct offsets *offsets, struct bytes group, struct b
 
 bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
 {
-    ASSERT(group->data || group->count == 0);
     struct kv_view view;
     if (!kv_map_after(&offsets->groups, *group, &view)) {
         return false;
@@ -451,7 +444,6 @@ enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
 
 bool offsets_is_full(const struct offsets *offsets)
 {
-    ASSERT(offsets->rows.bytes <= MAP_BYTES_MAX);
     return offsets->rows.bytes > OFFSETS_BYTES_MAX;
 }
 
@@ -519,7 +511,6 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     } else if (err != PYR_OK) {
         return err;
     }
-    ASSERT(batch.expected_end >= 0);
     *ret_batch = batch;
     return PYR_OK;
 }

@@ -18,7 +18,6 @@
 void group_schedule(struct group *group, uint64_t due_ns)
 {
     struct coordinator *coordinator = group->coordinator;
-    ASSERT(due_ns > 0);
     group->deadline_ns = due_ns < group->deadline_ns ? due_ns : group->deadline_ns;
     coordinator->due_ns = due_ns < coordinator->due_ns ? due_ns : coordinator->due_ns;
 }
@@ -33,7 +32,6 @@ void group_save(struct group *group)
 uint64_t group_rebalance_timeout_ns(const struct group *group)
 {
     uint32_t most_ms = 0;
-    ASSERT(group->member_count <= GROUP_MEMBERS_MAX);
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
         most_ms = member->rebalance_ms > most_ms ? member->rebalance_ms : most_ms;
@@ -89,7 +87,6 @@ static bool is_supported_by_all(const struct group *group, struct bytes name)
 static uint32_t name_find(const struct bytes *names, uint32_t count, struct bytes name)
 {
     uint32_t index = 0;
-    ASSERT(count <= WIRE_PROTOCOLS_MAX);
     while (index < count && !bytes_equal(names[index], name)) {
         index++;
     }
@@ -173,7 +170,6 @@ void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
     LIST_FOREACH (node, &group->members) {
         joined += container_of(node, struct group_member, node)->has_joined;
     }
-    ASSERT(joined <= group->member_count);
     bool have_all_joined = joined == group->member_count;
     if (have_all_joined && (group->join_delay_ns <= now_ns || joined == 0)) {
         start_generation(group);

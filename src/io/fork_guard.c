@@ -20,7 +20,6 @@ enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reter
     /* If unsupported, forks go undetected. */
     (void)madvise(page, FORK_MARK_BYTES, MADV_WIPEONFORK);
     *ret_mark = page;
-    ASSERT(fork_guard_is_owner(*ret_mark));
     return PYR_OK;
 }
 

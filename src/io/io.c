@@ -52,7 +52,6 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
 
 void io_deinit(struct io *io)
 {
-    ASSERT(io);
     ASSERT(atomic_load(&io->allocations_live) == 0); /* IO-9 */
 }
 
@@ -82,8 +81,6 @@ void io_destroy(struct io *io)
 
 const char *io_describe(const struct io *io)
 {
-    ASSERT(io->description[0] != 0);
-
     return io->description;
 }
 

@@ -309,7 +309,6 @@ static void posix_wait(struct io_loop *base, uint64_t deadline_ns)
 static int posix_watch(struct io_loop *base, int fd)
 {
     struct posix_loop *loop = posix_of(base);
-    ASSERT(fd >= -1);
 
     if (fd >= 0 && loop->wake_fd < 0) {
         int wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);

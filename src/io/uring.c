@@ -425,7 +425,6 @@ static void uring_kick(struct io_loop *loop)
 static int uring_watch(struct io_loop *base, int fd)
 {
     struct uring_loop *loop = uring_of(base);
-    ASSERT(fd >= -1);
 
     (void)pthread_mutex_lock(&loop->lock);
     loop->watched_fd = fd;

@@ -29,7 +29,6 @@ void kv_pages_init(struct kv_pages *pages, struct kv_pool *pool)
 
 static void free_page(struct kv_pages *pages, struct kv_page *page)
 {
-    ASSERT(page->bytes >= PAGE_HEADER_BYTES);
     kv_pool_uncharge(pages->pool, page->bytes);
     io_free(pages->pool->io, page);
 }

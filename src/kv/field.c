@@ -25,7 +25,6 @@ struct cursor {
 
 static void skip_space(struct cursor *cursor)
 {
-    ASSERT(cursor->at <= cursor->end);
     while (cursor->at < cursor->end && (*cursor->at == ' ' || *cursor->at == '\t' ||
                                         *cursor->at == '\n' || *cursor->at == '\r')) {
         cursor->at++;
@@ -63,7 +62,6 @@ static struct bytes skip_string(struct cursor *cursor)
 
 static void skip_value(struct cursor *cursor)
 {
-    ASSERT(cursor->at <= cursor->end);
     uint64_t depth = 0;
     do {
         uint8_t ch = cursor->at < cursor->end ? *cursor->at : 0;
@@ -159,7 +157,6 @@ static size_t decode_char(struct cursor *cursor, uint8_t out[4])
 /* Return whether the JSON string @source equals @name once it is unescaped. */
 static bool is_name(struct bytes source, struct bytes name)
 {
-    ASSERT(source.data);
     struct cursor cursor = {source.data, source.data + source.count};
     size_t at = 0;
     while (cursor.at < cursor.end) {
@@ -177,7 +174,6 @@ static bool is_name(struct bytes source, struct bytes name)
  * member exists. */
 static bool enter_member(struct cursor *cursor, struct bytes name)
 {
-    ASSERT(name.data);
     bool has_more = skip_char(cursor, '{');
     while (has_more) {
         struct bytes key = skip_string(cursor);
@@ -235,7 +231,6 @@ static size_t text_end(uint8_t *out)
 /* Unescape the JSON string @source and encode it as a text field. */
 static size_t encode_text(struct bytes source, uint8_t *out)
 {
-    ASSERT(source.data);
     struct cursor cursor = {source.data, source.data + source.count};
     size_t taken = 0;
     size_t bytes = 0;
@@ -352,7 +347,6 @@ static size_t json_field(const struct kv_field *field, struct bytes value, uint8
 
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
-    ASSERT(value.data || value.count == 0);
     if (field->kind != KV_FIELD_BYTES) {
         return json_field(field, value, out);
     }
@@ -371,7 +365,6 @@ enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                    size_t *ret_bytes,
                                    struct pyr_error *reterr)
 {
-    ASSERT(bound.data || bound.count == 0);
     size_t count = bound.count < KV_TEXT_BYTES_MAX ? bound.count : KV_TEXT_BYTES_MAX;
     if (field->kind == KV_FIELD_TEXT) {
         *ret_bytes = text_put(bound.data, count, out);

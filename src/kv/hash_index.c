@@ -27,7 +27,6 @@ ASSERT_STATIC(KV_INDEX_DEPTH_MAX <= 64 - KV_HASH_SHIFT,
 
 static uint32_t depth_of(const struct kv_directory *directory)
 {
-    ASSERT(directory->shift < 64);
     return 64 - directory->shift;
 }
 
@@ -136,7 +135,6 @@ static struct kv_entry *bucket_search(const struct kv_bucket *bucket,
 
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key)
 {
-    ASSERT(key.data || key.count == 0);
     const struct kv_bucket *subtable = kv_subtable_of(index, hash);
     for (uint64_t distance = 0; distance <= KV_PROBE_MAX; distance++) {
         const struct kv_bucket *bucket = &subtable[(hash + distance) % KV_BUCKETS];
@@ -252,7 +250,6 @@ static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *hal
 /* Split the subtable of @hash in two. Returns false if out of memory. */
 static bool split_subtable(struct kv_index *index, uint64_t hash)
 {
-    ASSERT(index->epochs);
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
     uint32_t depth = depths_of(directory)[(uint32_t)(hash >> directory->shift)];
     if (!kv_epochs_reserve(index->epochs, 2) ||

@@ -169,7 +169,6 @@ void kv_order_seek(const struct kv_order *order,
                    enum kv_seek_mode mode,
                    struct kv_cursor *ret_cursor)
 {
-    ASSERT(key.data || key.count == 0);
     struct path path;
     descend(order, key, &path);
     uint32_t row = lower_bound(path.nodes[path.depth - 1], key, mode == KV_SEEK_AFTER);

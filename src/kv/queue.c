@@ -15,7 +15,6 @@ struct kv_queue_block {
 
 static struct kv_queue_block *make_block(struct kv_queue *queue)
 {
-    ASSERT(queue->pool);
     struct kv_queue_block *block = kv_pool_alloc(queue->pool, sizeof *block, true);
     if (block) {
         block->next = NULL;

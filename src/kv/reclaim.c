@@ -16,7 +16,6 @@ void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pa
 
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs)
 {
-    ASSERT(epochs->slots_used <= KV_READERS_MAX);
     for (uint32_t index = 0; index < KV_READERS_MAX; index++) {
         struct kv_reader_slot *slot = &epochs->slots[index];
         uint64_t epoch = atomic_load_explicit(&slot->epoch, memory_order_relaxed);

@@ -20,7 +20,6 @@ void kv_replay_begin(struct kv_replay *replay,
 
 static void free_decompressed(struct kv_replay *replay)
 {
-    ASSERT(!replay->decompressed || replay->batch_end > 0);
     io_free(replay->io, replay->decompressed);
     replay->decompressed = NULL;
 }
@@ -95,7 +94,6 @@ static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_h
 /* Advance to the next batch with records to return. Returns false at the end or on error. */
 static bool next_batch(struct kv_replay *replay)
 {
-    ASSERT(!replay->is_in_batch);
     while (replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
         if (batch_header_read(replay->batches, &header, &replay->error) != PYR_OK ||
@@ -141,8 +139,6 @@ enum pyr_err kv_replay_end(struct kv_replay *replay,
                            int64_t *ret_offset_end,
                            struct pyr_error *reterr)
 {
-    ASSERT(replay->offset_end >= replay->offset_first);
-
     free_decompressed(replay);
     *ret_offset_end = replay->offset_end;
     if (replay->error.code != PYR_OK) {

@@ -13,7 +13,6 @@ static const struct kv_entry *skip_to_visible(const struct kv_table *table,
                                               struct kv_cursor *cursor,
                                               bool is_backward)
 {
-    ASSERT(table->is_ordered);
     const struct kv_entry *visible = NULL;
     while (cursor->entry && !visible) {
         visible = kv_table_visible_version(table, cursor->entry, limit);

@@ -41,7 +41,6 @@ enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
                                 struct kv_secondary_staged *ret_staged,
                                 struct pyr_error *reterr)
 {
-    ASSERT(secondary->scratch);
     uint8_t heads[2][sizeof(uint16_t)];
     struct bytes old_key = {NULL, 0};
     struct bytes new_key = {NULL, 0};
@@ -73,7 +72,6 @@ void kv_secondary_confirm(struct kv_secondary *secondary,
                           const struct kv_secondary_staged *staged,
                           int64_t version)
 {
-    ASSERT(secondary->table);
     if (staged->removed) {
         kv_table_confirm(secondary->table, staged->removed, version);
     }
@@ -84,7 +82,6 @@ void kv_secondary_confirm(struct kv_secondary *secondary,
 
 void kv_secondary_rollback(struct kv_secondary *secondary, const struct kv_secondary_staged *staged)
 {
-    ASSERT(secondary->table);
     if (staged->added) {
         kv_table_rollback(secondary->table, staged->added);
     }

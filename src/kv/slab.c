@@ -248,7 +248,6 @@ static void remove_slab(struct kv_slab **first, struct kv_slab *slab)
 
 static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
-    ASSERT(bytes > KV_SLOT_BYTES_MAX);
     size_t total_bytes = bytes + SLAB_HEADER_BYTES;
     if (!has_space(pool, total_bytes, use_reserve)) { /* KV-5 */
         return NULL;

@@ -231,7 +231,6 @@ enum pyr_err kv_snapshot_reader_load(struct kv_snapshot_reader *reader,
 
 void kv_snapshot_reader_close(struct kv_snapshot_reader *reader)
 {
-    ASSERT(reader->io);
     io_close(reader->io, reader->file);
     reader->file = NULL;
 }

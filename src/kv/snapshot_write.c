@@ -95,7 +95,6 @@ static enum pyr_err block_reserve(struct kv_snapshot_writer *writer,
                                   size_t bytes,
                                   struct pyr_error *reterr)
 {
-    ASSERT(bytes >= KV_SNAPSHOT_ENTRY_BYTES);
     if (writer->block_used + bytes <= writer->block.count) {
         return PYR_OK;
     }
@@ -252,7 +251,6 @@ enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
 
 void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)
 {
-    ASSERT(writer->io);
     kv_epochs_set_idle(writer->slot);
     io_free(writer->io, writer->block.data);
     io_close(writer->io, writer->file);

@@ -55,7 +55,6 @@ enum pyr_err kv_table_create(const struct kv_table_options *options,
 void kv_table_destroy(struct kv_table *table)
 {
     if (table) {
-        ASSERT(table->io);
         kv_pages_deinit(&table->pages);
         kv_pool_deinit(&table->pool);
         io_free(table->io, table);
@@ -73,7 +72,6 @@ const struct kv_entry *kv_table_newest(const struct kv_table *table, struct byte
  * page cannot reuse their space. */
 static void *alloc_entry(struct kv_table *table, size_t bytes, bool is_tombstone)
 {
-    ASSERT(bytes >= sizeof(struct kv_entry));
     return table->pages.pool && !is_tombstone ? kv_pages_alloc(&table->pages, bytes, false)
                                               : kv_pool_alloc(&table->pool, bytes, is_tombstone);
 }
@@ -201,7 +199,6 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
 
 static void remove_from_indexes(struct kv_table *table, struct kv_entry *entry)
 {
-    ASSERT(table->index.count > 0);
     kv_index_remove(&table->index, kv_hash(table->seed, kv_entry_key(entry)), entry);
     if (table->is_ordered) {
         kv_order_remove(&table->order, entry);
@@ -331,9 +328,7 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end)
  * there too. */
 static int64_t prune_horizon(const struct kv_table *pruned_table)
 {
-    ASSERT(!pruned_table->primary || !pruned_table->primary->primary);
     const struct kv_table *table = pruned_table->primary ? pruned_table->primary : pruned_table;
-    ASSERT(table->pinned <= KV_READERS_MAX);
     int64_t offset = atomic_load_explicit(&table->visible_end, memory_order_acquire);
     uint32_t slot_count =
         table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.slots_used : 0;

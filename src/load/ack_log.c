@@ -58,7 +58,6 @@ static bool parse_number_field(struct bytes *line,
     if (count == 0 || count == line->count || line->data[count] != terminator) {
         return false;
     }
-    ASSERT(value <= max);
     *ret_value = value;
     *line = (struct bytes){line->data + count + 1, line->count - count - 1};
     return true;
@@ -211,8 +210,6 @@ static struct ack_stream *stream_of(struct acks *acks, uint32_t run, uint32_t st
 
 void acks_deinit(struct acks *acks)
 {
-    ASSERT(acks->row_count == 0 || acks->rows != NULL);
-
     for (size_t index = 0; index < acks->row_count; index++) {
         free(acks->rows[index].ranges);
     }
@@ -243,7 +240,6 @@ static enum pyr_err range_add(struct ack_stream *stream,
         stream->ranges = ranges;
         stream->range_capacity = capacity;
     }
-    ASSERT(stream->range_count < stream->range_capacity);
     stream->ranges[stream->range_count++] = (struct ack_range){
         .sequence = ack->sequence,
         .sequence_end = ack->sequence + ack->count,

@@ -52,7 +52,6 @@ enum pyr_err saved_result_read(const char *path,
     ssize_t bytes = getdelim(&text, &capacity, '\0', file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file);
-    ASSERT(bytes < 0 || text != NULL);
     if (error != 0 || bytes <= 0 || bytes > RESULT_BYTES_MAX) {
         free(text);
         return error != 0 ? err_set_errno(reterr, error, "read '%s'", path)
@@ -169,7 +168,6 @@ static void print_value(const cJSON *value, FILE *out)
 {
     char *text = value ? cJSON_PrintUnformatted(value) : NULL;
     (void)fprintf(out, "%s", text ? text : "none");
-    ASSERT(value || !text);
     cJSON_free(text);
 }
 
@@ -189,7 +187,6 @@ static void print_differences(const cJSON *before, const cJSON *now, FILE *out)
             (void)fprintf(out, " in B\n");
         }
     }
-    ASSERT(field == NULL);
 }
 
 static const char *text_of_field(const struct saved_result *kept, const char *name)

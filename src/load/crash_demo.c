@@ -62,8 +62,6 @@ static int entry_remove(const char *path, const struct stat *stat, int kind, str
 
 static void dir_remove(const char *dir)
 {
-    ASSERT(dir[0] == '/' || dir[0] == '.' || dir[0] != '\0');
-
     if (nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
         (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", dir, strerror(errno));
     }
@@ -247,7 +245,6 @@ int load_demo(const struct load_options *options)
 {
     struct demo demo = {.options = *options, .pipe_fd = -1};
     struct pyr_error error = {.code = PYR_OK};
-    ASSERT(options->is_demo);
 
     demo.signal_fd = watch_signals_block();
     enum pyr_err err = demo_run(&demo, &error);

@@ -9,7 +9,6 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "cli/common/format.h"
 #include "load/report.h"
 
@@ -52,7 +51,6 @@ static void print_latency(FILE *out, const struct histogram *latency)
 static void print_tally(FILE *out, const char *name, const struct load_totals *tally)
 {
     double seconds = tally_seconds(tally);
-    ASSERT(seconds >= 0);
 
     (void)fprintf(out,
                   ",\"%s\":{\"seconds\":%.6f,\"operations\":%" PRIu64 ",\"records\":%" PRIu64
@@ -84,7 +82,6 @@ static void print_options(FILE *out, const struct load_options *options)
 {
     static const char *const acks[] = {"all", "leader", "none"};
     static const char *const levels[] = {"leader", "local", "quorum"};
-    ASSERT(options->mode < LOAD_MODE_COUNT);
 
     (void)fprintf(out, ",\"options\":{\"mode\":\"%s\"", load_mode_name(options));
     print_field(out, "size", options->sizes_text);

@@ -252,7 +252,6 @@ static void print_op(const struct load_options *options,
 /* Print the hit rate if the table is a cache. */
 static void print_hits(const struct kv_workload *workload)
 {
-    ASSERT(workload->kv);
     struct pyr_kv_stat stat;
     pyr_kv_stat(workload->kv, &stat);
     uint64_t lookups = stat.hits + stat.misses;

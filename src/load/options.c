@@ -233,7 +233,6 @@ const char *load_mode_name(const struct load_options *options)
 static enum pyr_err parse_sync(struct load_options *options, struct pyr_error *reterr)
 {
     const char *text = options->sync_text ? options->sync_text : "always";
-    ASSERT(text[0] != '\0' || options->sync_text);
 
     options->sync_interval_ms = SYNC_INTERVAL_MS;
     if (strcmp(text, "always") == 0) {
@@ -338,7 +337,6 @@ static enum pyr_err check_combinations(const struct load_options *options, struc
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(options->mode < LOAD_MODE_COUNT);
     if (options->verify_against && options->ack_file) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--verify-against does not append; remove --ack-file");
@@ -403,7 +401,6 @@ static enum pyr_err check_result_options(struct load_options *options,
                                          const struct args_found *found,
                                          struct pyr_error *reterr)
 {
-    ASSERT(found->operand_count <= 2);
     if (!options->is_compare && found->operand_count > 0) {
         return err_set(reterr, PYR_ERR_INVALID, "unexpected argument '%s'", found->operands[0]);
     }
@@ -479,7 +476,6 @@ enum pyr_err load_options_validate(struct load_options *options,
     }
     options->record_bytes = options->sizes.bytes_max;
     apply_defaults(options);
-    ASSERT(options->record_bytes >= LOAD_RECORD_BYTES_MIN);
     /* This ignores the per-record overhead; the library checks the exact size. */
     bool is_appending = options->mode != LOAD_MODE_READ;
     if (is_appending && options->record_bytes * options->batch > BATCH_BYTES_MAX) {

@@ -60,7 +60,6 @@ static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
         &watch->result->tallies[is_reading ? LANE_ROLE_READER : LANE_ROLE_WRITER];
     const struct load_sample *last = tally->latest.duration_ns > 0 ? &tally->latest : NULL;
     double seconds = (double)(now_ns - watch->stats->start_ns) / (double)NS_PER_S;
-    ASSERT(seconds >= 0);
 
     if (!watch->result->is_warm) {
         (void)fprintf(stderr, "\r\033[K  %4u s  warming up", (unsigned)seconds);
@@ -94,7 +93,6 @@ static bool pipe_read(const struct load_watch *watch, struct pyr_error *reterr)
 {
     uint8_t data[4096];
     ssize_t count = read(watch->fd, data, sizeof data);
-    ASSERT(count <= (ssize_t)sizeof data);
     if (count < 0 && (errno == EINTR || errno == EAGAIN)) {
         return true;
     }

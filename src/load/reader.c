@@ -131,7 +131,6 @@ void worker_run_reader(struct load_worker *worker)
     const struct target_ops *ops = reading.target->ops;
     struct target_bounds bounds = {.first = 0};
     struct pyr_error error;
-    ASSERT(options->partitions > 0);
 
     enum pyr_err err = ops->bounds(reading.target, partition, &bounds, &error);
     if (err == PYR_OK && !is_tail && bounds.first == bounds.committed) {

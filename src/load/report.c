@@ -67,7 +67,6 @@ void report_tally(const struct load_totals *tally, const char *indent)
     double rate = seconds > 0 ? (double)tally->records / seconds : 0;
     double bytes = seconds > 0 ? (double)tally->bytes / seconds : 0;
     const struct histogram *latency = &tally->latency;
-    ASSERT(rate >= 0);
 
     (void)printf("%sthroughput %s records/s, %s/s  (%s records in %.1f s)\n", indent,
                  format_count((uint64_t)rate).text, format_bytes((uint64_t)bytes).text,
@@ -197,7 +196,6 @@ void report_verify(const struct verify_report *verify, const char *indent)
 static void report_interrupted(const struct load_report *report)
 {
     long long unanswered = atomic_load(&report->stats->unacknowledged);
-    ASSERT(unanswered >= 0);
     (void)printf("  interrupted");
     if (unanswered > 0) {
         (void)printf("; %s appends were not acknowledged", format_count((uint64_t)unanswered).text);

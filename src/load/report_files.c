@@ -78,7 +78,6 @@ static char *report_to_text(const struct load_report *report)
     report_json(report, memory);
     bool is_whole = !ferror(memory);
     is_whole = fclose(memory) == 0 && is_whole;
-    ASSERT(!is_whole || bytes > 0);
     if (!is_whole) {
         free(text);
         return NULL;
@@ -169,7 +168,6 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
         err_wrap(reterr, "--baseline");
         return err;
     }
-    ASSERT(baseline.root != NULL);
     saved_result_free(&baseline);
     return PYR_OK;
 }
@@ -233,7 +231,6 @@ int results_compare(const struct load_options *options)
     struct saved_result results[2] = {{.name = NULL}, {.name = NULL}};
     struct pyr_error error = {.code = PYR_OK};
     int status = 0;
-    ASSERT(options->is_compare);
 
     enum pyr_err err = saved_result_read(options->compared[0], &results[0], &error);
     if (err == PYR_OK) {

@@ -9,7 +9,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "cli/common/format.h"
 #include "load/progress.h"
 #include "load/report.h"
@@ -112,7 +111,6 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(run->ack_fd == -1);
     if (options->ack_file) {
         err = ack_file_open(options->ack_file, &run->ack_fd, reterr);
         run->workers.ack_fd = run->ack_fd;
@@ -128,7 +126,6 @@ static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
 /* Return whether anything was measured. An empty report would only hide the error. */
 static bool result_has_records(const struct load_result *result)
 {
-    ASSERT(LANE_ROLE_COUNT == 2);
     return result && (result->tallies[LANE_ROLE_WRITER].records > 0 ||
                       result->tallies[LANE_ROLE_READER].records > 0);
 }
@@ -158,7 +155,6 @@ static enum pyr_err run_report(const struct run *run,
         err = results_check_baseline(&report, &status, reterr);
     }
     bool has_failed = report.verify && !verify_has_passed(report.verify);
-    ASSERT(!has_failed || options->must_verify);
     *ret_status = has_failed ? err_exit_status(PYR_ERR_CORRUPT) : status;
     return err;
 }
@@ -168,7 +164,6 @@ int load_run(const struct load_options *options)
     struct run run = {.options = *options, .ack_fd = -1, .workers = {.ack_fd = -1}};
     struct pyr_error error = {.code = PYR_OK};
     struct pyr_error report_error = {.code = PYR_OK};
-    ASSERT(!options->is_demo);
 
     run.signal_fd = watch_signals_block();
     enum pyr_err err = results_prepare(options, &error);

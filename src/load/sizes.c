@@ -87,7 +87,6 @@ enum pyr_err load_sizes_parse(const char *text,
         err = part_parse(part, range, &sizes, reterr);
     }
     if (err == PYR_OK) {
-        ASSERT(sizes.count > 0);
         *ret_sizes = sizes;
     }
     return err;

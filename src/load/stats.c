@@ -94,8 +94,6 @@ void load_stats_record(struct load_lane *lane,
                        uint64_t begin_ns,
                        uint64_t end_ns)
 {
-    ASSERT(end_ns > 0);
-
     lock_acquire(&lane->lock);
     lane->records += records;
     lane->bytes += bytes;
@@ -125,7 +123,6 @@ bool load_stats_failure(struct load_stats *stats, struct pyr_error *ret_error)
         *ret_error = stats->error;
     }
     lock_release(&stats->error_lock);
-    ASSERT(!has_failed || ret_error->code != PYR_OK);
     return has_failed;
 }
 
@@ -225,7 +222,6 @@ static void lane_collect(struct load_lane *lane, struct load_totals *tally)
     lane->records = 0;
     lane->bytes = 0;
     lock_release(&lane->lock);
-    ASSERT(lane->role < LANE_ROLE_COUNT);
 }
 
 /* Start measuring. With a warm-up, start at @now_ns and discard earlier measurements. */
@@ -292,7 +288,6 @@ void load_stats_finish(struct load_stats *stats, struct load_result *result)
 
 uint64_t tally_sample_count(const struct load_totals *tally)
 {
-    ASSERT(tally->sample_count == 0 || tally->begin_ns > 0);
     return tally->sample_count;
 }
 

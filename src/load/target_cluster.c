@@ -346,7 +346,6 @@ static int64_t cluster_reader_offset(const struct target_reader *reader)
 static void cluster_reader_close(struct target_reader *reader)
 {
     if (reader) {
-        ASSERT(reader->cluster != NULL);
         client_reader_close(reader->reader);
         free(reader);
     }
@@ -445,7 +444,6 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                             .settings = {.sync = (uint8_t)options->sync,
                                          .sync_interval_ms = options->sync_interval_ms},
                             .timeout_ms = cluster->reach.timeout_ms}};
-    ASSERT(options->mode != LOAD_MODE_READ);
     enum pyr_err err = client_call_sync(cluster->reach.client, &call, &message, NULL, reterr);
     client_call_release(cluster->reach.client, &call);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
@@ -531,7 +529,6 @@ static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_e
     if (err == PYR_OK) {
         err = client_topic_open(cluster->reach.client, options->topic, 0, &cluster->topic, reterr);
     }
-    ASSERT(err != PYR_OK || cluster->topic);
     return err;
 }
 

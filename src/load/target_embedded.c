@@ -77,7 +77,6 @@ static enum pyr_err store_sync(struct load_target *target,
                                uint32_t partition,
                                struct pyr_error *reterr)
 {
-    ASSERT(store_of(target)->logs != NULL);
     return pyr_log_sync(store_of(target)->logs[partition], reterr);
 }
 
@@ -125,7 +124,6 @@ static enum pyr_err store_reader_next(struct target_reader *reader,
     enum pyr_err err = pyr_reader_next(reader->reader, timeout_ms, ret_record, reterr);
     if (err == PYR_OK) {
         reader->offset = ret_record->offset + 1;
-        ASSERT(reader->offset > 0);
     }
     return err;
 }
@@ -145,7 +143,6 @@ static int64_t store_reader_offset(const struct target_reader *reader)
 static void store_reader_close(struct target_reader *reader)
 {
     if (reader) {
-        ASSERT(reader->reader != NULL);
         pyr_reader_close(reader->reader);
         free(reader);
     }

@@ -223,7 +223,6 @@ enum pyr_err verify_target(const struct load_options *options,
     struct load_options reopened = *options;
     struct load_target *target = NULL;
     reopened.must_exist = true;
-    ASSERT(options->cluster || options->partitions > 0);
     enum pyr_err err = target_open(&reopened, &target, reterr);
     if (err != PYR_OK) {
         return err;

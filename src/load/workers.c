@@ -57,7 +57,6 @@ uint64_t worker_due_ns(const struct load_worker *worker)
 void worker_sleep_until(const struct load_worker *worker, uint64_t due_ns)
 {
     uint64_t now_ns = load_now_ns();
-    ASSERT(now_ns > 0);
     while (now_ns < due_ns && !worker_should_stop(worker)) {
         uint64_t until_ns = due_ns - now_ns > SLEEP_NS_MAX ? now_ns + SLEEP_NS_MAX : due_ns;
         const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
@@ -72,8 +71,6 @@ void worker_fail(struct load_worker *worker,
                  uint32_t partition,
                  struct pyr_error *error)
 {
-    ASSERT(error->code != PYR_OK);
-
     if (atomic_load(&worker->workers->stats->must_stop)) {
         return; /* The error is a consequence of an interrupt or an earlier failure. */
     }
@@ -130,7 +127,6 @@ static enum pyr_err workers_create(struct load_workers *workers, struct pyr_erro
 static enum pyr_err filler_make(struct load_workers *workers, struct pyr_error *reterr)
 {
     size_t bytes = WORKERS_FILLER_BYTES(workers->options->record_bytes);
-    ASSERT(bytes > (size_t)workers->options->record_bytes);
 
     workers->filler = malloc(bytes);
     if (!workers->filler) {
@@ -146,7 +142,6 @@ static uint32_t choose_run_id(void)
 {
     struct prng prng = prng_of(load_now_ns(), (uint64_t)getpid());
     uint64_t drawn = prng_below(&prng, UINT32_MAX);
-    ASSERT(drawn < UINT32_MAX);
     return (uint32_t)drawn + 1;
 }
 

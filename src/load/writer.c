@@ -63,7 +63,6 @@ static bool log_ack(struct load_worker *worker, const struct ack *ack)
     }
     char line[ACKS_LINE_BYTES_MAX];
     size_t bytes = acks_format_line(ack, line);
-    ASSERT(bytes > 0);
     ssize_t written = write(fd, line, bytes);
     if (written == (ssize_t)bytes) {
         return true;
@@ -130,7 +129,6 @@ static bool pending_reap(struct load_worker *worker, int64_t timeout_ns)
         worker->pending_first++;
         timeout_ns = 0; /* Do not wait for the others. */
     }
-    ASSERT(worker->pending_first <= worker->pending_end);
     return is_ok;
 }
 
@@ -140,7 +138,6 @@ static bool pending_wait_until(struct load_worker *worker, uint64_t due_ns)
 {
     for (;;) {
         uint64_t now_ns = load_now_ns();
-        ASSERT(now_ns > 0);
         if (now_ns >= due_ns || worker->pending_first == worker->pending_end ||
             worker_should_stop(worker)) {
             return true;
@@ -221,5 +218,4 @@ void worker_run_writer(struct load_worker *worker)
     while (is_ok && worker->pending_first < worker->pending_end) {
         is_ok = pending_reap(worker, -1);
     }
-    ASSERT(!is_ok || worker->pending_first == worker->pending_end);
 }

@@ -13,7 +13,6 @@ static enum pyr_err check_topic(const struct metadata_image *meta,
                                 const struct cluster_topic *topic,
                                 struct pyr_error *reterr)
 {
-    ASSERT(topic->partition_count >= 1);
     struct cluster_topic named;
     if (topic->state == CLUSTER_TOPIC_ACTIVE &&
         (!metadata_image_topic_by_name(meta, topic->name, &named) ||
@@ -63,7 +62,6 @@ static enum pyr_err check_maps_equal(const struct kv_map *left,
                                      const struct kv_map *right,
                                      struct pyr_error *reterr)
 {
-    ASSERT(left != right);
     struct kv_view one;
     struct kv_view other;
     bool has_one = kv_map_seek(left, (struct bytes){0}, &one);

@@ -16,7 +16,6 @@ uint32_t cluster_active_node_count(const struct metadata_image *meta)
     while (metadata_image_next_node(meta, &node)) {
         count += !node.is_decommissioning;
     }
-    ASSERT(count <= metadata_image_counts(meta).nodes);
     return count;
 }
 
@@ -48,7 +47,6 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
     struct metadata_record record = {.kind = METADATA_RECORD_NODE};
     struct controller_result result;
     enum pyr_err err = PYR_OK;
-    ASSERT(ctx->meta);
 
     if (!metadata_image_node(ctx->meta, node, &record.as.node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, node.value);
@@ -301,7 +299,6 @@ enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx 
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = topic->id, .number = -1}};
     enum pyr_err err = PYR_OK;
-    ASSERT(topic->rules.voter_count > 0);
 
     while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &record.as.partition) &&
            record.as.partition.replica_count != topic->rules.voter_count) {

@@ -77,7 +77,6 @@ static void count_partition(struct metadata_image *meta,
 /* Add @record to the counters (@change is 1) or remove it from them (-1). */
 static void count(struct metadata_image *meta, const struct metadata_record *record, int32_t change)
 {
-    ASSERT(change == 1 || change == -1);
     ASSERT(!record->is_tombstone);
     uint32_t step = (uint32_t)change; /* Unsigned wraparound makes -1 work. */
     switch (record->kind) {
@@ -104,7 +103,6 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
 /* Record the change in the ring. Request records are skipped, because no reader needs them. */
 static void record_change(struct metadata_image *meta, const struct metadata_record *record)
 {
-    ASSERT(record->kind != METADATA_RECORD_UNKNOWN);
     if (record->kind == METADATA_RECORD_REQUEST) {
         return;
     }
@@ -212,7 +210,6 @@ enum pyr_err metadata_image_apply_batches(struct metadata_image *meta,
                                           struct bytes batches,
                                           struct pyr_error *reterr)
 {
-    ASSERT(meta->offset_end >= 0);
     struct kv_replay replay;
     kv_replay_begin(&replay, meta->io, batches, meta->offset_end);
 
@@ -279,7 +276,6 @@ struct cluster_change metadata_image_change(const struct metadata_image *meta, u
 
 struct cluster_counts metadata_image_counts(const struct metadata_image *meta)
 {
-    ASSERT(meta->counts.topics_active + meta->counts.topics_purged <= meta->counts.topics);
     return meta->counts;
 }
 

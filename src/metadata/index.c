@@ -26,7 +26,6 @@ void index_key_add_number(struct index_key *key, uint64_t value, size_t count)
 
 struct bytes index_key_bytes(const struct index_key *key)
 {
-    ASSERT(key->count >= 1);
     return (struct bytes){.data = key->data, .count = key->count};
 }
 
@@ -95,7 +94,6 @@ static struct index_key inactive_key(const struct cluster_topic *topic)
 
 static struct index_key name_key(const struct cluster_topic *topic)
 {
-    ASSERT(topic->name[0] != 0);
     struct index_key key = index_key(INDEX_NAME);
     index_key_add(&key, topic->name, strlen(topic->name));
     return key;

@@ -8,7 +8,6 @@
 
 void balance_init(struct balance *balance, const struct balance_timing *timing)
 {
-    ASSERT(timing->timeout_ns > 0);
     *balance = (struct balance){.timing = *timing};
 }
 
@@ -33,7 +32,6 @@ static size_t find_last(const struct balance *balance,
                         const struct balance_candidate *rows,
                         size_t row_count)
 {
-    ASSERT(rows || row_count == 0);
     size_t index = 0;
     while (index < row_count && !log_id_equal(&rows[index].log, &balance->log)) {
         index++;

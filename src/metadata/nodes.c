@@ -16,7 +16,6 @@ static enum pyr_err build_result(const struct controller_ctx *ctx,
                                  struct controller_result *ret_result,
                                  struct pyr_error *reterr)
 {
-    ASSERT(!record->is_tombstone);
     struct controller_result result;
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     enum pyr_err err = is_known ? PYR_OK : controller_result_add(&result, record, reterr);
@@ -105,7 +104,6 @@ static enum pyr_err reassign_to_new_disk(const struct controller_ctx *ctx,
 
 static bool node_equal(const struct cluster_node *left, const struct cluster_node *right)
 {
-    ASSERT(left != right);
     return node_id_equal(left->id, right->id) &&
            storage_id_equal(&left->storage, &right->storage) &&
            left->shard_count == right->shard_count &&

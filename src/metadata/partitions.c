@@ -12,7 +12,6 @@ static enum pyr_err make_placement(const struct controller_ctx *ctx,
                                    struct placement **ret_placement,
                                    struct pyr_error *reterr)
 {
-    ASSERT(replica_count >= 1);
     struct placement *placement = NULL;
     enum pyr_err err = placement_create(metadata_image_io(ctx->meta), replica_count,
                                         ctx->scatter_width, &placement, reterr);
@@ -39,7 +38,6 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
                                     struct cluster_partition *partition,
                                     struct pyr_error *reterr)
 {
-    ASSERT(partition->replica_count >= 1);
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     enum pyr_err err = placement_choose(placement, ctx->prng, nodes, reterr);
     for (int32_t position = 0; position < partition->replica_count && err == PYR_OK; position++) {

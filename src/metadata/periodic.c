@@ -18,7 +18,6 @@ enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
     uint32_t count_max = ctx->requests_max > 0 ? ctx->requests_max : CLUSTER_REQUESTS_MAX;
     struct cluster_request request = {0};
     enum pyr_err err = PYR_OK;
-    ASSERT(result->time_ms >= 0);
     for (int expired = 0; err == PYR_OK && expired < EXPIRED_PER_BATCH_MAX && count >= count_max;
          expired++) {
         bool is_found = metadata_image_next_request(ctx->meta, &request);

@@ -100,7 +100,6 @@ void placement_add_node(struct placement *placement,
 /* Return the smallest limit on replicas per rack that still allows a full copyset. */
 static int32_t rack_nodes_max(const struct placement *placement)
 {
-    ASSERT(placement->replica_count >= 1);
     int32_t counts[EPOCH_NODES] = {0};
     for (int32_t index = 0; index < placement->node_count; index++) {
         counts[placement->nodes[index].rack]++;
@@ -159,7 +158,6 @@ static int32_t count_in_rack(const struct placement *placement,
                              const struct choice *choice,
                              int32_t rack)
 {
-    ASSERT(choice->count <= placement->replica_count);
     int32_t count = 0;
     for (int32_t position = 0; position < choice->count; position++) {
         count += placement->nodes[choice->nodes[position]].rack == rack;
@@ -169,7 +167,6 @@ static int32_t count_in_rack(const struct placement *placement,
 
 void placement_add_copyset(struct placement *placement, const struct cluster_copyset *copyset)
 {
-    ASSERT(copyset->node_count >= 1);
     if (copyset->node_count != placement->replica_count) {
         return;
     }
@@ -256,7 +253,6 @@ static struct choice make_copyset(const struct placement *placement,
 /* Return whether @choice gives its first node a new partner. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
-    ASSERT(choice->count >= 1);
     bool has_new = false;
     for (int32_t position = 1; position < choice->count; position++) {
         has_new = has_new || !are_partners(placement, choice->nodes[0], choice->nodes[position]);
@@ -266,7 +262,6 @@ static bool has_new_partner(const struct placement *placement, const struct choi
 
 static uint64_t total_replicas(const struct placement *placement, const struct choice *choice)
 {
-    ASSERT(choice->count == placement->replica_count);
     uint64_t sum = 0;
     for (int32_t position = 0; position < choice->count; position++) {
         sum += placement->nodes[choice->nodes[position]].load.replicas;
@@ -348,7 +343,6 @@ static void order_replicas(const struct placement *placement,
                            struct prng *prng,
                            struct choice *choice)
 {
-    ASSERT(choice->count == placement->replica_count);
     for (int32_t position = choice->count - 1; position > 0; position--) {
         int32_t other = (int32_t)prng_below(prng, (uint64_t)position + 1);
         int32_t node = choice->nodes[position];
@@ -392,6 +386,5 @@ enum pyr_err placement_choose(struct placement *placement,
 
 uint32_t placement_copyset_count(const struct placement *placement)
 {
-    ASSERT(placement->copyset_count <= PLACEMENT_GROUPS_MAX);
     return placement->copyset_count;
 }

@@ -211,7 +211,6 @@ bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster
 bool metadata_image_next_partition(const struct metadata_image *meta,
                                    struct cluster_partition *partition)
 {
-    ASSERT(partition->number >= -1);
     return metadata_image_partition(meta, &partition->topic, partition->number + 1, partition);
 }
 

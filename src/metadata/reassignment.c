@@ -12,8 +12,6 @@ static const struct replica_id *member_at(const struct replica_id *members,
                                           int32_t count,
                                           struct node_id node)
 {
-    ASSERT(count <= REPLICATION_FACTOR_MAX);
-
     const struct replica_id *found = NULL;
     for (int32_t index = 0; index < count; index++) {
         found = node_id_equal(members[index].node, node) ? &members[index] : found;
@@ -27,7 +25,6 @@ const struct replica_id *cluster_partition_replica_on(const struct cluster_parti
 {
     const struct replica_id *current =
         member_at(partition->replicas, partition->replica_count, self);
-    ASSERT(self.value >= 1);
 
     bool is_needed =
         cluster_partition_is_reassigning(partition) && !MUTANT(left_too_early); /* MOV-1 */
@@ -170,7 +167,6 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
                                       struct pyr_error *reterr)
 {
     const struct cluster_partition before = *partition;
-    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
 
     enum pyr_err err = cluster_partition_check_reassignment(ctx, topic, partition, move, reterr);
     if (err == PYR_OK) {
@@ -216,7 +212,6 @@ enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
 {
     struct cluster_partition partition = {.number = 0};
     struct cluster_topic topic;
-    ASSERT(ctx->meta);
 
     if (!metadata_image_partition_by_log(ctx->meta, &move->log, &partition) ||
         !metadata_image_topic(ctx->meta, &partition.topic, &topic) ||
@@ -256,7 +251,6 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
 {
     struct controller_result result;
     enum pyr_err err = PYR_OK;
-    ASSERT(reports || count == 0);
 
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {

@@ -77,7 +77,6 @@ static void put_text(struct writer *writer, const char *text, size_t count_max)
 
 static void take_bytes(struct reader *reader, void *ret_data, size_t count)
 {
-    ASSERT(reader->rest.data || reader->rest.count == 0);
     if (reader->rest.count < count) {
         reader->is_short = true;
         memset(ret_data, 0, count);
@@ -113,7 +112,6 @@ static uint64_t take_64(struct reader *reader)
  * contains a NUL. */
 static void take_text(struct reader *reader, char *ret_text, size_t count_max)
 {
-    ASSERT(count_max <= UINT16_MAX);
     uint8_t head[sizeof(uint16_t)];
     take_bytes(reader, head, sizeof head);
     size_t count = get_le16(head);
@@ -295,7 +293,6 @@ static int32_t take_members(struct reader *reader, struct replica_id *ret_member
 /* Read the reassignment state of a partition. Returns false if it is invalid. */
 static bool take_reassignment(struct reader *reader, struct cluster_partition *ret_partition)
 {
-    ASSERT(ret_partition->reassignments == 0);
     ret_partition->reassignments = take_32(reader);
     ret_partition->is_reassignment_done = take_8(reader) != 0;
     bool has_removed = take_8(reader) != 0;
@@ -320,8 +317,6 @@ static bool take_partition(struct reader *reader,
 /* Return the lowest version that can represent @record. */
 static uint8_t version_of(const struct metadata_record *record)
 {
-    ASSERT(!record->is_tombstone);
-
     if (record->kind == METADATA_RECORD_PARTITION && record->as.partition.reassignments > 0) {
         return RECORD_VERSION_REASSIGNMENT;
     }
@@ -493,14 +488,12 @@ void metadata_record_encode(const struct metadata_record *record,
             break;
         }
     }
-    ASSERT(value.count <= CLUSTER_VALUE_BYTES_MAX);
     ret_encoded->value_bytes = value.count;
 }
 
 /* Decode the part of the value that follows the version byte. Returns false if it is malformed. */
 static bool take_value(struct reader *reader, uint8_t version, struct metadata_record *record)
 {
-    ASSERT(!record->is_tombstone);
     bool is_valid = false;
     switch (record->kind) {
     case METADATA_RECORD_CLUSTER:

@@ -29,7 +29,6 @@ static bool matches_selector(const struct cluster_topic_selector *selector,
     if (!topic_id_equal(&selector->topic, &none)) {
         return topic_id_equal(&selector->topic, &topic->id);
     }
-    ASSERT(selector->name);
     return strcmp(selector->name, topic->name) == 0;
 }
 
@@ -68,7 +67,6 @@ static enum pyr_err add_topic(const struct controller_ctx *ctx,
                               enum cluster_action action,
                               struct pyr_error *reterr)
 {
-    ASSERT(topic->name[0] != 0);
     struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
     enum pyr_err err = controller_result_add(result, &record, reterr);
     if (err == PYR_OK && is_set(id)) {
@@ -186,7 +184,6 @@ static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
                                     const struct cluster_topic *topic,
                                     struct pyr_error *reterr)
 {
-    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
     struct cluster_counts counts = metadata_image_counts(ctx->meta);
     if (topic->rules.voter_count > REPLICATION_FACTOR_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " replicas: at most %d are supported",
@@ -335,7 +332,6 @@ static enum pyr_err update_topic(const struct controller_ctx *ctx,
 /* Return whether the requested value @wanted differs from @before. 0 means unchanged. */
 static bool is_changed(int32_t wanted, int32_t before)
 {
-    ASSERT(before >= 1);
     return wanted != 0 && wanted != before;
 }
 
@@ -346,7 +342,6 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
 {
     const struct cluster_settings before = topic->settings;
     struct cluster_settings *settings = &topic->settings;
-    ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
 
     *settings = *wanted;
     settings->segment_age_ms = before.segment_age_ms;

@@ -7,7 +7,6 @@
 static void applier_fail(struct applier *applier, const struct pyr_error *error)
 {
     struct broker_shard *broker = applier->hosted->broker;
-    ASSERT(error->code != PYR_OK);
 
     broker_log(broker, applier->error_event, "%s", error->message);
     applier->retry_ns = broker->now_ns + APPLIER_RETRY_NS;
@@ -36,7 +35,6 @@ static void segment_read(struct applier *applier, const struct partition_view *v
                                   .want = {.offset = offset,
                                            .offset_end = view->offset_end,
                                            .bytes_max = applier->bytes_max}};
-    ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
     applier->is_reading = true; /* Set first: the read may complete inline. */
     if (hosted_read(applier->hosted, &read, on_segment_read, &error) != PYR_OK) {

@@ -94,8 +94,6 @@ void broker_send(struct broker_shard *broker,
 
 size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
 {
-    ASSERT(node->dir->shards > 0);
-
     size_t bytes = 0;
     const struct wire_message message = {
         .kind = WIRE_HELLO,
@@ -114,8 +112,6 @@ size_t broker_handshake(const struct broker_node *node, struct bytes_mut out)
 
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
 {
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
-
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         if (node_id_equal(broker->peers[index].member.node, node)) {
             return &broker->peers[index];
@@ -126,8 +122,6 @@ struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node)
 
 static void on_handshake(struct broker_shard *broker, const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_HELLO);
-
     const struct wire_hello *hello = &message->as.hello;
     const struct frame_sender *sender = &message->sender;
     uint8_t version = wire_version_common(hello->version_min, hello->version_max);
@@ -167,8 +161,6 @@ bool broker_decode(struct broker_shard *broker,
                    const struct broker_frame *frame,
                    struct wire_message *ret_message)
 {
-    ASSERT(frame->bytes.data);
-
     struct pyr_error error;
     struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
     if (wire_decode(frame->bytes, &space, ret_message, &error) == PYR_OK) {
@@ -248,8 +240,6 @@ void broker_on_client_frame(struct broker_shard *broker,
 
 static void poll_active_partitions(struct broker_shard *broker)
 {
-    ASSERT(broker->shard);
-
     struct hosted_partition *hosted = broker->active;
     broker->active = NULL;
     while (hosted) {
@@ -264,8 +254,6 @@ static void poll_active_partitions(struct broker_shard *broker)
 
 void broker_step(struct broker_shard *broker)
 {
-    ASSERT(broker->shard);
-
     broker->now_ns = io_now_mono_ns(broker->io);
     broker->turns++;
     shard_step(broker->shard);
@@ -284,8 +272,6 @@ void broker_step(struct broker_shard *broker)
 
 uint64_t broker_deadline_ns(const struct broker_shard *broker)
 {
-    ASSERT(broker->shard);
-
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;

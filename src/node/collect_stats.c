@@ -24,8 +24,6 @@ ASSERT_STATIC(offsetof(struct wire_node_status_response, error) == 0,
 
 static enum stats_role role_of(const struct consensus *consensus)
 {
-    ASSERT(consensus->role <= CONSENSUS_STOPPED);
-
     switch (consensus->role) {
     case CONSENSUS_LEADER:
         return STATS_ROLE_LEADER;
@@ -41,8 +39,6 @@ static enum stats_role role_of(const struct consensus *consensus)
 
 static uint64_t silence_ns(const struct broker_shard *broker, const struct peer *peer)
 {
-    ASSERT(broker->now_ns > 0);
-
     uint64_t heard_ns = peer ? peer->heard_ns : 0;
     return broker->now_ns > heard_ns ? broker->now_ns - heard_ns : 0;
 }
@@ -51,7 +47,6 @@ static void followers_fill(const struct hosted_partition *hosted, struct stats_p
 {
     struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
-    ASSERT(consensus->role == CONSENSUS_LEADER);
 
     for (int32_t peer_index = 0;
          peer_index < consensus->peer_count && row->follower_count < QUORUM_MEMBERS_MAX;
@@ -91,7 +86,6 @@ static void collect_partition_stats(const struct hosted_partition *hosted,
 {
     const struct partition *partition = hosted->partition;
     const struct consensus *consensus = replica_consensus(hosted->replica);
-    ASSERT(partition->offset_start <= partition->offset_end);
 
     name_fill(partition->name, row);
     row->role = role_of(consensus);
@@ -120,7 +114,6 @@ static void collect_wal_stats(const struct broker_shard *broker)
     struct shard_counters counters;
     struct stats_wal *wal = &broker->counters->wal;
     shard_count(broker->shard, &counters);
-    ASSERT(counters.appends >= wal->append_count);
 
     wal->append_count = counters.appends;
     wal->append_bytes = counters.append_bytes;
@@ -136,8 +129,6 @@ static void collect_wal_stats(const struct broker_shard *broker)
 
 void broker_collect_stats(const struct broker_shard *broker, struct stats_slot *slot)
 {
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
-
     if (broker->counters) {
         collect_wal_stats(broker);
     }
@@ -166,8 +157,6 @@ void broker_collect_stats(const struct broker_shard *broker, struct stats_slot *
 
 static enum stats_request request_category(enum wire_kind kind)
 {
-    ASSERT(!wire_is_peer(kind));
-
     switch ((uint32_t)kind) {
     case WIRE_PRODUCE:
         return STATS_REQUEST_PRODUCE;

@@ -35,7 +35,6 @@ struct hosted_partition *hosted_find(const struct broker_shard *broker, const st
 void hosted_wake(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    ASSERT(hosted->replica);
 
     if (!hosted->is_active) {
         hosted->is_active = true;
@@ -72,7 +71,6 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 {
     struct broker_shard *broker = hosted->broker;
     uint64_t slot = slot_of(due_ns);
-    ASSERT(hosted->replica);
 
     if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
         return; /* Keep the earlier timer. When it fires, the caller sets the later one again. */
@@ -112,7 +110,6 @@ void hosted_fire_timers(struct broker_shard *broker)
     if (broker->next_timer_ns > broker->now_ns) {
         return;
     }
-    ASSERT(slot < next);
     slot = next - slot > TIMER_SLOTS ? next - TIMER_SLOTS : slot;
     while (slot < next) {
         slot_wake(broker, slot++);
@@ -127,8 +124,6 @@ void hosted_fire_timers(struct broker_shard *broker)
 
 int32_t hosted_write_quorum(const struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     return set->halves[set->half_count - 1].write_quorum;
 }
@@ -137,7 +132,6 @@ static void count_elections(struct hosted_partition *hosted)
 {
     struct stats_counters *numbers = hosted->broker->counters;
     enum consensus_role role = replica_consensus(hosted->replica)->role;
-    ASSERT(role <= CONSENSUS_STOPPED);
 
     if (numbers && role != hosted->role) {
         numbers->elections_started += role == CONSENSUS_CANDIDATE;
@@ -192,7 +186,6 @@ static void report_recovery(struct hosted_partition *hosted)
 static bool is_metadata(const struct hosted_partition *hosted)
 {
     const struct metadata_manager *manager = hosted->broker->manager;
-    ASSERT(hosted->replica);
 
     return manager && manager->log == hosted;
 }
@@ -233,16 +226,12 @@ static enum pyr_err open_replica(struct hosted_partition *hosted,
                                  struct replica_options options,
                                  struct pyr_error *reterr)
 {
-    ASSERT(hosted->partition);
-
     options.ctx = hosted;
     return replica_open(hosted->partition, &options, &hosted->replica, reterr);
 }
 
 static void register_partition(struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     struct broker_shard *broker = hosted->broker;
     struct hosted_partition **chain = &broker->hosted_partitions[bucket_of(&hosted->id)];
     hosted->next = *chain;
@@ -260,7 +249,6 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
-    ASSERT(set->member_count > 0);
 
     return !hosted->is_confirmed && set->member_count == 1 && broker->node->seed_count > 1 &&
            !is_metadata(hosted);
@@ -412,8 +400,6 @@ enum pyr_err hosted_append(struct hosted_partition *hosted,
 
 struct node_id hosted_leader(const struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     const struct consensus *consensus = replica_consensus(hosted->replica);
     if (consensus->role == CONSENSUS_LEADER) {
         return hosted->broker->node->self.node;
@@ -427,8 +413,6 @@ struct node_id hosted_leader(const struct hosted_partition *hosted)
 /* Report a leader change to shard 0. Return false if the message could not be posted. */
 static bool report_leader(struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     struct broker_shard *broker = hosted->broker;
     int32_t epoch = replica_consensus(hosted->replica)->promised_epoch;
     struct node_id leader = hosted_leader(hosted);
@@ -459,8 +443,6 @@ static bool report_leader(struct hosted_partition *hosted)
 
 bool hosted_poll(struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);

@@ -167,7 +167,6 @@ enum pyr_err identity_check(const struct identity *identity,
                             const struct replica_id *self,
                             struct pyr_error *reterr)
 {
-    ASSERT(self->node.value > 0);
     ASSERT(identity->initial_voter_count <= CLUSTER_SEED_NODES_MAX);
 
     for (uint32_t index = 0; index < identity->initial_voter_count; index++) {

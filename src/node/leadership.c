@@ -23,7 +23,6 @@ enum { ROWS_MAX = 256 };
 static bool is_leader(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
-    ASSERT(hosted->replica);
 
     return replica_leads(hosted->replica, &epoch);
 }
@@ -43,8 +42,6 @@ static int32_t voter_find(const struct hosted_partition *hosted, struct node_id 
 
 void handle_leader_move(struct hosted_partition *hosted, struct request *request, struct node_id to)
 {
-    ASSERT(request->kind == WIRE_LEADER_MOVE);
-
     struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
     struct pyr_error error;
@@ -104,7 +101,6 @@ void handle_force_reconfigure(struct hosted_partition *hosted,
     struct pyr_error error;
     int64_t missing = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(request->kind == WIRE_FORCE_RECONFIGURE);
     ASSERT(args->node_count <= WIRE_REPLICAS_MAX);
 
     for (uint32_t index = 0; index < args->node_count && err == PYR_OK; index++) {

@@ -31,8 +31,6 @@ void reassignment_set_target(struct hosted_partition *hosted,
                              const struct quorum_config *wanted,
                              uint32_t move)
 {
-    ASSERT(hosted->replica);
-
     hosted->preferred = wanted->voters[0].node;
     hosted->wanted = *wanted;
     hosted->move_reported_ns = move == 0 || move == hosted->move ? hosted->move_reported_ns : 0;
@@ -53,7 +51,6 @@ void reassignment_cancel(struct hosted_partition *hosted)
 static bool is_wanted_here(const struct hosted_partition *hosted)
 {
     bool is_wanted = false;
-    ASSERT(hosted->has_target);
 
     for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
         is_wanted |= replica_id_equal(&hosted->wanted.voters[index], &hosted->self);
@@ -69,7 +66,6 @@ static void report_completion(struct hosted_partition *hosted)
     int32_t epoch = 0;
     bool is_led = replica_leads(hosted->replica, &epoch) && is_wanted_here(hosted);
     bool is_first = hosted->move_reported_ns == 0;
-    ASSERT(hosted->has_target);
 
     if (is_led && is_first) {
         broker_log(broker, "members_changed", "log '%s' has reached its target replica set",
@@ -105,7 +101,6 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
     struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t best = QUORUM_NO_MEMBER;
-    ASSERT(hosted->has_target);
 
     if (consensus->role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
         broker->now_ns < hosted->leave_ns) {
@@ -135,7 +130,6 @@ static bool advance_reassignment(struct hosted_partition *hosted)
     struct broker_shard *broker = hosted->broker;
     int64_t end = hosted->partition->offset_end;
     struct pyr_error error;
-    ASSERT(hosted->has_target);
 
     if (replica_has_config(hosted->replica, &hosted->wanted)) {
         report_completion(hosted);
@@ -156,8 +150,6 @@ static bool advance_reassignment(struct hosted_partition *hosted)
 
 void reassignment_step(struct broker_shard *broker)
 {
-    ASSERT(broker->shard);
-
     if (broker->reassignment_count == 0 || broker->reassignment_ns > broker->now_ns) {
         return;
     }

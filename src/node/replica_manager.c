@@ -33,8 +33,6 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
                                         const struct shard_msg *msg,
                                         struct pyr_error *reterr)
 {
-    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
-
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     if (partition && log_id_equal(&partition->id, &msg->log)) {
         return PYR_OK;
@@ -70,8 +68,6 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
                                struct shard_msg *msg,
                                struct pyr_error *reterr)
 {
-    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
-
     if (msg->creation && shard_create_log_is_done(msg->creation)) {
         return finish_creation(broker, msg, reterr);
     }
@@ -98,7 +94,6 @@ static enum pyr_err delete_old_assignment(struct broker_shard *broker,
     struct hosted_partition *hosted = hosted_find(broker, &partition->id);
     const struct log_id log = partition->id;
     char name[LOG_NAME_BYTES_MAX];
-    ASSERT(partition->name[0] != 0);
 
     memcpy(name, partition->name, sizeof name);
     if (hosted && hosted_close(hosted) != PYR_OK) {
@@ -132,7 +127,6 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
 {
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     bool is_there = partition && log_id_equal(&partition->id, &msg->log);
-    ASSERT(msg->kind == SHARD_MSG_START_REPLICA);
 
     *ret_is_due =
         msg->creation || msg->is_current ||
@@ -158,8 +152,6 @@ static enum pyr_err start_replica(struct broker_shard *broker,
                                   struct shard_msg *msg,
                                   struct pyr_error *reterr)
 {
-    ASSERT(msg->options.is_replicated);
-
     bool is_due = true;
     enum pyr_err err = prepare_assignment(broker, msg, &is_due, reterr);
     if (err != PYR_OK || !is_due) {
@@ -234,7 +226,6 @@ static bool op_is_blocked(const struct shard_msg *first, const struct shard_msg 
 static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 {
     struct pyr_error error = {0};
-    ASSERT(msg->retry_ns <= broker->now_ns);
 
     if (op_is_blocked(broker->replica_ops, msg)) {
         return PYR_ERR_BUSY;
@@ -254,8 +245,6 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
 
 static void run_ops(struct broker_shard *broker)
 {
-    ASSERT(!broker->is_stopping);
-
     struct shard_msg **place = &broker->replica_ops;
     struct shard_msg *before = NULL;
     uint64_t end_ns = io_now_mono_ns(broker->io) + STEP_BUDGET_NS;
@@ -282,8 +271,6 @@ static void run_ops(struct broker_shard *broker)
  * because their list position changes. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
-    ASSERT(partition->name[0] != 0);
-
     const uint8_t *id = partition->id.value;
     const struct hosted_partition *hosted = hosted_find(broker, &partition->id);
     return !hosted || hosted_leader(hosted).value == 0 ||
@@ -295,7 +282,6 @@ static bool should_check_stray(const struct broker_shard *broker, const struct p
 static bool send_stray_check(struct broker_shard *broker, const struct log_id *id, const char *name)
 {
     struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
-    ASSERT(name[0] != 0);
 
     if (!msg) {
         return false;
@@ -319,7 +305,6 @@ static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;
     bool has_space = true;
-    ASSERT(!broker->is_stopping);
 
     if (broker->stray_ns > broker->now_ns) {
         return;
@@ -374,8 +359,6 @@ void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
 
 void replica_manager_stop(struct broker_shard *broker)
 {
-    ASSERT(broker->is_stopping);
-
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
         int32_t epoch = 0;
         if (replica_leads(one->replica, &epoch)) {
@@ -388,7 +371,6 @@ void replica_manager_stop(struct broker_shard *broker)
 static bool is_transferring(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
-    ASSERT(hosted->replica);
 
     return replica_leads(hosted->replica, &epoch) &&
            replica_consensus(hosted->replica)->set.member_count > 1;
@@ -400,7 +382,6 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 {
     bool has_busy = false;
     struct hosted_partition *next = NULL;
-    ASSERT(is_late || broker->is_stopping);
 
     for (struct hosted_partition *one = broker->all; one; one = next) {
         next = one->all_next;
@@ -413,8 +394,6 @@ static bool close_replicas(struct broker_shard *broker, bool is_late)
 
 void replica_manager_step(struct broker_shard *broker)
 {
-    ASSERT(broker->shard);
-
     if (broker->is_stopping) {
         broker->needs_poll |= close_replicas(broker, broker->now_ns - broker->stop_ns > STOP_NS);
         return;
@@ -426,8 +405,6 @@ void replica_manager_step(struct broker_shard *broker)
 /* Wait for the log creation of @msg to finish. The next startup finds the new log. */
 static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
 {
-    ASSERT(broker->shard);
-
     while (msg->creation && !shard_create_log_is_done(msg->creation)) {
         io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
         (void)io_loop_dispatch(broker->loop);

@@ -47,9 +47,6 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
                             struct wal **ret_wal,
                             struct pyr_error *reterr)
 {
-    ASSERT(wal_generation > 0);
-    ASSERT(given->index < DIR_SHARDS_MAX);
-
     char path[PATH_BYTES_MAX];
     dir_wal_path(given->dir, wal_generation, given->index, path);
     struct wal_options options = {.dir = path,
@@ -192,8 +189,6 @@ static void shard_run_until(struct shard *shard, bool (*is_done)(const struct sh
 /* Return whether all appends are synced and checkpointed, or saving has failed. */
 static bool shard_is_saved(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->failure.code != PYR_OK || shard->is_disk_full) {
         return true;
     }

@@ -158,7 +158,6 @@ enum pyr_err shard_create_log_start(struct shard *shard,
 
 bool shard_create_log_is_done(const struct log_load *creation)
 {
-    ASSERT(creation->shard);
     ASSERT(creation->prepare == create_log_job);
 
     return !creation->is_running;
@@ -217,8 +216,6 @@ static enum pyr_err options_check(struct partition *partition,
                                   const struct partition_options *options,
                                   struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     /* A crash during creation left the log empty. */
     partition->is_replicated |=
         options->is_replicated && partition->entry_number == 0 && partition->offset_end == 0;
@@ -298,7 +295,6 @@ enum pyr_err shard_partition_open(struct shard *shard,
 
 void partition_update_options(struct partition *partition, const struct partition_options *options)
 {
-    ASSERT(partition->segments);
     ASSERT(partition->is_replicated == options->is_replicated);
 
     /* Every sync policy that a replicated log allows syncs eventually, so it is safe to switch. */

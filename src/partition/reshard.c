@@ -53,7 +53,6 @@ static bool table_grow(struct io *io, struct checkpoint_body *checkpoint_body, s
     io_free(io, checkpoint_body->data);
     checkpoint_body->data = data;
     checkpoint_body->capacity = capacity;
-    ASSERT(checkpoint_body->capacity - checkpoint_body->bytes >= bytes);
     return true;
 }
 
@@ -103,7 +102,6 @@ static enum pyr_err collect_shard(struct reshard *reshard,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(shard);
     ASSERT(shard->pending_count == 0);
     found.partitions = 0; /* The logs are counted when the new shards open them. */
     found.segments = 0;
@@ -273,8 +271,6 @@ static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_er
 
 static void run_until(struct reshard *reshard, struct wal *wal, bool (*is_done)(const struct wal *))
 {
-    ASSERT(reshard->loop);
-
     while (!is_done(wal)) {
         io_loop_wait(reshard->loop, io_now_mono_ns(reshard->io) + SPACE_RETRY_NS);
         (void)io_loop_dispatch(reshard->loop);

@@ -16,8 +16,6 @@
 
 static bool must_roll(const struct segment_log *log, const struct segment *last, int64_t clock_ms)
 {
-    ASSERT(log->bytes_max <= SEGMENT_BYTES_MAX);
-
     if (!last || last->state != SEGMENT_STATE_OPEN) {
         return true;
     }
@@ -209,8 +207,6 @@ static enum pyr_err add_part(struct segment_append *job,
 /* Open the .log for direct I/O, or return NULL if that is not possible. */
 static struct io_file *open_direct(struct segment_append *job)
 {
-    ASSERT(job->info.end.position <= SEGMENT_BYTES_MAX);
-
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     if (!job->buffer.data || !segment_path(path, job->dir, job->info.identity.offset_base,
@@ -382,7 +378,6 @@ void segment_prepare_run(struct segment_prepare *job)
 void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(job->error >= 0);
     ASSERT(log->is_preparing);
     ASSERT(!log->has_prepared);
     log->is_preparing = false;

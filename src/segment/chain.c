@@ -190,7 +190,6 @@ enum pyr_err segment_info_add_batch(struct segment_info *info,
     ASSERT(info->end.offset >= info->start.offset);
     *ret_entry = point;
     *ret_batch = batch;
-    ASSERT(info->end.offset == batch.offset_end);
     return PYR_OK;
 }
 

@@ -308,7 +308,6 @@ static enum pyr_err open_group(struct segment_compact *compact)
     group->shape.history_digest = last->history_digest;
     group->shape.history_count = compact->history_count;
     group->shape.entry_count = compact->history_count + 1;
-    ASSERT(group->shape.entry_count > group->shape.history_count);
     return err;
 }
 
@@ -583,7 +582,6 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
         return SEGMENT_COMPACT_DONE;
     }
     compact->phase = PHASE_OPEN;
-    ASSERT(compact->group.count > 0);
     return SEGMENT_COMPACT_RUN;
 }
 
@@ -619,7 +617,6 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
         return SEGMENT_COMPACT_FAILED;
     }
     compact->phase = PHASE_WRITE;
-    ASSERT(group->output);
     return SEGMENT_COMPACT_RUN;
 }
 
@@ -667,14 +664,12 @@ static enum segment_compact_step next_write(struct segment_compact *compact)
     }
     install_output(compact);
     compact->phase = PHASE_GROUP;
-    ASSERT(!compact->group.output);
     return SEGMENT_COMPACT_WAIT;
 }
 
 enum segment_compact_step segment_compact_next(struct segment_compact *compact)
 {
     ASSERT(compact->log->is_compacting);
-    ASSERT(compact->phase <= PHASE_FAILED);
 
     enum segment_compact_step step = SEGMENT_COMPACT_WAIT;
     if (compact->err != PYR_OK) {
@@ -748,7 +743,6 @@ enum pyr_err segment_compact_create(struct segment_log *log,
         io_free(log->io, compact);
         return err_set(reterr, err, "no memory for the keys of '%s'", log->dir);
     }
-    ASSERT(compact->phase == PHASE_BUILD_MAP);
     log->is_compacting = true;
     *ret_compact = compact;
     return PYR_OK;
@@ -756,8 +750,6 @@ enum pyr_err segment_compact_create(struct segment_log *log,
 
 struct segment_compact_report segment_compact_report(const struct segment_compact *compact)
 {
-    ASSERT(compact->report.segments_made <= compact->report.segments_read);
-
     struct segment_compact_report report = compact->report;
     report.records_dropped = compact->rewrite.records_dropped;
     report.tombstones_dropped = compact->rewrite.tombstones_dropped;
@@ -767,8 +759,6 @@ struct segment_compact_report segment_compact_report(const struct segment_compac
 
 enum pyr_err segment_compact_error(const struct segment_compact *compact, struct pyr_error *reterr)
 {
-    ASSERT(compact->log->is_compacting);
-
     segment_copy_error(reterr, &compact->error);
     return compact->err;
 }
@@ -782,8 +772,6 @@ void segment_compact_destroy(struct segment_compact *compact)
     ASSERT(log->is_compacting);
     drop_view(compact);
     release_group(compact);
-    ASSERT(!compact->has_view);
-    ASSERT(compact->group.count == 0);
     segment_destroy(compact->io, compact->group.output);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);

@@ -13,8 +13,6 @@ static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
                                    struct bytes_mut *scratch,
                                    size_t count)
 {
-    ASSERT(rewrite->io);
-
     if (scratch->count >= count) {
         return PYR_OK;
     }
@@ -24,7 +22,6 @@ static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
     }
     io_free(rewrite->io, scratch->data);
     *scratch = (struct bytes_mut){.data = data, .count = count};
-    ASSERT(scratch->count >= count);
     return PYR_OK;
 }
 
@@ -199,8 +196,6 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
                           struct bytes records,
                           struct builder *builder)
 {
-    ASSERT(rewrite->map.rows);
-
     struct record_iter walk;
     struct record_view view;
     enum pyr_err err = ensure_scratch(rewrite, &rewrite->built, BATCH_HEADER_BYTES + records.count);

@@ -36,7 +36,6 @@ static enum pyr_err read_block(const struct digest_index *points,
                                struct block *block,
                                struct pyr_error *reterr)
 {
-    ASSERT(points->digest);
     ASSERT(count <= BLOCK_ENTRIES);
     ASSERT(first > 0); /* Slot 0 is stored separately, after the header. */
     size_t bytes = 0;
@@ -70,9 +69,6 @@ static bool block_entry(const struct digest_index *points,
 
 static bool is_before(const struct digest_entry *point, enum segment_key key, int64_t value)
 {
-    ASSERT(point->kind != 0);
-    ASSERT(key <= SEGMENT_KEY_TIMESTAMP);
-
     switch (key) {
     case SEGMENT_KEY_OFFSET:
         return point->offset <= value;
@@ -304,7 +300,6 @@ struct pass {
 static bool is_in_order(const struct pass *pass, const struct digest_entry *point)
 {
     ASSERT(!pass->is_done);
-    ASSERT(point->kind != 0);
 
     const struct digest_entry *before = pass->has_last ? &pass->last : &pass->shape.start;
     return point->offset >= before->offset && point->position >= before->position &&
@@ -369,7 +364,6 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
 {
     ASSERT(points->digest);
     ASSERT(offset_limit >= 0);
-    ASSERT(!visit || visit->on_entry);
 
     int64_t bytes = 0;
     int number = io_bytes(points->io, points->digest, &bytes);

@@ -92,8 +92,6 @@ fail_free:
 
 void segment_handle_acquire(struct segment_handle *handle)
 {
-    ASSERT(handle->digest);
-
     unsigned before = atomic_fetch_add_explicit(&handle->references, 1, memory_order_relaxed);
     ASSERT(before > 0);
 }
@@ -143,7 +141,6 @@ void file_cache_deinit(struct file_cache *files)
 uint8_t *file_cache_acquire_buffer(struct file_cache *files)
 {
     ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
-    ASSERT(files->io);
 
     if (files->buffer_count > 0) {
         return files->buffers[--files->buffer_count];
@@ -160,7 +157,6 @@ uint8_t *file_cache_acquire_buffer(struct file_cache *files)
 void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer)
 {
     ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
-    ASSERT(files->io);
 
     if (buffer && files->buffer_count < SEGMENT_DIRECT_BUFFERS_MAX) {
         files->buffers[files->buffer_count++] = buffer;

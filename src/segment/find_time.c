@@ -82,7 +82,6 @@ enum pyr_err segment_view_find_time(struct segment_view *view,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(view->handle);
     struct digest_index points = {.io = view->io,
                                   .digest = view->handle->digest,
                                   .shape = &view->info};

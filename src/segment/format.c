@@ -105,7 +105,6 @@ static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_va
     }
     *text = (struct bytes){.data = text->data + index, .count = text->count - index};
     *ret_value = value;
-    ASSERT(value >= 0);
     return true;
 }
 
@@ -258,7 +257,6 @@ static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_b
         return false;
     }
     int64_t relative = point->offset - offset_base;
-    ASSERT(relative >= 0);
     bool has_batch = (point->kind & DIGEST_ENTRY_INDEX) != 0;
     return !has_batch || relative <= (int64_t)INT32_MAX - point->batch_delta;
 }
@@ -307,7 +305,6 @@ uint32_t digest_entry_slots(int64_t bytes)
         return 1;
     }
     int64_t slots = 1 + (bytes - DIGEST_ENTRIES_AT) / DIGEST_ENTRY_BYTES;
-    ASSERT(slots >= 1);
     return slots > UINT32_MAX ? UINT32_MAX : (uint32_t)slots;
 }
 

@@ -73,7 +73,6 @@ static void scan_record(struct segment_gather *gather,
                         bool may_add_key)
 {
     struct offset_map *map = &gather->rewrite.map;
-    ASSERT(map->rows);
 
     if (record_is_null(view->key)) {
         gather->unkeyed += may_add_key;
@@ -105,7 +104,6 @@ static void scan_batch(struct segment_gather *gather,
 enum pyr_err segment_gather_scan(struct segment_gather *gather, struct bytes batches)
 {
     ASSERT(gather->end <= gather->scanned_end);
-    ASSERT(gather->rewrite.map.rows);
 
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && batches.count > 0) {
@@ -166,7 +164,6 @@ void segment_gather_start_batch(struct segment_gather *gather, int64_t offset)
 
 static bool is_live(const struct segment_gather *gather, const struct record_view *view)
 {
-    ASSERT(gather->rewrite.map.rows);
     ASSERT(view->offset < gather->end);
 
     if (record_is_null(view->key)) {

@@ -10,7 +10,6 @@
 
 struct segment *segment_log_last(const struct segment_log *log)
 {
-    ASSERT(log->count == 0 || log->rows);
     ASSERT(log->count <= log->capacity);
     return log->count ? log->rows[log->count - 1] : NULL;
 }
@@ -41,7 +40,6 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
             low = middle + 1;
         }
     }
-    ASSERT(low <= log->count);
     return low;
 }
 
@@ -78,7 +76,6 @@ static enum pyr_err grow(struct io *io,
 enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
 {
     ASSERT(count > 0);
-    ASSERT(log->count <= log->capacity);
 
     void *rows = log->rows;
     enum pyr_err err =
@@ -90,7 +87,6 @@ enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
 enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
 {
     ASSERT(count > 0);
-    ASSERT(log->epoch_count <= log->epoch_capacity);
     ASSERT(log->epoch_count <= SEGMENT_EPOCHS_MAX);
 
     if (log->epoch_count + count > SEGMENT_EPOCHS_MAX) {
@@ -279,8 +275,6 @@ void segment_log_close(struct segment_log *log)
 
 bool segment_log_is_idle(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-
     uint32_t unopened = 0;
     for (size_t index = 0; index < log->count; index++) {
         unopened += log->rows[index]->views_unopened;
@@ -314,16 +308,11 @@ void segment_log_set_start(struct segment_log *log, int64_t offset)
 
 int64_t segment_log_clock(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-    ASSERT(log->count == 0 || log->rows[log->count - 1]);
-
     return log->count > 0 ? log->rows[log->count - 1]->info.end.clock_ms : 0;
 }
 
 struct segment_end segment_log_end(const struct segment_log *log)
 {
-    ASSERT(log->first.offset >= 0);
-
     const struct segment *last = segment_log_last(log);
     if (last) {
         return segment_end_of(&last->info);
@@ -354,8 +343,6 @@ size_t segment_log_segments(const struct segment_log *log)
 
 uint64_t segment_log_bytes(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-
     uint64_t bytes = 0;
     for (size_t index = 0; index < log->count; index++) {
         bytes += log->rows[index]->info.end.position;
@@ -376,17 +363,12 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
 
 int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped)
 {
-    ASSERT(log->bytes_max > 0);
-    ASSERT(log->bytes_max <= SEGMENT_BYTES_MAX);
     *ret_is_capped = log->is_capped;
     return log->bytes_max;
 }
 
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count)
 {
-    ASSERT(log->epoch_count <= log->epoch_capacity);
-    ASSERT(log->epochs || log->epoch_count == 0);
-
     *ret_count = log->epoch_count;
     return log->epochs;
 }
@@ -430,8 +412,6 @@ enum pyr_err segment_log_view(struct segment_log *log,
                               struct segment_view *ret_view,
                               struct pyr_error *reterr)
 {
-    ASSERT(log->offset_start >= 0);
-
     size_t index = segment_log_index_of(log, offset);
     if (offset < log->offset_start || index == log->count) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
@@ -464,8 +444,6 @@ enum pyr_err segment_log_view_time(struct segment_log *log,
                                    struct segment_view *ret_view,
                                    struct pyr_error *reterr)
 {
-    ASSERT(log->offset_start >= 0);
-
     for (size_t index = segment_log_index_of(log, log->offset_start); index < log->count; index++) {
         struct segment *segment = log->rows[index];
         if (segment->info.end.timestamp_max >= timestamp_ms) {

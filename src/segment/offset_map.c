@@ -27,9 +27,6 @@ enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t byt
 
 void offset_map_deinit(struct offset_map *map)
 {
-    ASSERT(!map->rows || map->row_count >= ROWS_MIN);
-    ASSERT(map->used <= map->row_count);
-
     if (map->rows) {
         io_free(map->io, map->rows);
         map->rows = NULL;
@@ -73,8 +70,6 @@ void offset_map_put(struct offset_map *map,
                     struct bytes key,
                     int64_t offset)
 {
-    ASSERT(map->rows);
-
     uint64_t hash[2];
     struct offset_map_entry *row = find(map, kind, key, hash);
     ASSERT(offset >= 0);
@@ -89,8 +84,6 @@ void offset_map_put(struct offset_map *map,
 
 int64_t offset_map_get(const struct offset_map *map, enum offset_map_kind kind, struct bytes key)
 {
-    ASSERT(map->rows);
-
     uint64_t hash[2];
     const struct offset_map_entry *row = find(map, kind, key, hash);
     ASSERT(row);

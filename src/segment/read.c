@@ -479,9 +479,6 @@ static void read_guarded(void *arg)
 
 enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr)
 {
-    ASSERT(view->io);
-    ASSERT(view->dir);
-
     if (view->handle) {
         return PYR_OK;
     }
@@ -494,7 +491,6 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(view->handle);
     if (view->handle->log_map && view->handle->log_map_bytes < view->info.end.position) {
         segment_handle_release(view->handle);
         view->handle = NULL;

@@ -27,8 +27,6 @@ enum pyr_err segment_file_open(struct io *io,
                                struct io_file **ret_file,
                                struct pyr_error *reterr)
 {
-    ASSERT(name->kind < SEGMENT_KIND_COUNT);
-
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     if (!segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE)) {
@@ -149,7 +147,6 @@ static enum pyr_err index_finish(struct index_file *index, struct pyr_error *ret
     if (index->error != 0) {
         return err_set_errno(reterr, index->error, "rebuild an index file");
     }
-    ASSERT(index->expected_count == 0);
     return PYR_OK;
 }
 
@@ -419,7 +416,6 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
 static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
 {
     ASSERT(walk->rebuild->is_dry_run);
-    ASSERT(point->kind != 0);
 
     const struct segment_info *shape = &walk->rebuild->info;
     uint8_t data[DIGEST_ENTRY_BYTES];

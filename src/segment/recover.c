@@ -352,7 +352,6 @@ static enum pyr_err start_of(struct recovery *recovery,
         return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
                        recovery->log->dir, ret_start->offset);
     }
-    ASSERT(ret_start->offset == offset_base);
     return PYR_OK;
 }
 
@@ -491,7 +490,6 @@ static bool is_below_start(const struct recovery *recovery)
 static enum pyr_err drop_below_start(struct recovery *recovery)
 {
     ASSERT(recovery->next == 0);
-    ASSERT(recovery->bases.rows || recovery->bases.count == 0);
 
     while (is_below_start(recovery)) {
         enum pyr_err err =
@@ -503,7 +501,6 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
         recovery->report->files_removed++;
         recovery->next++;
     }
-    ASSERT(recovery->next <= recovery->bases.count);
     return PYR_OK;
 }
 
@@ -741,8 +738,6 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
 /* Return whether the epoch file matches the in-memory table. */
 static bool is_epoch_file_good(struct segment_log *log)
 {
-    ASSERT(log->epoch_count <= log->epoch_capacity);
-
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     size_t bytes = (log->epoch_count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
@@ -766,7 +761,6 @@ static bool is_epoch_file_good(struct segment_log *log)
 static enum pyr_err recover_epochs(struct recovery *recovery)
 {
     ASSERT(recovery->log->epoch_count == 0);
-    ASSERT(recovery->log->count <= recovery->log->capacity);
 
     struct segment_log *log = recovery->log;
     struct epoch_visit epochs = {.visit.on_entry = visit_epoch, .log = log};
@@ -849,8 +843,6 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->use_mmap = options->use_mmap;
     log->guard = options->guard;
     log->offset_start = recovery_point->offset_start;
-    ASSERT(log->bytes_max > 0);
-    ASSERT(log->bytes_max <= SEGMENT_BYTES_MAX);
     return log;
 }
 

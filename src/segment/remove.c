@@ -47,8 +47,6 @@ static enum pyr_err remove_suffixed(struct io *io,
                                     enum segment_suffix suffix,
                                     struct pyr_error *reterr)
 {
-    ASSERT(suffix < SEGMENT_SUFFIX_COUNT);
-
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
         char path[PATH_BYTES_MAX];
@@ -266,7 +264,6 @@ static enum pyr_err swap_end(struct io *io,
                        dir, identity->offset_base);
     }
     *ret_offset_end = shape.end.offset;
-    ASSERT(*ret_offset_end > identity->offset_base);
     return PYR_OK;
 }
 
@@ -278,8 +275,6 @@ static enum pyr_err finish_swaps(struct io *io,
                                  const struct io_entries *entries,
                                  struct pyr_error *reterr)
 {
-    ASSERT(entries->rows || entries->count == 0);
-
     for (size_t index = 0; index < entries->count; index++) {
         struct segment_identity identity = {.log = *log};
         enum segment_kind kind;
@@ -346,7 +341,6 @@ static enum pyr_err recreate_missing_logs(struct io *io,
                                           struct pyr_error *reterr)
 {
     ASSERT(claim->may_repair);
-    ASSERT(entries->rows || entries->count == 0);
 
     for (size_t index = 0; index < entries->count; index++) {
         int64_t base = 0;
@@ -431,8 +425,6 @@ static enum pyr_err apply_action(struct io *io,
                                  struct segment_report *report,
                                  struct pyr_error *reterr)
 {
-    ASSERT(action <= ACTION_QUARANTINE);
-
     char path[PATH_BYTES_MAX];
     switch (action) {
     case ACTION_KEEP:

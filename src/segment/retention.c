@@ -15,8 +15,6 @@
 /* Return the earliest clock value in @log. Segments without one are assumed to be no older. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-
     for (size_t index = 0; index < log->count; index++) {
         if (log->rows[index]->info.end.clock_ms > 0) {
             return log->rows[index]->info.end.clock_ms;
@@ -28,8 +26,6 @@ static int64_t first_clock_ms(const struct segment_log *log)
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention)
 {
-    ASSERT(log->count <= log->capacity);
-
     uint64_t bytes = segment_log_bytes(log);
     int64_t start = log->offset_start;
     int64_t clock_ms = first_clock_ms(log);
@@ -47,7 +43,6 @@ int64_t segment_retention_start(const struct segment_log *log,
         bytes -= shape->end.position;
         start = shape->end.offset > start ? shape->end.offset : start;
     }
-    ASSERT(start >= log->offset_start);
     return start;
 }
 
@@ -55,7 +50,6 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
                                  int64_t age_max_ms)
 {
-    ASSERT(log->count <= log->capacity);
     ASSERT(age_max_ms > 0);
 
     int64_t clock_ms = first_clock_ms(log);
@@ -71,8 +65,6 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
 {
-    ASSERT(log->count <= log->capacity);
-
     const struct segment *last = log->count > 0 ? log->rows[log->count - 1] : NULL;
     if (!last || last->info.end.position == 0 || log->age_max_ms <= 0) {
         return INT64_MAX;

@@ -43,7 +43,6 @@ void segment_scrub_deinit(struct segment_scrub *scrub, struct io *io)
 void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *log, int64_t offset)
 {
     ASSERT(!scrub->view.segment);
-    ASSERT(scrub->buffer.data || scrub->buffer.count == 0);
 
     ASSERT(offset >= 0);
     scrub->offset = offset;

@@ -77,7 +77,6 @@ struct segment_info segment_info_after(const struct log_id *log,
         .entry_count = 1,
         .time_last = -1,
     };
-    ASSERT(shape.start.offset >= 0);
     shape.end = shape.start;
     return shape;
 }

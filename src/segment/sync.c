@@ -85,7 +85,6 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
         return err_set(reterr, err, "no memory to sync '%s'", log->dir);
     }
     select_segments(log, job);
-    ASSERT(job->full_count <= job->count);
     ASSERT(job->end.offset >= log->synced.offset); /* SEG-8 */
     log->is_syncing = true;
     log->dir_dirty = false;

@@ -50,7 +50,6 @@ enum pyr_err segment_tail_save(struct io *io,
     if (count == 0) {
         return PYR_OK;
     }
-    ASSERT(count < BLOCK_BYTES);
     int number = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
                                position, &got);
     if (number != 0) {

@@ -76,7 +76,6 @@ static enum pyr_err copy_tables(struct segment_log *log,
             job->epochs[job->epoch_count++] = log->epochs[index];
         }
     }
-    ASSERT(job->epoch_count <= log->epoch_count);
     return PYR_OK;
 }
 

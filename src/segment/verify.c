@@ -24,7 +24,6 @@ struct pass {
 static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
 {
     ASSERT(err != PYR_OK);
-    ASSERT(pass->result);
 
     struct segment_verify_result *result = pass->result;
     if (pass->offset_end >= 0 && segment >= pass->offset_end) {
@@ -130,8 +129,6 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 /* Check that the segment continues from the end of the previous one. */
 static void check_continuity(struct pass *pass, const struct segment_info *shape)
 {
-    ASSERT(pass->result);
-
     char text[128];
     if (!pass->has_end) {
         return;

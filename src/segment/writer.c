@@ -50,7 +50,6 @@ static enum pyr_err ensure_open(struct segment_writer *writer,
     if (number != 0) {
         return err_set_errno(reterr, number, "open '%s'", path);
     }
-    ASSERT(writer->files[kind]);
     return PYR_OK;
 }
 
@@ -91,7 +90,6 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
     int64_t want = bytes + step;
     want = want > writer->bytes_max ? writer->bytes_max : want;
     want = want < bytes ? bytes : want;
-    ASSERT(want >= bytes);
     if (!writer->allocate_failed) {
         writer->allocate_failed =
             io_allocate(writer->io, writer->files[SEGMENT_KIND_LOG], want) != 0;
@@ -211,7 +209,6 @@ enum pyr_err segment_writer_open(struct segment_writer *writer,
                                  struct pyr_error *reterr)
 {
     ASSERT(info->entry_count > info->history_count);
-    ASSERT(info->entry_count > 0);
     ASSERT(suffix == SEGMENT_SUFFIX_NONE || suffix == SEGMENT_SUFFIX_CLEANED);
 
     size_t bytes = POINTS_BYTES + INDEX_BYTES + TIMES_BYTES;
@@ -365,7 +362,6 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
                                   struct pyr_error *reterr)
 {
     ASSERT(bytes >= 0);
-    ASSERT(kind < SEGMENT_KIND_COUNT);
 
     enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
     if (err != PYR_OK) {

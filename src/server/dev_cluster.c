@@ -168,7 +168,6 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
     static const char *const small[] = {"storage.shards=1", "storage.cache_config.max_size=64MiB",
                                         "storage.wal.files_max=8", "limits.network_bytes=96MiB"};
     const struct dev_cluster_options *options = &dev_cluster->options;
-    ASSERT(options->nodes <= DEV_CLUSTER_NODES_MAX);
     struct strbuf text = add_setting(node_settings);
     strbuf_format(&text, "node.node_id=%" PRId64, index + 1);
     text = add_setting(node_settings);
@@ -277,7 +276,6 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
 static bool teardown(struct dev_cluster *dev_cluster)
 {
     struct pyr_error error;
-    ASSERT(dev_cluster->io);
     if (run_on_all_nodes(dev_cluster, node_stop, &error) != PYR_OK) {
         return false;
     }

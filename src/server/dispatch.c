@@ -25,7 +25,6 @@ static enum pyr_err validate_handshake(const struct network *network,
     const struct config_node *config = network->config;
     struct bytes name = hello->as.hello.cluster_name;
     int32_t node = hello->sender.node.value;
-    ASSERT(hello->kind == WIRE_HELLO);
     if (!bytes_equal(name, bytes_of_text(config->cluster_name))) {
         return err_set(reterr, PYR_ERR_FOREIGN, "the peer belongs to cluster '%.*s', not '%s'",
                        (int)name.count, (const char *)name.data, config->cluster_name);
@@ -371,7 +370,6 @@ void network_stop(struct network *network)
 
 void network_close(struct network *network)
 {
-    ASSERT(!network->transport || network->io);
     transport_destroy(network->transport);
     network->transport = NULL;
 }

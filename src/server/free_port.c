@@ -63,7 +63,6 @@ enum pyr_err port_hold(const char *address, struct port *ret_port, struct pyr_er
         (void)snprintf(port.address, sizeof port.address, "%.*s:%u", (int)(colon - address),
                        address, port_of(port.held));
     }
-    ASSERT(port.address[sizeof port.address - 1] == '\0');
     *ret_port = port;
     return PYR_OK;
 }

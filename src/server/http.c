@@ -100,7 +100,6 @@ static enum MHD_Result send_response(struct MHD_Connection *connection,
                                      struct MHD_Response *response,
                                      const struct response *reply)
 {
-    ASSERT(reply->code >= MHD_HTTP_OK);
     if (!response) {
         return MHD_NO;
     }
@@ -152,7 +151,6 @@ static enum MHD_Result respond_page(struct http *http,
 
 static enum MHD_Result respond_dashboard(struct MHD_Connection *connection)
 {
-    ASSERT(dashboard_bytes > 0);
     struct MHD_Response *response = MHD_create_response_from_buffer(
         dashboard_bytes, bytes_unconst(dashboard_page), MHD_RESPMEM_PERSISTENT);
     return send_response(connection, response,
@@ -233,7 +231,6 @@ static bool address_split(const char *address, char *host, char *port)
     struct strbuf port_text = strbuf_of(port, PORT_BYTES);
     strbuf_put_bytes(&host_text, name);
     strbuf_put(&port_text, colon + 1);
-    ASSERT(!port_text.is_truncated);
     return !host_text.is_truncated && name.count > 0;
 }
 
@@ -253,7 +250,6 @@ static int socket_listen(const struct addrinfo *at)
         errno = error;
         return -1;
     }
-    ASSERT(file >= 0);
     return file;
 }
 

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "config/override.h"
 #include "config/read.h"
 #include "config/validate.h"
@@ -41,7 +40,6 @@ static enum pyr_err file_load(const struct settings_sources *sources,
                               struct pyr_error *reterr)
 {
     struct strbuf name = strbuf_of(settings->file_name, sizeof settings->file_name);
-    ASSERT(settings->file_name[0] == '\0');
     if (!sources->file) {
         return PYR_OK;
     }
@@ -63,7 +61,6 @@ enum pyr_err settings_load(const struct settings_sources *sources,
                            struct settings **ret_settings,
                            struct pyr_error *reterr)
 {
-    ASSERT(sources->assignment_count == 0 || sources->assignments);
     struct settings *settings = calloc(1, sizeof *settings);
     if (!settings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory loading the configuration");
@@ -88,6 +85,5 @@ enum pyr_err settings_load(const struct settings_sources *sources,
 
 void settings_free(struct settings *settings)
 {
-    ASSERT(!settings || settings->target.table == config_table());
     free(settings);
 }

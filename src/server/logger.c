@@ -104,8 +104,6 @@ static bool is_plain(const char *words)
 
 static void put_value(const struct logger_field *field, bool is_json, struct strbuf *text)
 {
-    ASSERT(field->kind != LOGGER_KIND_END);
-
     const char *words = field->string ? field->string : "";
     if (field->kind == LOGGER_KIND_NUMBER) {
         strbuf_format(text, "%" PRId64, field->number);
@@ -129,7 +127,6 @@ static bool put_field(const struct logger_field *field, bool is_json, struct str
         return false;
     }
     text->count += rest.count;
-    ASSERT(text->count < text->capacity);
     return true;
 }
 

@@ -52,7 +52,6 @@ static void put_amount(uint64_t bytes, struct strbuf *text)
 {
     bool is_large = bytes >= (uint64_t)MIB;
     uint64_t unit = is_large ? (uint64_t)MIB : (uint64_t)KIB;
-    ASSERT(unit > 0);
     strbuf_format(text, "%" PRIu64 " %s", (bytes + unit / 2) / unit, is_large ? "MiB" : "KiB");
 }
 

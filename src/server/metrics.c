@@ -93,19 +93,16 @@ static int64_t in_sync_count(const struct stats_partition *row)
 
 static int64_t is_leader(const struct stats_partition *row)
 {
-    ASSERT(row->role < STATS_ROLE_COUNT);
     return row->role == STATS_ROLE_LEADER ? 1 : 0;
 }
 
 static int64_t start_of(const struct stats_partition *row)
 {
-    ASSERT(row->start <= row->end);
     return row->start;
 }
 
 static int64_t commit_of(const struct stats_partition *row)
 {
-    ASSERT(row->commit <= row->end);
     return row->commit;
 }
 

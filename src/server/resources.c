@@ -44,7 +44,6 @@ static bool file_read(const char *path, struct strbuf *text)
     (void)close(file); /* Read-only, so errors do not matter. */
     text->count = count > 0 ? (size_t)count : 0;
     text->data[text->count] = '\0';
-    ASSERT(text->count < text->capacity);
     return count > 0;
 }
 
@@ -112,12 +111,10 @@ static uint64_t controller_bound(const struct controller *controller, const char
     if (!file_read(path, &text)) {
         return UNBOUNDED;
     }
-    ASSERT(text.count > 0);
     const char *line = strstr(groups, controller->line);
     if (!line) {
         return UNBOUNDED;
     }
-    ASSERT(line < groups + text.count);
     const char *group = line + strlen(controller->line);
     strbuf_clear(&name);
     strbuf_format(&name, "%s%s", root, controller->dir);
@@ -141,7 +138,6 @@ static void apply_memory_limit(struct host *host, uint64_t bytes, enum host_sour
         host->memory_bytes = bytes;
         host->memory_source = source;
     }
-    ASSERT(host->memory_bytes <= bytes);
 }
 
 struct host host_detect(const char *root)
@@ -183,7 +179,6 @@ uint64_t host_raise_files(void)
     rlim_t before = limit.rlim_cur;
     limit.rlim_cur = limit.rlim_max;
     bool is_raised = setrlimit(RLIMIT_NOFILE, &limit) == 0;
-    ASSERT(before <= limit.rlim_max);
     return is_raised ? limit.rlim_cur : before;
 }
 

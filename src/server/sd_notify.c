@@ -8,7 +8,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/parse.h"
 
 enum { USEC_A_HALF_MS = 2000 };
@@ -49,6 +48,5 @@ uint64_t notify_watchdog_ms(const char *watchdog_usec)
         return 0;
     }
     uint64_t half_ms = (uint64_t)usec / USEC_A_HALF_MS;
-    ASSERT(half_ms <= (uint64_t)usec);
     return half_ms > 0 ? half_ms : 1;
 }

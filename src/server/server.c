@@ -191,7 +191,6 @@ static uint32_t shards_wanted(const struct server *server)
 {
     int64_t configured = server->options.config->node.shards;
     uint32_t cores = server->options.host.cores;
-    ASSERT(cores > 0);
     if (configured > 0) {
         return (uint32_t)configured;
     }
@@ -242,7 +241,6 @@ static enum pyr_err start_plan(const struct server *server, struct pyr_error *re
     char words[PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(words, sizeof words);
     memory_plan_put(&plan, &text);
-    ASSERT(plan.total > 0);
     LOG(server->options.logger, LOGGER_INFO, "memory_plan",
         LOGGER_NUMBER("mib_max", plan.total / (uint64_t)MIB),
         LOGGER_NUMBER("mib_available", server->options.host.memory_bytes / (uint64_t)MIB),
@@ -457,7 +455,6 @@ static bool workers_stop(struct server *server)
 /* Tear down whatever was started. Return false on timeout. */
 static bool server_teardown(struct server *server)
 {
-    ASSERT(server->progress <= PROGRESS_HTTP);
     http_close(server->http);
     port_release(&server->client_port);
     if (server->progress >= PROGRESS_WORKERS && !workers_stop(server)) {

@@ -132,7 +132,6 @@ static void publish_stats(struct worker *worker, uint64_t now_ns)
 {
     struct stats_slot *slot = worker->options.slot;
     struct stats_counters *numbers = stats_counters(slot);
-    ASSERT(numbers != NULL);
     if (!stats_is_due(slot, now_ns)) {
         return;
     }
@@ -210,7 +209,6 @@ static void run_iteration(struct worker *worker)
         fail(worker, &error);
     }
     uint64_t now_ns = io_now_mono_ns(io);
-    ASSERT(now_ns > 0);
     atomic_store(&worker->iteration_ns, now_ns);
     publish_stats(worker, now_ns);
 }

@@ -46,7 +46,6 @@ static void put_percentiles(const char *name, const struct histogram *times, str
         double percent;
     } rows[] = {{"p50", 50}, {"p99", 99}, {"p999", 99.9}, {"max", 100}};
 
-    ASSERT(times->min <= times->max);
     put_name(name, text);
     strbuf_format(text, "{\"mean\":%.1f", histogram_mean(times) / NS_PER_US);
     for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {

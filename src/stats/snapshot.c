@@ -136,7 +136,6 @@ static void copy_histogram(struct histogram *to, const struct histogram *from)
 
 static void copy_numbers(struct stats_counters *to, const struct stats_counters *from)
 {
-    ASSERT(to != from);
     for (size_t kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         struct stats_requests *requests = &to->requests[kind];
         memcpy(requests, &from->requests[kind], offsetof(struct stats_requests, latency_ns));

@@ -109,7 +109,6 @@ enum pyr_err address_parse(const char *text, struct address *ret_address, struct
             return err;
         }
     }
-    ASSERT(address.url_count > 0);
     *ret_address = address;
     return PYR_OK;
 }

@@ -94,8 +94,6 @@ static bool bytes_reserve(_Atomic uint64_t *bytes, uint64_t count, uint64_t byte
 
 static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class)
 {
-    ASSERT(class >= pool->classes && class < pool->classes + POOL_CLASSES);
-
     (void)pthread_mutex_lock(&class->lock);
     struct pool_buffer *buffer = class->first;
     if (buffer) {

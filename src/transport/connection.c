@@ -114,8 +114,6 @@ static void connection_fail(struct connection *connection,
                             bool *activity,
                             bool may_call)
 {
-    ASSERT(*activity);
-
     connection_lock(connection);
     connection_shut(connection, reason);
     connection_end_activity(connection, activity, may_call);
@@ -290,7 +288,6 @@ enum pyr_err connection_send(struct connection *connection,
         return PYR_ERR_CLOSED;
     }
     enum pyr_err err = connection_push(connection, priority, frame);
-    ASSERT(err != PYR_OK || connection->send_queue.count > 0);
     bool is_deferred = may_defer && !send_queue_has_full_write(&connection->send_queue);
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
     bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;

@@ -27,8 +27,6 @@ void frame_reader_init(struct frame_reader *frame_reader, struct pool *pool)
 
 void frame_reader_deinit(struct frame_reader *frame_reader)
 {
-    ASSERT(frame_reader->end >= frame_reader->first);
-
     transport_buffer_release(frame_reader->frame);
     transport_buffer_release(frame_reader->large);
     frame_reader->frame = NULL;

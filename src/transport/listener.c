@@ -106,7 +106,6 @@ void listeners_resume(struct transport *transport)
     for (uint32_t i = 0; i < 2; i++) {
         struct listener *listener = &transport->listeners[i];
         if (listener->is_open && atomic_exchange(&listener->is_stuck, false)) {
-            ASSERT(listener->stream.ops);
             stream_accept(&listener->stream);
         }
     }

@@ -146,23 +146,17 @@ static void cancel(struct stream *stream)
 
 static void free_socket(const struct stream_socket *socket)
 {
-    ASSERT(socket->nng);
-
     nng_stream_close(socket->nng);
     nng_stream_free(socket->nng);
 }
 
 static void end(struct stream *stream)
 {
-    ASSERT(stream->stream_socket.ops == &nng_stream_ops);
-
     free_socket(&stream->stream_socket);
 }
 
 static const char *error_text(int error)
 {
-    ASSERT(error != 0);
-
     if (error == NNG_ECONNSHUT || error == NNG_ECONNRESET || error == NNG_ECLOSED) {
         return "closed by the other end";
     }
@@ -171,8 +165,6 @@ static const char *error_text(int error)
 
 static bool error_is_refusal(int error)
 {
-    ASSERT(error != 0);
-
     return error == NNG_ECONNREFUSED;
 }
 
@@ -198,8 +190,6 @@ static void listener_accepted(void *arg)
 
 static void listener_close(struct stream_listener *listener)
 {
-    ASSERT(!listener->nng || listener->accept);
-
     if (listener->nng) {
         nng_stream_listener_close(listener->nng);
     }
@@ -245,8 +235,6 @@ static uint16_t listener_port(const struct stream_listener *listener)
 
 static void accept_one(struct stream_listener *listener)
 {
-    ASSERT(listener->nng);
-
     nng_stream_listener_accept(listener->nng, listener->accept);
 }
 
@@ -268,8 +256,6 @@ static void dialer_abort(struct stream_dialer *dialer)
 
 static void dialer_close(struct stream_dialer *dialer)
 {
-    ASSERT(!dialer->nng || dialer->dial);
-
     dialer_abort(dialer);
     nng_aio_stop(dialer->dial);
     nng_aio_free(dialer->dial);

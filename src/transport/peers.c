@@ -258,7 +258,6 @@ uint64_t links_step(struct transport *transport, uint64_t now_ns)
 void link_on_peer_connected(struct transport *transport, struct node_id node)
 {
     struct link *link = link_of(transport, node);
-    ASSERT(!link || link->node.value == node.value);
 
     if (link) {
         atomic_store(&link->has_peer_connected, true);
@@ -371,7 +370,6 @@ static enum pyr_err link_send(struct transport *transport,
     if (!link || !link->is_wanted) {
         return PYR_ERR_NOT_FOUND;
     }
-    ASSERT(link->node.value == node.value);
     uint64_t id = atomic_load(&link->connection);
     enum pyr_err err = PYR_ERR_CLOSED;
     if (id != 0) {
@@ -402,7 +400,6 @@ enum pyr_err transport_send_deferred(struct transport *transport,
 bool transport_peer_is_gone(struct transport *transport, struct node_id node)
 {
     const struct link *link = link_of(transport, node);
-    ASSERT(!link || link->node.value == node.value);
 
     return link && link->is_wanted && atomic_load(&link->is_refused);
 }

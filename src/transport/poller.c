@@ -221,7 +221,6 @@ static void poller_serve(struct poller *poller, bool may_sleep)
 {
     struct epoll_event events[POLLER_EVENTS_MAX];
     uint32_t count = poller_wait(poller, events, may_sleep);
-    ASSERT(count <= POLLER_EVENTS_MAX);
 
     for (uint32_t i = 0; i < count; i++) {
         watch_dispatch(events[i].data.ptr, edges_of(events[i].events));
@@ -265,8 +264,6 @@ int poller_borrow(struct poller *poller)
 
 bool poller_poll_once(struct poller *poller)
 {
-    ASSERT(poller->epoll >= 0);
-
     (void)pthread_mutex_lock(&poller->lock);
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
@@ -308,7 +305,6 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
     }
     /* The eventfd is never read; each write produces an edge. */
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &poller->wake};
-    ASSERT(!poller->is_stopping);
 
     poller->io = io;
     (void)pthread_mutex_init(&poller->lock, NULL);

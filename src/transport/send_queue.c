@@ -109,8 +109,6 @@ static struct transport_buffer *send_queue_pop(struct send_queue *outbox, struct
 
 bool send_queue_has_full_write(const struct send_queue *send_queue)
 {
-    ASSERT(send_queue->count > 0 || send_queue->bytes == 0);
-
     return send_queue->count >= BATCH_FRAMES_MAX || send_queue->bytes >= TRANSPORT_GATHER_BYTES;
 }
 

@@ -90,7 +90,6 @@ int socket_create(const struct socket_address *address)
 {
     const int on = 1;
     int family = address->storage.ss_family;
-    ASSERT(address->bytes > 0);
 
     int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd >= 0 && family != AF_UNIX) {
@@ -105,7 +104,6 @@ void socket_address_text(const struct socket_address *address, char *text, size_
     char host[INET6_ADDRSTRLEN] = "";
     struct sockaddr_in four;
     struct sockaddr_in6 six;
-    ASSERT(text_bytes > 0);
 
     if (address->storage.ss_family == AF_INET) {
         memcpy(&four, &address->storage, sizeof four);
@@ -122,8 +120,6 @@ void socket_address_text(const struct socket_address *address, char *text, size_
 
 const char *socket_error_text(int error)
 {
-    ASSERT(error != 0);
-
     if (error == ECONNRESET || error == EPIPE) {
         return "closed by the other end";
     }

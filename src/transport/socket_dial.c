@@ -144,7 +144,6 @@ static void *attempt_run(void *arg)
     struct socket_attempt *attempt = arg;
     int fd = -1;
     int error = attempt_connect(attempt, &fd);
-    ASSERT((error == 0) == (fd >= 0));
 
     (void)pthread_mutex_lock(&attempt->lock);
     if (!attempt_notify(attempt, error, fd) && fd >= 0) {

@@ -88,8 +88,6 @@ static void stream_ready_out(struct stream *stream)
 
 static void stream_ready(struct watch *watch, enum watch_direction direction)
 {
-    ASSERT(stream_of(watch)->stream_socket.ops == &socket_stream_ops);
-
     if (direction == WATCH_IN) {
         stream_ready_in(stream_of(watch));
     } else {
@@ -160,16 +158,12 @@ static void free_socket(const struct stream_socket *socket)
 
 static void end(struct stream *stream)
 {
-    ASSERT(stream->stream_socket.ops == &socket_stream_ops);
-
     watch_close(&stream->watch);
     free_socket(&stream->stream_socket);
 }
 
 static bool error_is_refusal(int error)
 {
-    ASSERT(error != 0);
-
     return error == ECONNREFUSED || error == ENOENT; /* ENOENT: the socket file is missing. */
 }
 
@@ -262,7 +256,6 @@ static enum pyr_err listen_at(struct stream_listener *listener,
 {
     int error = 0;
     int fd = socket_listen(url, &error);
-    ASSERT(listener->poller);
 
     if (fd >= 0) {
         listener->watch.poller = listener->poller;

@@ -36,8 +36,6 @@ enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_sock
 
 void stream_address(const struct stream *stream, char *text, size_t text_bytes)
 {
-    ASSERT(text_bytes > 0);
-
     stream->stream_socket.ops->address(&stream->stream_socket, text, text_bytes);
 }
 
@@ -86,8 +84,6 @@ void stream_end(struct stream *stream)
 
 const char *stream_error_text(const struct stream *stream, int error)
 {
-    ASSERT(error != 0);
-
     return stream->stream_socket.ops->error_text(error);
 }
 

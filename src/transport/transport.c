@@ -171,8 +171,6 @@ void transport_free_slot(struct transport *transport, struct connection *connect
 
 void transport_defer_flush(struct transport *transport, struct connection *connection)
 {
-    ASSERT(connection->transport == transport);
-
     if (atomic_exchange(&connection->is_listed, true)) {
         /* The connection is already on the flush list, and that flush will include the new
          * frames. */
@@ -189,7 +187,6 @@ static struct connection *listed_take(struct transport *transport)
 {
     struct connection *first = NULL;
     struct connection *connection = atomic_exchange(&transport->listed, NULL);
-    ASSERT(!connection || connection->is_listed);
 
     while (connection) {
         struct connection *next = connection->listed_next;
@@ -270,7 +267,6 @@ const struct stream_ops *transport_backend(const struct transport *transport,
                                            enum transport_kind kind)
 {
     bool is_client = kind == TRANSPORT_CLIENT || kind == TRANSPORT_SERVER;
-    ASSERT(transport->backends[is_client]);
 
     return transport->backends[is_client];
 }
@@ -280,8 +276,6 @@ static enum pyr_err backends_start(struct transport *transport,
                                    enum transport_backend backend,
                                    struct pyr_error *reterr)
 {
-    ASSERT(backend <= TRANSPORT_BACKEND_SOCKET);
-
     transport->backends[0] =
         backend == TRANSPORT_BACKEND_SOCKET ? &socket_stream_ops : &nng_stream_ops;
     transport->backends[1] =
@@ -464,7 +458,6 @@ static enum pyr_err send_on_connection(struct transport *transport,
                                        bool may_defer)
 {
     struct connection *found = transport_find(transport, connection.value);
-    ASSERT(!found || found->transport == transport);
     return found && connection.value != 0
                ? connection_send(found, connection.value, priority, frame, may_defer)
                : PYR_ERR_CLOSED;

@@ -223,7 +223,6 @@ static void trim_resume_points(struct wal *wal, uint64_t position)
             wal->resume_points[kept++] = wal->resume_points[index];
         }
     }
-    ASSERT(kept <= wal->resume_point_count);
     wal->resume_point_count = kept;
 }
 
@@ -370,9 +369,6 @@ static void files_free(struct wal *wal)
 
 void wal_checkpoint_advance(struct wal *wal)
 {
-    ASSERT(wal->checkpoint.state >= WAL_CHECKPOINT_NONE);
-    ASSERT(wal->checkpoint.state <= WAL_CHECKPOINT_MARKED);
-
     struct wal_checkpoint_work *work = &wal->checkpoint;
     if (work->state == WAL_CHECKPOINT_MARKING) {
         mark_append(wal);

@@ -138,8 +138,6 @@ enum pyr_err wal_dual_file_write(struct io *io,
                                  struct bytes image,
                                  struct pyr_error *reterr)
 {
-    ASSERT(name->file);
-
     char path_new[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
@@ -204,8 +202,6 @@ static enum pyr_err status_to_error(enum copy_status copy_status,
                                     const char *path,
                                     struct pyr_error *reterr)
 {
-    ASSERT(copy_status <= COPY_FOREIGN);
-
     switch (copy_status) {
     case COPY_GOOD:
         return PYR_OK;

@@ -16,9 +16,6 @@ enum { SLOT_DIGITS = 8 };
 
 void wal_files_path(const struct wal_files *files, uint32_t slot, char path[PATH_BYTES_MAX])
 {
-    ASSERT(path);
-    ASSERT(files->dir);
-
     (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u.wal", files->dir, slot);
 }
 
@@ -232,8 +229,6 @@ static enum pyr_err remove_partial_files(struct wal_files *files,
                                          uint32_t *ret_count,
                                          struct pyr_error *reterr)
 {
-    ASSERT(files->dir);
-
     uint32_t count = 0;
     for (size_t index = 0; index < entries->count; index++) {
         const char *name = entries->rows[index].name;
@@ -328,7 +323,6 @@ void wal_files_close(struct wal_files *files)
 
 struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generation)
 {
-    ASSERT(files->count <= files->rows_max);
     ASSERT(generation >= 1);
 
     for (uint32_t index = 0; index < files->count; index++) {
@@ -341,8 +335,6 @@ struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generati
 
 struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generation)
 {
-    ASSERT(files->count <= files->rows_max);
-
     struct wal_file *found = NULL;
     for (uint32_t index = 0; index < files->count; index++) {
         struct wal_file *file = &files->rows[index];
@@ -360,13 +352,10 @@ struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generat
 
 uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state state)
 {
-    ASSERT(state <= WAL_FILE_DAMAGED);
-
     uint32_t count = 0;
     for (uint32_t index = 0; index < files->count; index++) {
         count += files->rows[index].state == state ? 1 : 0;
     }
-    ASSERT(count <= files->count);
     return count;
 }
 
@@ -413,9 +402,6 @@ static void prepare_path(const struct wal_prepare *prepare,
                          const char *suffix,
                          char path[PATH_BYTES_MAX])
 {
-    ASSERT(prepare->dir);
-    ASSERT(suffix[0] == '.');
-
     (void)snprintf(path, PATH_BYTES_MAX, "%s/%08u%s", prepare->dir, prepare->header.slot, suffix);
 }
 

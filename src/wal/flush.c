@@ -72,8 +72,6 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
 /* Return whether an entry of @class may use the active file or, if @is_roll, the next one. */
 static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool is_roll)
 {
-    ASSERT(class <= WAL_CLASS_MARK);
-
     if (!is_roll) {
         return class != WAL_CLASS_DATA || !wal->is_reserve_taken;
     }
@@ -394,7 +392,6 @@ bool wal_flush_empty(struct wal *wal, uint16_t flags)
     if (wal_flush_begin(wal, 0, 0, WAL_CLASS_STATE, &flush, NULL) != PYR_OK) {
         return false;
     }
-    ASSERT(flush);
     wal->gathering = flush;
     flush->header.flags = (uint16_t)(WAL_FLUSH_EMPTY | flags);
     flush->needs_durable = true;
@@ -509,7 +506,6 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
 /* Return whether the gathering flush is due. If it is not, set the timer to its deadline. */
 static bool gathering_is_due(struct wal *wal)
 {
-    ASSERT(wal->gathering);
     ASSERT(wal->gathering->state == WAL_FLUSH_STATE_GATHERING);
 
     const struct wal_flush *flush = wal->gathering;

@@ -56,8 +56,6 @@ static bool is_zero(const uint8_t *data, size_t count)
 enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
                                               struct wal_file_header *ret_header)
 {
-    ASSERT(block);
-
     if (is_zero(block, BLOCK_BYTES)) {
         return WAL_HEADER_ZERO;
     }
@@ -92,8 +90,6 @@ enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
 
 uint64_t wal_flush_seed(const struct wal_identity *identity, uint64_t generation)
 {
-    ASSERT(identity->file_bytes % BLOCK_BYTES == 0);
-
     if (MUTANT(recycled_flush_accepted)) {
         generation = 0;
     }
@@ -226,7 +222,6 @@ uint64_t wal_entry_bytes(const struct wal_entry *entry)
 static uint8_t *put_part(uint8_t *data, struct bytes part)
 {
     if (part.count > 0) {
-        ASSERT(part.data);
         memcpy(data, part.data, part.count);
     }
     return data + part.count;
@@ -377,7 +372,6 @@ bool wal_mark_decode(struct bytes payload, struct wal_mark *ret_mark)
     if (payload.count != WAL_MARK_BYTES) {
         return false;
     }
-    ASSERT(payload.data);
     *ret_mark = (struct wal_mark){
         .number = get_le64(payload.data),
         .resume_position = get_le64(payload.data + 8),

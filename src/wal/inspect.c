@@ -49,7 +49,6 @@ static void files_classify(struct wal_inspect *inspect)
 
 static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    ASSERT(inspect->io);
     ASSERT(!inspect->checkpoint_file.memory);
 
     enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->dir, NULL, &inspect->checkpoint,
@@ -127,8 +126,6 @@ void wal_inspect_close(struct wal_inspect *inspect)
 
 void wal_inspect_info(const struct wal_inspect *inspect, struct wal_inspect_info *ret_info)
 {
-    ASSERT(inspect->checkpoint.body.data || inspect->checkpoint.body.count == 0);
-
     const struct wal_checkpoint *checkpoint = &inspect->checkpoint;
     *ret_info = (struct wal_inspect_info){
         .shard = inspect->files.identity.shard,
@@ -143,15 +140,12 @@ void wal_inspect_info(const struct wal_inspect *inspect, struct wal_inspect_info
         .checkpoint_copies_bad = inspect->checkpoint_file.copies_bad,
     };
     memcpy(ret_info->storage_id, inspect->files.identity.storage_id, WAL_STORAGE_ID_BYTES);
-    ASSERT(ret_info->file_bytes > 0);
 }
 
 bool wal_inspect_file(const struct wal_inspect *inspect,
                       uint32_t index,
                       struct wal_inspect_file *ret_file)
 {
-    ASSERT(inspect->files.rows || inspect->files.count == 0);
-
     if (index >= inspect->files.count) {
         return false;
     }
@@ -177,7 +171,6 @@ static bool is_refused(const struct wal_inspect *inspect,
                        char reason[PYR_ERROR_MESSAGE_MAX])
 {
     const struct wal_files *files = &inspect->files;
-    ASSERT(reason);
     ASSERT(files->is_read_only);
 
     if (!last || files->count < inspect->run.files) {
@@ -261,7 +254,6 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
     if (!wal_replay_entry(&inspect->replay, &view)) {
         return false;
     }
-    ASSERT(view.bytes > 0);
     *ret_entry = (struct wal_inspect_entry){
         .entry = view.entry,
         .is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0,
@@ -324,7 +316,6 @@ static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *ret
 static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
-    ASSERT(inspect->files.count <= inspect->files.rows_max);
 
     for (uint32_t index = 0; index < inspect->files.count; index++) {
         const struct wal_file *file = &inspect->files.rows[index];

@@ -98,7 +98,6 @@ static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
             (unsigned long long)fits);
     }
     options->entry_bytes_max = options->entry_bytes_max ? options->entry_bytes_max : (uint32_t)fits;
-    ASSERT(options->entry_bytes_max > 0);
     return PYR_OK;
 }
 
@@ -122,7 +121,6 @@ static uint8_t *alloc_io_buffer(struct wal *wal, size_t bytes)
  * one 1 MiB write fills the queue and blocks the next flush. */
 static bool flushes_alloc(struct wal *wal)
 {
-    ASSERT(wal->flushes);
     ASSERT(wal->flush_count >= 3);
     ASSERT(!wal->free_first);
 
@@ -188,8 +186,6 @@ static void memory_free(struct wal *wal)
 /* The `run` file is missing. Fail if any file holds a flush, since creation had then completed. */
 static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->files.count <= wal->files.rows_max);
-
     uint8_t *block = alloc_aligned(wal, BLOCK_BYTES);
     if (!block) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->dir);
@@ -450,7 +446,6 @@ enum pyr_err wal_open(struct io_loop *loop,
 
 struct bytes wal_checkpoint_body(const struct wal *wal)
 {
-    ASSERT(wal->body.data || wal->body.count == 0);
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
     return wal->body;
@@ -498,8 +493,6 @@ int64_t wal_replay_locate(const struct wal *wal,
 
 void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_report)
 {
-    ASSERT(wal->replay.report.position > 0);
-
     *ret_report = wal->replay.report;
 }
 

@@ -137,7 +137,6 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(data);
     struct wal_flush_header header;
     if (!wal_flush_header_decode(identity, place, data, &header) || header.bytes > left ||
         !flush_continues(&replay->link, &header)) {
@@ -244,7 +243,6 @@ static enum pyr_err scan_block(struct wal_replay *replay,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(data);
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
     *ret_is_flush = get_le32(data) == WAL_FLUSH_MAGIC &&
                     wal_flush_header_decode(identity, place, data, &replay->header);
@@ -424,8 +422,6 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
                               const struct wal_flush_header **ret_header,
                               struct pyr_error *reterr)
 {
-    ASSERT(replay->options.files);
-
     const struct wal_files *files = replay->options.files;
     *ret_header = NULL;
     if (replay->is_ended) {

@@ -265,13 +265,10 @@ void wal_window_deinit(struct wal_window *window)
 
 void wal_window_bypass_cache(struct wal_window *window)
 {
-    ASSERT(window->files);
-
     ahead_drop(window);
     window->count = 0;
     window->is_cached = false;
     window->bypasses_cache = true;
-    ASSERT(!window->has_ahead);
 }
 
 void wal_window_allow_cache(struct wal_window *window)

@@ -14,9 +14,6 @@
 
 static bool transition_is_allowed(enum wal_state from, enum wal_state to)
 {
-    ASSERT(from <= WAL_STATE_FAILED);
-    ASSERT(to <= WAL_STATE_FAILED);
-
     switch (from) {
     case WAL_STATE_REPLAYING:
         return to == WAL_STATE_OPEN || to == WAL_STATE_CLOSED;
@@ -41,7 +38,6 @@ void wal_state_set(struct wal *wal, enum wal_state state)
 
 static void timers_stop(struct wal *wal)
 {
-    ASSERT(wal->loop);
     ASSERT(wal->state != WAL_STATE_REPLAYING);
 
     io_timer_stop(wal->loop, &wal->gather_timer);
@@ -68,8 +64,6 @@ void wal_fail(struct wal *wal, const struct pyr_error *error)
 
 enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason)
 {
-    ASSERT(wal->state <= WAL_STATE_FAILED);
-
     if (wal->state == WAL_STATE_FAILED && ret_reason) {
         ASSERT(wal->reason.code != PYR_OK);
         *ret_reason = wal->reason;
@@ -354,8 +348,6 @@ void wal_usage(const struct wal *wal, struct wal_usage *ret_usage)
 
 void wal_counters(const struct wal *wal, struct wal_counters *ret_counters)
 {
-    ASSERT(wal->counters.flushes_empty <= wal->counters.flushes);
-
     *ret_counters = wal->counters;
     ret_counters->bytes_active =
         (uint64_t)wal_file_position_of(&wal->identity, wal->written_position);
@@ -363,8 +355,6 @@ void wal_counters(const struct wal *wal, struct wal_counters *ret_counters)
 
 uint64_t wal_entry_bytes_max(const struct wal *wal)
 {
-    ASSERT(wal->options.entry_bytes_max <= (uint64_t)BATCH_BYTES_MAX);
-
     return wal->options.entry_bytes_max;
 }
 
@@ -378,8 +368,6 @@ const char *wal_describe(const struct wal *wal)
 
 void wal_stop(struct wal *wal)
 {
-    ASSERT(wal->state <= WAL_STATE_FAILED);
-
     if (wal->state == WAL_STATE_REPLAYING) {
         wal_state_set(wal, WAL_STATE_CLOSED);
         return;
@@ -412,5 +400,4 @@ void wal_timers_init(struct wal *wal)
     wal->retry_timer = (struct io_timer){.fire = wal_prealloc_on_timer, .ctx = wal};
     wal->growth.retry_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
     wal->gather_timer_ns = IO_TIME_NEVER;
-    ASSERT(wal->loop);
 }

@@ -44,7 +44,6 @@ static struct stop_check check_node(const struct diagnosis *diagnosis, struct no
 
 static bool is_safe_to_stop(const struct stop_check *stop_check)
 {
-    ASSERT(stop_check->counts[IMPACT_NONE] <= stop_check->replica_count + 1);
     return stop_check->counts[IMPACT_NO_LEADER] + stop_check->counts[IMPACT_NO_APPENDS] +
                stop_check->counts[IMPACT_CATCH_UP] + stop_check->counts[IMPACT_RECONFIGURING] ==
            0;
@@ -178,7 +177,6 @@ static int check_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count <= 1);
     status = check_cluster(&reach, &options, (struct node_id){(int32_t)node});
     connect_close(&reach);
     return status;

@@ -189,7 +189,6 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         serving += is_available(view, &partition->replicas[index]);
     }
-    ASSERT(serving <= partition->row->replica_count);
     return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
 
@@ -246,7 +245,6 @@ static void group_add(struct group *group, const struct view_partition *partitio
 /* Append the partition names of @group: "orders-0, orders-1 and 7 more". */
 static void put_group(const struct group *group, struct strbuf *text)
 {
-    ASSERT(group->count > 0);
     strbuf_put(text, group->names);
     if (group->count > NAMED_MAX) {
         strbuf_format(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
@@ -282,7 +280,6 @@ static void put_nodes(const struct view *view,
             put++;
         }
     }
-    ASSERT(put == count);
 }
 
 /* Append advice for bringing back @missing replicas of @partition. */
@@ -310,7 +307,6 @@ static void put_recovery_advice(const struct view *view,
 static bool put_lost_replicas(const struct view_partition *partition, struct strbuf *text)
 {
     bool has_any = false;
-    ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (has_lost_replica(&partition->replicas[index])) {
             strbuf_format(text, " Node %" PRId32 " is up but has lost its replica.",
@@ -337,7 +333,6 @@ static void report_leaderless(const struct view *view,
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         serving += is_available(view, &partition->replicas[index]);
     }
-    ASSERT(serving <= partition->row->replica_count);
     put_group(group, &what);
     strbuf_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
     if (group->since_ms > 0) {
@@ -411,7 +406,6 @@ static void report_group(const struct diagnosis *diagnosis,
     const struct view *view = diagnosis->now;
     const struct view_partition *one = &view->partitions[index];
     struct group group = {.first = one};
-    ASSERT(trouble_of(view, one) != TROUBLE_NONE);
     for (uint32_t other = diagnosis->first; other < index; other++) {
         if (has_same_problem(view, one, &view->partitions[other])) {
             return; /* Already reported together with an earlier partition. */

@@ -55,7 +55,6 @@ static void report_node_down(const struct view *view,
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = strstr(node->trouble, "refused") != NULL;
     bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
-    ASSERT(!node->is_up);
     strbuf_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
                   (int)node->row->address.count, (const char *)node->row->address.data);
     if (!is_heard && since_ms > 0) {
@@ -81,7 +80,6 @@ static void report_node_down(const struct view *view,
 
 static void report_unresponsive_shards(const struct view_node *node, struct findings *findings)
 {
-    ASSERT(node->is_up);
     if (node->shards_unresponsive == 0) {
         return;
     }
@@ -112,7 +110,6 @@ static bool report_unreachable_peers(const struct view *view,
                                      struct findings *findings)
 {
     bool has_unreachable_peer = false;
-    ASSERT(node->is_up);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         const struct view_peer *there = peer_of(node, other);
@@ -149,7 +146,6 @@ static void report_slow_links(const struct view *view,
                               const struct view_node *node,
                               struct findings *findings)
 {
-    ASSERT(node->is_up);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
         const struct view_peer *there = peer_of(node, other);
@@ -182,7 +178,6 @@ static void report_disk(const struct diagnosis *diagnosis,
     uint64_t p99_ns = 0;
     uint64_t flushes = 0;
     int32_t id = node->row->node.value;
-    ASSERT(node->is_up);
     if (before) {
         flushes = histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &p50_ns);
         (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 99, &p99_ns);
@@ -225,7 +220,6 @@ static void report_disk(const struct diagnosis *diagnosis,
 
 static void report_full_cache(const struct view_node *node, struct findings *findings)
 {
-    ASSERT(node->is_up);
     if (node->cache_bytes_max == 0 ||
         node->cache_bytes * 100 / node->cache_bytes_max < CACHE_PERCENT) {
         return;
@@ -280,7 +274,6 @@ static void report_clock_skew(const struct view *view,
     uint64_t median_ms = median_clock_ms(view);
     bool is_ahead = node->wall_ms > median_ms;
     uint64_t off_ms = is_ahead ? node->wall_ms - median_ms : median_ms - node->wall_ms;
-    ASSERT(node->is_up);
     if (node->wall_ms == 0 || off_ms < CLOCK_MS) {
         return;
     }
@@ -401,7 +394,6 @@ static struct finding *report_replicas(const struct diagnosis *diagnosis,
 {
     const struct view_partition *first = NULL;
     uint32_t count = 0;
-    ASSERT(node->is_up);
     for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
         const struct view_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];

@@ -11,7 +11,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/parse.h"
 #include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
@@ -47,7 +46,6 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
 {
     static const struct parse_range range = {1, EPOCH_NODES - 1};
     const char *text = options->without;
-    ASSERT(text != NULL);
     while (*text != '\0' && options->node_count < WIRE_REPLICAS_MAX) {
         char number[16] = {0};
         int64_t node = 0;
@@ -62,7 +60,6 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
         options->nodes[options->node_count++].node = (struct node_id){(int32_t)node};
         text += count + (text[count] == ',');
     }
-    ASSERT(options->node_count <= WIRE_REPLICAS_MAX);
     return PYR_OK;
 }
 
@@ -231,7 +228,6 @@ static int elect_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count <= 1);
     const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
     enum pyr_err err = elect(&reach, &options, name, &is_done, &error);
     connect_close(&reach);

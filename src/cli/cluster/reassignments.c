@@ -21,7 +21,6 @@ static uint32_t print_incoming(const struct view_partition *partition)
 {
     const struct view_replica *leader = view_leader(partition);
     uint32_t count = 0;
-    ASSERT(partition->row->is_moving);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
@@ -99,7 +98,6 @@ static void print_quarantine_line(struct node_id node,
  * count. */
 static uint32_t print_partition_quarantine(const struct view_partition *partition, uint32_t lines)
 {
-    ASSERT(partition->all_replica_count >= partition->row->replica_count);
     for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {
         const struct view_replica *replica = &partition->replicas[copy];
         if (replica->quarantined > 0) {

@@ -39,7 +39,6 @@ static const struct wire_partition *row_find(const struct wire_metadata_response
     const struct wire_topic *topic = response->topics;
     const struct wire_topic *end = response->topics + response->topic_count;
     uint32_t number = before->row->number;
-    ASSERT(before->topic);
     while (topic < end && memcmp(&topic->topic, &before->topic->topic, sizeof topic->topic) != 0) {
         topic++;
     }
@@ -90,14 +89,12 @@ static bool row_step(struct cli_session *reach,
 static bool row_is_finished(const struct plan_row *row, bool is_late)
 {
     bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
-    ASSERT(row->partition);
     return row->is_done ||
            (!row->is_requested && row->error.code != PYR_OK && (!is_busy || is_late));
 }
 
 static void progress_show(const struct plan *plan, uint32_t over)
 {
-    ASSERT(over <= plan->count);
     if (format_is_terminal(stderr)) {
         (void)fprintf(stderr, "\r%s %" PRIu32 " of %" PRIu32 " ",
                       format_bar(over, plan->count, 20).text, over, plan->count);
@@ -168,7 +165,6 @@ static void nodes_put(const struct plan_row *row, bool is_new)
 
 static void plan_print(const struct plan *plan, const struct rebalance_options *options)
 {
-    ASSERT(plan->copies <= plan->count);
     for (uint32_t index = 0; index < plan->count; index++) {
         (void)printf("%s: nodes ", plan->rows[index].partition->name);
         nodes_put(&plan->rows[index], false);
@@ -189,7 +185,6 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
 
 static void plan_put(const struct plan *plan)
 {
-    ASSERT(plan->rows || plan->count == 0);
     (void)printf("{\"moves\":[");
     for (uint32_t index = 0; index < plan->count; index++) {
         const struct plan_row *row = &plan->rows[index];
@@ -210,7 +205,6 @@ static void plan_put(const struct plan *plan)
 static bool outcome_print(const struct plan *plan, bool is_json)
 {
     uint32_t done = 0;
-    ASSERT(plan->rows || plan->count == 0);
     for (uint32_t index = 0; index < plan->count; index++) {
         const struct plan_row *row = &plan->rows[index];
         done += row->is_done;
@@ -241,7 +235,6 @@ static enum pyr_err rebalance(struct cli_session *reach,
         return err;
     }
     plan_make(view, &plan);
-    ASSERT(plan.count <= view->partition_count);
     if (!is_json) {
         plan_print(&plan, options);
     }
@@ -273,7 +266,6 @@ static int rebalance_run(const struct args_command *command, int argc, char **ar
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 0);
     enum pyr_err err = rebalance(&reach, &options, &is_done, &error);
     connect_close(&reach);
     return err == PYR_OK ? !is_done : args_fail(command, &error);

@@ -112,7 +112,6 @@ static bool move_leader(const struct planner *planner,
 /* Count each node's replicas, or its preferred leaderships if @is_led is set. */
 static void loads_count(const struct planner *planner, bool is_led)
 {
-    ASSERT(planner->rows || planner->view->partition_count == 0);
     for (uint32_t index = 0; index < planner->bin_count; index++) {
         struct node_load *node_load = &planner->bins[index];
         node_load->load = 0;
@@ -126,7 +125,6 @@ static void loads_count(const struct planner *planner, bool is_led)
 /* Drop the rows that change nothing. */
 static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
 {
-    ASSERT(plan->count == 0);
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {
         struct plan_row *row = &planner->rows[index];
         const struct wire_partition *now = row->partition->row;
@@ -184,7 +182,6 @@ void plan_make(const struct view *view, struct plan *ret_plan)
 
 void plan_free(struct plan *plan)
 {
-    ASSERT(plan->rows || plan->count == 0);
     free(plan->rows);
     *plan = (struct plan){.count = 0};
 }

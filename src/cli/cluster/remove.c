@@ -94,7 +94,6 @@ static enum pyr_err await_decommission(struct cli_session *reach,
     enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;
-        ASSERT(left > 0);
         most = left > most ? left : most;
         if (is_live) {
             (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
@@ -177,7 +176,6 @@ static int remove_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     enum pyr_err err = node_remove(&reach, &options, (struct node_id){(int32_t)node}, &error);
     connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);

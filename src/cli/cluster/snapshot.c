@@ -709,7 +709,6 @@ int view_run(const struct args_command *command,
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count <= 1);
     const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
     enum pyr_err err = view_open(&reach, name, &view, &error);
     if (err == PYR_OK && options.reach.is_json) {

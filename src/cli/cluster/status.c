@@ -5,7 +5,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
 #include "cli/common/format.h"
@@ -133,7 +132,6 @@ static void status_text(const struct view *view)
     const struct wire_metadata_response *response = view->response;
     char id[2 * sizeof response->cluster.value + 1];
     format_hex(response->cluster.value, sizeof response->cluster.value, id);
-    ASSERT(response->error == PYR_OK);
     (void)printf("cluster %s, controller: ", id);
     if (response->controller.value > 0) {
         (void)printf("node %" PRId32 "\n\n", response->controller.value);
@@ -157,7 +155,6 @@ static void status_json(const struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
     char id[2 * sizeof response->cluster.value + 1];
-    ASSERT(response->error == PYR_OK);
     format_hex(response->cluster.value, sizeof response->cluster.value, id);
     (void)printf("{");
     json_field(false, "cluster", id);
@@ -180,7 +177,6 @@ static void status_json(const struct view *view)
 
 static int status_run(const struct args_command *command, int argc, char **argv)
 {
-    ASSERT(command->operands_max == 0);
     return view_run(command, argc, argv, status_text, status_json);
 }
 

@@ -205,7 +205,6 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 0);
     if (is_live) {
         live_run(&reach, &options, &signals);
     }

@@ -95,7 +95,6 @@ static int compare_rates(const void *left, const void *right)
 static struct formatted show_time_taken(uint64_t ns)
 {
     static const struct formatted none = {"-"};
-    ASSERT(none.text[0] == '-');
     return ns > 0 ? format_duration(ns) : none;
 }
 
@@ -215,7 +214,6 @@ static void put_partitions(const struct top *top, struct screen *screen)
 void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text)
 {
     struct screen screen = {.text = text, .extent = extent};
-    ASSERT(top->before != top->now);
     put_totals(top, &screen);
     put_nodes(top, &screen);
     put_partitions(top, &screen);
@@ -226,7 +224,6 @@ void top_put_frame(const struct top *top, struct terminal_extent extent, struct 
 void top_print_json(const struct top *top)
 {
     const struct view *view = top->now;
-    ASSERT(top->before != top->now);
     (void)printf("{\"span_ms\":%" PRIu64 ",\"nodes\":[",
                  (view->time_ns - top->before->time_ns) / 1000000);
     for (uint32_t index = 0; index < view->response->node_count; index++) {

@@ -163,7 +163,6 @@ static void moves_run(struct cli_session *reach, const struct view *view, struct
         if (!move->is_done && move->error.code == PYR_OK) {
             (void)err_set(&move->error, PYR_ERR_TIMEOUT, "timed out waiting for the new leader");
         }
-        ASSERT(!move->is_done || move->to.value > 0);
     }
 }
 
@@ -171,7 +170,6 @@ static void moves_run(struct cli_session *reach, const struct view *view, struct
 
 static void moves_print(const struct moves *moves, bool is_json)
 {
-    ASSERT(moves->count == 0 || moves->rows != NULL);
     (void)printf("%s", is_json ? "{\"moves\":[" : "");
     for (uint32_t index = 0; index < moves->count; index++) {
         const struct move *move = &moves->rows[index];
@@ -256,7 +254,6 @@ static int transfer_run(const struct args_command *command, int argc, char **arg
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count <= 1);
     const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
     enum pyr_err err = transfer(&reach, &options, name, &is_done, &error);
     connect_close(&reach);

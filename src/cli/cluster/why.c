@@ -105,7 +105,6 @@ static void print_append_stats(const struct stats *stats)
         (void)printf("The leaders handled no appends in the last second.\n");
         return;
     }
-    ASSERT(stats->p99_ns >= stats->p50_ns);
     (void)printf("The leaders handled %s in the last second (all topics).\n"
                  "Append latency: p50 %s, p99 %s; WAL fsync: p50 %s.\n",
                  plural(stats->appends, "append").text, format_duration(stats->p50_ns).text,
@@ -218,7 +217,6 @@ static int why_run(const struct args_command *command, int argc, char **argv)
                                              : connect_fail(command, &options.reach, &error);
     }
     reach.command = command;
-    ASSERT(found.operand_count <= 1);
     status = run_diagnosis(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
     connect_close(&reach);
     return status;

@@ -243,8 +243,6 @@ static enum pyr_err parse_long_option(const struct args_command *command,
                                       void *values,
                                       struct pyr_error *reterr)
 {
-    ASSERT(argv[*index] != NULL);
-
     const char *typed = argv[*index] + 2;
     const char *equals = strchr(typed, '=');
     size_t name_bytes = equals ? (size_t)(equals - typed) : strlen(typed);

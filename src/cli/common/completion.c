@@ -19,8 +19,6 @@ void completion_bash_options(const struct args_command *command, FILE *out)
 /* Print the case for the values of a choice. */
 static void print_choice(const struct args_option *option, FILE *out)
 {
-    ASSERT(option->kind == ARGS_CHOICE);
-
     (void)fprintf(out, "    --%s) words=\"", option->name);
     for (size_t index = 0; index < option->name_count; index++) {
         (void)fprintf(out, "%s%s", index > 0 ? " " : "", option->names[index]);

@@ -35,7 +35,6 @@ int config_args_load(const struct args_command *command,
                                        .environment = (const char *const *)environ,
                                        .assignments = assignments->texts,
                                        .assignment_count = assignments->count};
-    ASSERT(assignments->count <= ARGS_LIST_MAX);
     enum pyr_err err = settings_load(&sources, &settings, &error);
     if (err == PYR_OK) {
         *ret_settings = settings;

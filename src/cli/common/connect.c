@@ -19,7 +19,6 @@ static enum pyr_err request_metadata(struct cli_session *reach,
 {
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = names, .topic_count = count}};
-    ASSERT(count == 0 || names != NULL);
     return client_fetch_metadata(reach->client, call, &message, reterr);
 }
 
@@ -132,7 +131,6 @@ void connect_close(struct cli_session *cli_session)
     client_close(cli_session->client);
     io_destroy(cli_session->io);
     *cli_session = (struct cli_session){.command = cli_session->command};
-    ASSERT(cli_session->client == NULL);
 }
 
 enum pyr_err connect_get_metadata_from(struct cli_session *cli_session,

@@ -57,7 +57,6 @@ struct formatted format_span(uint64_t ms)
     uint64_t seconds = ms / 1000;
     uint64_t minutes = seconds / 60;
     uint64_t hours = minutes / 60;
-    ASSERT(hours <= minutes);
     if (seconds < 10) {
         (void)snprintf(show.text, sizeof show.text, "%.1f s", (double)ms / 1000);
     } else if (minutes < 2) {
@@ -83,7 +82,6 @@ struct formatted format_time(int64_t ms)
     }
     char text[32];
     size_t count = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &parts);
-    ASSERT(count < sizeof text);
     if (count > 0) {
         (void)snprintf(show.text, sizeof show.text, "%s.%03dZ", text, (int)(ms % 1000));
     }
@@ -103,8 +101,6 @@ struct formatted format_bar(double value, double whole, int columns)
 
 void format_wrapped(FILE *out, const char *text, int column, int indent)
 {
-    ASSERT(indent < TEXT_COLUMNS);
-
     while (*text) {
         int word = (int)strcspn(text, " ");
         while (text[word] == ' ' && word > 0 && text[word - 1] >= '0' && text[word - 1] <= '9') {
@@ -129,7 +125,6 @@ void format_wrapped(FILE *out, const char *text, int column, int indent)
 void format_hex(const uint8_t *data, size_t count, char *text)
 {
     static const char digits[] = "0123456789abcdef";
-    ASSERT(data != NULL);
 
     for (size_t index = 0; index < count; index++) {
         text[2 * index] = digits[data[index] >> 4];

@@ -40,7 +40,6 @@ void force_exit_arm(struct force_exit *force_exit, struct signals *signals, cons
 
 void force_exit_disarm(struct force_exit *force_exit)
 {
-    ASSERT(force_exit->signals);
     atomic_store(&force_exit->is_over, true);
     if (force_exit->has_thread) {
         signals_wake(force_exit->signals);

@@ -6,7 +6,6 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "cli/common/format.h"
 
 /* Enter the alternate screen and hide the cursor, and the reverse. */
@@ -29,7 +28,6 @@ bool terminal_open(struct terminal *ret_terminal)
     }
     (void)fputs(SCREEN_ENTER, stdout);
     (void)fflush(stdout);
-    ASSERT(!ret_terminal->is_open);
     *ret_terminal = terminal;
     return true;
 }
@@ -48,7 +46,6 @@ struct terminal_extent terminal_extent(void)
 {
     struct winsize extent = {.ws_row = 0};
     bool is_known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &extent) == 0 && extent.ws_row > 0;
-    ASSERT(COLUMNS_DEFAULT > ROWS_DEFAULT);
     return is_known ? (struct terminal_extent){.rows = extent.ws_row, .columns = extent.ws_col}
                     : (struct terminal_extent){.rows = ROWS_DEFAULT, .columns = COLUMNS_DEFAULT};
 }

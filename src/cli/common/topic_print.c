@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
@@ -14,7 +13,6 @@ const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"}
 
 const char *topic_sync(const struct wire_topic *topic)
 {
-    ASSERT(topic->error == PYR_OK);
     return topic->settings.sync < TOPIC_SYNC_COUNT ? topic_sync_names[topic->settings.sync]
                                                    : "unknown";
 }
@@ -25,7 +23,6 @@ static void put_durability(const struct wire_settings *settings)
     uint64_t interval_ns = settings->sync_interval_ms * NS_PER_MS;
     struct formatted interval =
         format_duration(interval_ns < REPLICA_SYNC_NS_MAX ? interval_ns : REPLICA_SYNC_NS_MAX);
-    ASSERT(settings->sync < TOPIC_SYNC_COUNT);
     if (settings->sync == 0) {
         (void)printf("on stable storage");
     } else {

@@ -121,7 +121,6 @@ enum pyr_err source_open(struct consume_state *consume_state,
         err = client_find_offset(client, partition, consume_state->reach.end, 0,
                                  &options.offset_end, reterr);
         if (err == PYR_OK && options.offset_end <= options.offset) {
-            ASSERT(source->reader == NULL);
             source->is_done = true;
             return options.offset_end == options.offset
                        ? PYR_OK
@@ -183,7 +182,6 @@ enum pyr_err source_print(struct consume_state *consume_state,
         }
         record_print(consume_state, source->number, &record);
         consume_state->left -= consume_state->left > 0;
-        ASSERT(consume_state->left >= -1);
     }
     return err;
 }
@@ -204,7 +202,6 @@ static enum pyr_err source_drain(struct consume_state *consumption,
 enum pyr_err consume_flush_and_wait(struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = PAUSE_MS * NS_PER_MS};
-    ASSERT(pause.tv_sec == 0);
     if (fflush(stdout) != 0) {
         return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
     }
@@ -281,7 +278,6 @@ static enum pyr_err parse_partition_list(const struct consume_state *consumption
         is_wanted[number] = true;
         text += bytes + (text[bytes] == ',' ? 1 : 0);
     }
-    ASSERT(*text == '\0');
     return PYR_OK;
 }
 

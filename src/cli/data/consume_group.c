@@ -124,7 +124,6 @@ static bool print_available(struct group_consumer *consumer, struct pyr_error *r
     if (!has_any && !is_done && consume_flush_and_wait(reterr) != PYR_OK) {
         return true;
     }
-    ASSERT(reterr->code == PYR_OK);
     return is_done || consumption->left == 0;
 }
 

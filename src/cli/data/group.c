@@ -33,7 +33,6 @@ static const char *state_name(enum pyr_group_state state)
                                         [PYR_GROUP_PREPARING_REBALANCE] = "joining",
                                         [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
                                         [PYR_GROUP_STABLE] = "stable"};
-    ASSERT(names[0] != NULL);
     return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
 }
 
@@ -115,7 +114,6 @@ static int list_run(const struct args_command *command, int argc, char **argv)
     }
     enum pyr_err err = client_groups_read(context.reach.client, &groups, &error);
     if (err == PYR_OK) {
-        ASSERT(groups != NULL);
         groups_print(groups, context.options.reach.is_json);
         pyr_groups_free(groups);
     }
@@ -156,7 +154,6 @@ static void members_print(const struct pyr_group *group, bool is_json)
     }
     for (size_t index = 0; index < group->member_count; index++) {
         const struct pyr_group_member *member = &group->members[index];
-        ASSERT(member->id[0] != '\0');
         if (is_json) {
             (void)printf("%s{", index > 0 ? "," : "");
             json_field(false, "member", member->id);
@@ -208,7 +205,6 @@ static int describe_run(const struct args_command *command, int argc, char **arg
     }
     enum pyr_err err = client_group_read(context.reach.client, context.name, &group, &error);
     if (err == PYR_OK) {
-        ASSERT(group != NULL);
         group_print(context.name, group, context.options.reach.is_json);
         pyr_group_free(group);
     }
@@ -268,7 +264,6 @@ static int reset_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(context.topic != NULL);
     enum pyr_err err = view_open(&context.reach, NULL, &view, &error);
     if (err == PYR_OK) {
         err = view_scope(view, context.topic, &first, &count, &error);
@@ -290,7 +285,6 @@ static int delete_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(context.name != NULL);
     enum pyr_err err = client_group_delete(context.reach.client, context.name, &error);
     if (err == PYR_OK && context.options.reach.is_json) {
         (void)printf("{");

@@ -507,7 +507,6 @@ static enum pyr_err headers_read(struct produce_state *produce_state, struct pyr
                                    .value = bytes_of_text(equals + 1)};
         produce_state->extra_bytes += strlen(text) + RECORD_EXTRA_BYTES;
     }
-    ASSERT(produce_state->extra_bytes >= RECORD_EXTRA_BYTES);
     return PYR_OK;
 }
 

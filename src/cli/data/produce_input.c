@@ -99,7 +99,6 @@ bool input_is_ready(const struct input *input)
 {
     struct pollfd file = {.fd = input_is_over(input) ? -1 : input->files[input->file],
                           .events = POLLIN};
-    ASSERT(file.revents == 0);
     return poll(&file, 1, 0) > 0;
 }
 

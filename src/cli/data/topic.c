@@ -62,7 +62,6 @@ static int change_begin(const struct args_command *command,
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     ret_change->name = found.operands[0];
     return connect_open(command, &ret_change->options.reach, &ret_change->reach);
 }
@@ -71,7 +70,6 @@ static int change_begin(const struct args_command *command,
 static enum pyr_err send_request(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    ASSERT(change->message.kind >= WIRE_TOPIC_CREATE);
     enum pyr_err err =
         client_call_sync(change->reach.client, &call, &change->message, NULL, reterr);
     client_call_release(change->reach.client, &call);
@@ -107,7 +105,6 @@ static int change_show(struct change *change)
     enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, &error);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
-        ASSERT(topic->partition_count > 0);
         if (change->options.reach.is_json) {
             topic_put_json(topic);
             (void)printf("}\n");
@@ -146,7 +143,6 @@ static void leaders_await(struct change *change)
 static struct bytes change_name(const struct change *change)
 {
     struct bytes name = bytes_of_text(change->name);
-    ASSERT(name.count > 0);
     return name.count <= TOPIC_NAME_BYTES_MAX ? name
                                               : (struct bytes){name.data, TOPIC_NAME_BYTES_MAX + 1};
 }
@@ -244,7 +240,6 @@ static enum pyr_err request_alter(struct change *change, struct pyr_error *reter
     enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, reterr);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
-        ASSERT(topic->error == PYR_OK);
         change->message = (struct wire_message){
             .kind = WIRE_TOPIC_ALTER,
             .as.topic_alter = {.request = connect_request_id(&change->reach),

@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
 #include "cli/common/format.h"
@@ -60,7 +59,6 @@ static int list_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 0);
     enum pyr_err err = connect_get_metadata(&reach, NULL, &call, &error);
     if (err == PYR_OK) {
         list_print(&call.response.as.metadata_response, &options.reach);
@@ -119,7 +117,6 @@ static void describe_json(const struct view *view)
 
 static int describe_run(const struct args_command *command, int argc, char **argv)
 {
-    ASSERT(command->operands_min == 1);
     return view_run(command, argc, argv, describe_text, describe_json);
 }
 

@@ -45,7 +45,6 @@ static enum pyr_err resolve_offsets(struct trimming *trimming, struct pyr_error 
     const char *before = trimming->options->before;
     int64_t offset = 0;
     enum pyr_err err = PYR_OK;
-    ASSERT(before != NULL);
     if (trimming->count > 1 && parse_number(before, offsets, &offset, NULL) == PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--before: a numeric offset requires a single partition, such as %s",
@@ -144,7 +143,6 @@ static int trim_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     enum pyr_err err = trim(&reach, &options, found.operands[0], &error);
     connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);

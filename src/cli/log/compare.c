@@ -63,7 +63,6 @@ static char *finding_add(struct result *result)
 {
     size_t index =
         result->finding_count < FINDINGS_MAX ? result->finding_count++ : FINDINGS_MAX - 1;
-    ASSERT(index < FINDINGS_MAX);
     return result->findings[index];
 }
 
@@ -122,7 +121,6 @@ static int64_t records_compare(struct side *one, struct side *two)
     struct record_iter walks[SIDES];
     struct record_view left = {.offset = -1};
     struct record_view right = {.offset = -1};
-    ASSERT(one != two);
     if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
         return -1; /* Damage was already reported; an unknown codec cannot be compared. */
     }
@@ -216,7 +214,6 @@ static void pairs_compare(struct comparison *comparison)
     struct side *one = &comparison->sides[0];
     struct side *two = &comparison->sides[1];
     bool is_going = true;
-    ASSERT(comparison->result.finding_count == 0);
     side_step(comparison, one);
     side_step(comparison, two);
     while (is_going && one->has_batch && two->has_batch &&
@@ -248,7 +245,6 @@ static void range_json(const char *name, const struct side *side)
 static void print_result_json(const struct comparison *comparison, const char *name)
 {
     const struct result *result = &comparison->result;
-    ASSERT(comparison->is_json);
     (void)printf("%s{", comparison->logs > 1 ? "," : "");
     json_field(false, "log", name);
     (void)printf(",\"same_batches\":%" PRIu64, result->same);
@@ -281,7 +277,6 @@ static void print_result(const struct comparison *comparison, const char *name)
 {
     const struct result *result = &comparison->result;
     char ranges[SIDES][48];
-    ASSERT(!comparison->is_json);
     for (size_t index = 0; index < result->finding_count; index++) {
         (void)printf("DIFFERENT  %s: %s\n", name, result->findings[index]);
     }
@@ -301,7 +296,6 @@ static void print_result(const struct comparison *comparison, const char *name)
 static void summary_print(const struct comparison *comparison)
 {
     bool is_passed = comparison->different == 0;
-    ASSERT(comparison->different <= comparison->logs);
     if (comparison->is_json) {
         (void)printf("],\"alone\":%" PRIu64 ",\"passed\":%s}\n", comparison->alone,
                      is_passed ? "true" : "false");
@@ -388,7 +382,6 @@ int log_compare_run(const struct args_command *command, const char *const *paths
 {
     struct pyr_error error;
     struct comparison *comparison = calloc(1, sizeof *comparison);
-    ASSERT(paths[0] != NULL);
     if (!comparison) {
         (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory");
         return args_fail(command, &error);

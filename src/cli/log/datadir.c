@@ -148,7 +148,6 @@ static enum pyr_err scan_log_dirs(struct offline *offline, struct pyr_error *ret
     if (error != 0) {
         return err_set_errno(reterr, error, "list '%s'", offline->dir.path);
     }
-    ASSERT(entries.rows != NULL || entries.count == 0);
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];
@@ -386,7 +385,6 @@ enum pyr_err offline_open_batches(const char *path,
 void offline_close(struct offline *offline)
 {
     for (uint32_t index = 0; index < offline->wal_count; index++) {
-        ASSERT(offline->wals != NULL);
         wal_inspect_close(offline->wals[index].inspect);
     }
     for (size_t index = 0; index < offline->log_count; index++) {

@@ -84,7 +84,6 @@ static enum pyr_err batch_read(struct dump *dump,
     if (err == PYR_OK && count < whole) {
         return err_set(reterr, PYR_ERR_CORRUPT, "the file ends within the batch");
     }
-    ASSERT(err != PYR_OK || count == whole);
     *ret_count = whole;
     return err;
 }
@@ -96,8 +95,6 @@ static void report_bad_batch(const struct offline_log *log,
                              bool is_damage,
                              const struct pyr_error *error)
 {
-    ASSERT(error->code != PYR_OK);
-
     (void)fflush(stdout);
     (void)fprintf(stderr, "pyralog: log dump: '%s/%s', position %" PRId64 ": %s%s\n", log->name,
                   file, position, error->message,
@@ -169,7 +166,6 @@ static enum pyr_err log_dump(struct dump *dump,
     if (error != 0) {
         return err_set_errno(reterr, error, "list '%s'", dir);
     }
-    ASSERT(entries.rows != NULL || entries.count == 0);
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK && !dump_is_full(dump); index++) {
         int64_t base = 0;
@@ -194,8 +190,6 @@ static enum pyr_err log_dump(struct dump *dump,
 
 static const char *entry_kind_name(enum wal_entry_kind kind)
 {
-    ASSERT(kind >= WAL_ENTRY_APPEND);
-
     switch (kind) {
     case WAL_ENTRY_APPEND:
         return "append";
@@ -348,7 +342,6 @@ static enum pyr_err dump_after_damage(struct dump *dump,
     struct pyr_error rest_error;
     bool is_damage = false;
     wal_inspect_end(inspect, &end);
-    ASSERT(error->code == PYR_ERR_CORRUPT);
     if (dump->options->is_json) {
         (void)printf("{");
         json_field(false, "damage", error->message);
@@ -370,7 +363,6 @@ static enum pyr_err wal_dump(struct dump *dump, uint32_t index, struct pyr_error
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(inspect != NULL);
     if (!dump->options->is_json) {
         (void)printf("%16s  %-15s %-24s %14s %6s %10s\n", "POSITION", "ENTRY", "LOG", "OFFSET",
                      "EPOCH", "BYTES");
@@ -426,7 +418,6 @@ static int dump_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     if (offline_open(found.operands[0], &offline, &error) != PYR_OK) {
         return args_fail(command, &error);
     }

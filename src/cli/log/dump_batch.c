@@ -21,7 +21,6 @@ enum { FIELD_BYTES_MAX = 60 };
 
 bool dump_is_full(const struct dump *dump)
 {
-    ASSERT(dump->options->limit >= 0);
     return dump->options->limit > 0 && dump->printed >= (uint64_t)dump->options->limit;
 }
 
@@ -34,7 +33,6 @@ static void field_print(struct bytes field)
         return;
     }
     size_t shown = field.count < FIELD_BYTES_MAX ? field.count : FIELD_BYTES_MAX;
-    ASSERT(shown <= field.count);
     (void)putchar('\'');
     for (size_t index = 0; index < shown; index++) {
         int byte = field.data[index];
@@ -136,7 +134,6 @@ static enum pyr_err records_print(struct dump *dump,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(header->bytes <= data.count);
     struct record_iter walk;
     struct record_view view;
     record_iter_init(&walk, header, records);
@@ -207,7 +204,6 @@ enum pyr_err dump_batch(struct dump *dump,
     if (err != PYR_OK || batch_offset_last(&header) < dump->options->from || dump_is_full(dump)) {
         return err;
     }
-    ASSERT(header.bytes <= data.count);
     bool shows_records = dump->options->shows_records;
     if (!dump->options->is_json) {
         batch_print(position, &header);

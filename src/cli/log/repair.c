@@ -102,7 +102,6 @@ static enum pyr_err losses_read(const struct offline *offline,
         }
         err = wal_inspect_next_lost(wal->inspect, &header, reterr);
     }
-    ASSERT(err != PYR_OK || header == NULL);
     *ret_flushes = flushes;
     return err;
 }
@@ -134,7 +133,6 @@ static void losses_print(const struct offline *offline,
                          uint64_t flushes)
 {
     const struct offline_wal *wal = &offline->wals[index];
-    ASSERT(wal->end.is_corrupt);
 
     (void)printf("WAL %" PRIu32 " (%s) is damaged:\n  %s\n", index, wal->dir, wal->end.reason);
     (void)printf("A repair truncates it at position %" PRIu64 " (file %" PRIu32
@@ -157,7 +155,6 @@ static void losses_print(const struct offline *offline,
 static void losses_json(const struct offline *offline, uint32_t index, const struct loss *losses)
 {
     const struct offline_wal *wal = &offline->wals[index];
-    ASSERT(wal->end.is_corrupt);
 
     (void)printf("{\"shard\":%" PRIu32 ",\"position\":%" PRIu64 ",\"file\":%" PRIu32
                  ",\"position_in_file\":%" PRId64,
@@ -243,8 +240,6 @@ static enum pyr_err repair_do(const struct repair_options *options,
 
 static void outcome_print(const struct outcome *outcome)
 {
-    ASSERT(outcome->damaged > 0 || !outcome->is_done);
-
     if (outcome->damaged == 0) {
         (void)printf("Nothing to repair: the WAL is intact.\n");
     } else if (outcome->moves_aside && outcome->is_done) {
@@ -314,7 +309,6 @@ static int repair_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     enum pyr_err err = options.is_confirmed && options.is_dry_run
                            ? err_set(&error, PYR_ERR_INVALID, "--dry-run or --yes, not both")
                            : offline_open(found.operands[0], &offline, &error);

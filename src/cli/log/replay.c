@@ -187,8 +187,6 @@ static enum pyr_err apply_reset(struct offline_log *log,
                                 const struct wal_entry *entry,
                                 struct pyr_error *reterr)
 {
-    ASSERT(entry->kind == WAL_ENTRY_RESTART);
-
     log->is_replicated = true;
     log->offset_start = entry->offset;
     log->offset_segments = entry->offset;
@@ -239,8 +237,6 @@ static enum pyr_err entry_apply(struct offline_log *log,
                                 const struct wal_entry *entry,
                                 struct pyr_error *reterr)
 {
-    ASSERT(entry->kind >= WAL_ENTRY_APPEND);
-
     log->has_gap |= entry->number > log->entry_number + 1;
     log->entry_number = entry->number > log->entry_number ? entry->number : log->entry_number;
     if (log->is_replicated && entry->number <= log->entry_checkpointed) {

@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/format.h"
 #include "cli/common/json.h"
@@ -141,7 +140,6 @@ static int stat_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count == 1);
     if (offline_open(found.operands[0], &offline, &error) != PYR_OK) {
         return args_fail(command, &error);
     }

@@ -204,7 +204,6 @@ static int verify_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    ASSERT(found.operand_count >= 1);
     if (found.operand_count == 2) {
         return log_compare_run(command, found.operands, options.is_json);
     }

@@ -54,7 +54,6 @@ static enum pyr_err coordinator_call(struct client *client,
     *ret_call = (struct client_call){.target = CLIENT_LEADER,
                                      .partition = coordinator->partition,
                                      .is_idempotent = true};
-    ASSERT(coordinator->partition);
 
     enum pyr_err err = client_call_sync(client, ret_call, message, NULL, reterr);
     if (err == PYR_ERR_CONDITION && group_status_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
@@ -85,7 +84,6 @@ static enum pyr_err page_fetch(struct client *client,
     if (!page) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
     }
-    ASSERT(partition);
     struct wire_message message = {
         .kind = WIRE_GROUP_LIST,
         .as.group_list = {.log = client_partition_log(client, partition), .after = after}};
@@ -108,14 +106,12 @@ static enum pyr_err pages_fetch_all(struct client *client,
     while (err == PYR_OK && has_more) {
         err = page_fetch(client, partition, after, pages, reterr);
         if (err == PYR_OK) {
-            ASSERT(*pages);
             const struct wire_group_list_response *response =
                 &(*pages)->call.response.as.group_list_response;
             has_more = response->has_more && response->group_count > 0;
             after = has_more ? response->groups[response->group_count - 1].group : after;
         }
     }
-    ASSERT(err != PYR_OK || *pages);
     return err;
 }
 
@@ -123,7 +119,6 @@ static int entries_compare(const void *left, const void *right)
 {
     const struct pyr_group_entry *one = left;
     const struct pyr_group_entry *other = right;
-    ASSERT(one->name && other->name);
     return strcmp(one->name, other->name);
 }
 
@@ -199,7 +194,6 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
                              struct pyr_error *reterr)
 {
     enum pyr_err err = api_check_fork(client, reterr);
-    ASSERT(ret_groups);
 
     return err == PYR_OK ? client_groups_read(client->client, ret_groups, reterr) : err;
 }
@@ -307,7 +301,6 @@ enum pyr_err pyr_group_reset(struct pyr_client *client,
                              struct pyr_error *reterr)
 {
     const struct position place = {.offset = offset};
-    ASSERT(client);
 
     return offset >= PYR_READ_FIRST
                ? group_reset(client, group, topic, partition, &place, reterr)
@@ -322,7 +315,6 @@ enum pyr_err pyr_group_reset_time(struct pyr_client *client,
                                   struct pyr_error *reterr)
 {
     const struct position place = {.is_time = true, .timestamp_ms = timestamp_ms};
-    ASSERT(client);
 
     return group_reset(client, group, topic, partition, &place, reterr);
 }
@@ -337,7 +329,6 @@ enum pyr_err client_group_delete(struct client *client, const char *name, struct
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(coordinator.partition);
     struct wire_message message = {
         .kind = WIRE_GROUP_DELETE,
         .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
@@ -352,7 +343,6 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
                               struct pyr_error *reterr)
 {
     enum pyr_err err = api_check_fork(client, reterr);
-    ASSERT(group);
 
     return err == PYR_OK ? client_group_delete(client->client, group, reterr) : err;
 }
@@ -388,7 +378,6 @@ struct description {
 /* Return whether the group uses the consumer protocol. Other assignments are opaque. */
 static bool are_consumers(const struct wire_group_describe_response *group)
 {
-    ASSERT(group->error == PYR_OK);
     return bytes_equal(group->type, bytes_of_text("consumer"));
 }
 
@@ -412,7 +401,6 @@ static size_t rows_max(const struct description *description)
 /* Add a row for the partition, unless @topic is NULL or does not have that partition. */
 static void row_add(struct description *description, const struct wire_topic *topic, struct row row)
 {
-    ASSERT(description->rows);
     if (topic && row.number < topic->partition_count) {
         row.topic = topic;
         description->rows[description->row_count++] = row;
@@ -508,7 +496,6 @@ static void rows_merge(struct description *description)
             description->rows[count++] = *row;
         }
     }
-    ASSERT(count <= description->row_count);
     description->row_count = count;
 }
 
@@ -519,7 +506,6 @@ static size_t group_bytes(const struct description *description)
     const struct wire_group_describe_response *group = description->group;
     const struct wire_topic *topic = NULL;
     size_t bytes = sizeof(struct pyr_group) + group->protocol.count + 1;
-    ASSERT(description->rows);
     for (uint32_t index = 0; index < group->member_count; index++) {
         const struct wire_group_member *member = &group->members[index];
         bytes += sizeof(struct pyr_group_member) + member->member.count + member->instance.count +
@@ -543,7 +529,6 @@ static struct pyr_group *group_of(const struct description *description)
     if (!memory) {
         return NULL;
     }
-    ASSERT(description->row_count == 0 || description->rows);
     struct result_arena arena = {memory, memory + bytes};
     struct pyr_group *group = result_arena_alloc(&arena, 1, sizeof *group);
     struct pyr_group_member *members =
@@ -624,7 +609,6 @@ static bool ends_open(struct client *client,
 
 static void ends_close(struct client *client, struct ends *ends)
 {
-    ASSERT(ends->topics || ends->topic_count == 0);
     for (uint32_t index = 0; index < ends->topic_count; index++) {
         client_topic_close(client, ends->topics[index]);
     }
@@ -655,7 +639,6 @@ static enum pyr_err ends_fill(struct client *client,
                         .partitions = calloc(count + 1, sizeof(struct client_partition *)),
                         .offsets = calloc(count + 1, sizeof *ends.offsets)};
     enum pyr_err err = PYR_OK;
-    ASSERT(rows || count == 0);
     if (!ends.names || !ends.topics || !ends.partitions || !ends.offsets) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the end offset lookup");
     } else if (count > 0 && ends_open(client, rows, count, &ends)) {
@@ -712,7 +695,6 @@ static enum pyr_err description_build_result(struct client *client,
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
-    ASSERT(group->partition_count == description->row_count);
     enum pyr_err err =
         ends_fill(client, bytes_unconst(group->partitions), description->row_count, reterr);
     if (err == PYR_OK) {
@@ -736,7 +718,6 @@ enum pyr_err client_group_read(struct client *client,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(ret_group);
     struct wire_message describe_request = {
         .kind = WIRE_GROUP_DESCRIBE,
         .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
@@ -770,7 +751,6 @@ enum pyr_err pyr_group_read(struct pyr_client *client,
                             struct pyr_error *reterr)
 {
     enum pyr_err err = api_check_fork(client, reterr);
-    ASSERT(group);
 
     return err == PYR_OK ? client_group_read(client->client, group, ret_group, reterr) : err;
 }

@@ -100,7 +100,6 @@ static void ends_fetch(struct client *client,
         }
         client_call_release(client, call);
     }
-    ASSERT(count == 0 || ret_ends[0] >= -1);
 }
 
 enum pyr_err client_find_ends(struct client *client,
@@ -112,7 +111,6 @@ enum pyr_err client_find_ends(struct client *client,
 {
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
     uint32_t capacity = count < CONCURRENT_LOOKUPS_MAX ? count : CONCURRENT_LOOKUPS_MAX;
-    ASSERT(ret_ends || count == 0);
 
     struct client_request *requests =
         io_alloc(client->io, (capacity + 1) * sizeof *requests, _Alignof(struct client_request));

@@ -203,7 +203,6 @@ enum pyr_err pyr_replicas_read(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(ret_replicas);
     err = replicas_read(client->client, row, client_shard(topic, partition), ret_replicas, reterr);
     client_call_release(client->client, &call);
     return err;
@@ -247,7 +246,6 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     struct client_call call;
     struct wire_replica_node rows[WIRE_REPLICAS_MAX];
     const struct wire_partition *row = NULL;
-    ASSERT(nodes || node_count == 0);
 
     if (node_count > sizeof rows / sizeof *rows) {
         return err_set(reterr, PYR_ERR_INVALID, "too many replicas for one partition: %zu",
@@ -258,7 +256,6 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     }
     enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
     if (err == PYR_OK) {
-        ASSERT(row);
         err = client_replicas_move(client->client, row, rows, (uint32_t)node_count, reterr);
         client_call_release(client->client, &call);
     }
@@ -288,7 +285,6 @@ enum pyr_err client_transfer_leadership(struct client *client,
 static const struct pyr_replica *successor_of(const struct pyr_replicas *replicas, int32_t node)
 {
     const struct pyr_replica *best = NULL;
-    ASSERT(replicas && replicas->replica_count > 0);
 
     for (size_t index = 0; index < replicas->replica_count; index++) {
         const struct pyr_replica *replica = &replicas->replicas[index];
@@ -356,7 +352,6 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
     }
     uint64_t deadline_ns = client_deadline_ns(client->client, 0);
     uint32_t shard = client_shard(topic, partition);
-    ASSERT(row);
     do {
         err = transfer_step(client->client, row, shard, &node, &requested_ns, reterr);
         if (err == PYR_ERR_BUSY) {

@@ -21,7 +21,6 @@
 static size_t cluster_bytes(const struct wire_metadata_response *response)
 {
     size_t bytes = sizeof(struct pyr_cluster);
-    ASSERT(response->error == PYR_OK);
 
     for (uint32_t index = 0; index < response->node_count; index++) {
         const struct wire_node *node = &response->nodes[index];
@@ -41,7 +40,6 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
 static struct pyr_topic_options options_of(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
-    ASSERT(topic->error == PYR_OK);
 
     return (struct pyr_topic_options){.partitions = topic->partition_count,
                                       .replicas = settings->replication_factor,
@@ -153,7 +151,6 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
 {
     struct client_call call;
     enum pyr_err err = api_check_fork(client, reterr);
-    ASSERT(ret_cluster);
 
     if (err == PYR_OK && topic) {
         err = api_check_topic(topic, reterr);
@@ -183,8 +180,6 @@ void pyr_cluster_free(struct pyr_cluster *cluster)
 
 void pyr_topic_options_init(struct pyr_topic_options *options)
 {
-    ASSERT(options);
-
     *options = (struct pyr_topic_options){.partitions = 1, .sync = PYR_SYNC_DEFAULT};
 }
 
@@ -219,7 +214,6 @@ static enum pyr_err change_submit(struct pyr_client *client,
                                   struct pyr_error *reterr)
 {
     struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    ASSERT(message->kind >= WIRE_TOPIC_CREATE);
 
     enum pyr_err err = client_call_sync(client->client, &call, message, NULL, reterr);
     client_call_release(client->client, &call);
@@ -250,7 +244,6 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(client->client);
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.request = random_request_id(client),
@@ -268,7 +261,6 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
 {
     struct client_call call;
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
-    ASSERT(options);
 
     enum pyr_err err = change_check(client, name, reterr);
     if (err != PYR_OK) {
@@ -336,7 +328,6 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(topic);
     uint32_t count = client_topic_partitions(client->client, topic);
     if (partition >= count || offset < 0) {
         err = partition >= count

@@ -16,7 +16,6 @@ static void set_owner(struct assign *assign, uint32_t partition, uint32_t member
 
 static void clear_owners(struct assign *assign)
 {
-    ASSERT(assign->owners || assign->partition_count == 0);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         assign->members[member].load = 0;
     }
@@ -56,7 +55,6 @@ static void topic_range(struct assign *assign, uint32_t topic, uint32_t subscrib
 void assign_range(struct assign *assign)
 {
     clear_owners(assign);
-    ASSERT(assign->topics || assign->topic_count == 0);
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
         uint32_t subscribers = subscriber_count(assign, topic);
         if (subscribers > 0) {
@@ -89,7 +87,6 @@ void assign_round_robin(struct assign *assign)
             turn = member + 1;
         }
     }
-    ASSERT(assign->member_count > 0 || turn == 0);
 }
 
 /* Return the subscriber of @topic with the fewest partitions, or ASSIGN_UNOWNED. */
@@ -149,7 +146,6 @@ static bool topic_balance(struct assign *assign, uint32_t topic, bool should_mov
 void assign_sticky(struct assign *assign)
 {
     bool has_moved = true;
-    ASSERT(assign->owners || assign->partition_count == 0);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         assign->members[member].load = 0;
     }

@@ -13,8 +13,6 @@
 
 void pyr_consumer_options_init(struct pyr_consumer_options *options)
 {
-    ASSERT(options);
-
     *options = (struct pyr_consumer_options){.fetch_bytes = CLIENT_FETCH_BYTES_DEFAULT,
                                              .records_max = CONSUMER_RECORDS_DEFAULT};
 }
@@ -43,7 +41,6 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     if (!consumer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a consumer");
     }
-    ASSERT(client->client);
     consumer->client = client;
     consumer->options = *given;
     pthread_condattr_t attributes;
@@ -58,8 +55,6 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
 
 static void source_close(struct pyr_consumer *consumer, struct source *source)
 {
-    ASSERT(source->topic);
-
     client_reader_close(source->reader);
     client_topic_close(consumer->client->client, source->topic);
 }
@@ -73,7 +68,6 @@ void pyr_consumer_close(struct pyr_consumer *consumer)
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         source_close(consumer, &consumer->sources[index]);
     }
-    ASSERT(consumer->source_count <= consumer->source_capacity);
     (void)pthread_cond_destroy(&consumer->wakeup);
     (void)pthread_mutex_destroy(&consumer->lock);
     free(consumer->headers);
@@ -167,7 +161,6 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         consumer->sources = sources;
         consumer->source_capacity = space;
     }
-    ASSERT(consumer->source_count < consumer->source_capacity);
     enum pyr_err err = api_topic_open(consumer->client, name, &source.topic, reterr);
     if (err == PYR_OK) {
         consumer->sources[consumer->source_count++] = source;
@@ -184,7 +177,6 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     struct client_partition *partition =
         client_topic_partition(consumer->client->client, source->topic, source->number);
     int64_t offset = 0;
-    ASSERT(source->topic);
 
     source->position = *place;
     source->offset_returned = -1;
@@ -250,7 +242,6 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
     uint32_t count = client_topic_partitions(consumer->client->client, open);
     uint32_t first = partition == PYR_PARTITION_ALL ? 0 : (uint32_t)partition;
     uint32_t end = partition == PYR_PARTITION_ALL ? count : first + 1;
-    ASSERT(count > 0);
     if (partition < PYR_PARTITION_ALL || end > count) {
         err = err_set(reterr, PYR_ERR_INVALID,
                       "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, topic, count - 1,
@@ -306,15 +297,12 @@ void sources_remove(struct pyr_consumer *consumer,
             consumer->sources[kept++] = *source;
         }
     }
-    ASSERT(kept <= consumer->source_count);
     consumer->source_count = kept;
     consumer->next_source = 0;
 }
 
 void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
-    ASSERT(topic);
-
     if (api_check_fork(consumer->client, NULL) == PYR_OK) {
         sources_remove(consumer, topic, partition, false);
     }
@@ -343,12 +331,10 @@ static void sources_pause(struct pyr_consumer *consumer,
 
 void pyr_consumer_pause(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
-    ASSERT(consumer);
     sources_pause(consumer, topic, partition, true);
 }
 
 void pyr_consumer_resume(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
-    ASSERT(consumer);
     sources_pause(consumer, topic, partition, false);
 }

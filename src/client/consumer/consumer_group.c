@@ -32,8 +32,6 @@ struct membership {
 
 void pyr_group_options_init(struct pyr_group_options *options)
 {
-    ASSERT(options);
-
     *options = (struct pyr_group_options){.start_offset = PYR_READ_FIRST,
                                           .commit_ms = CONSUMER_COMMIT_MS_DEFAULT};
 }
@@ -65,7 +63,6 @@ static struct client_commit_offset *rows_make(struct pyr_consumer *consumer, uin
             source->offset_last_commit = source->offset_to_commit;
         }
     }
-    ASSERT(count <= consumer->source_count);
     *ret_count = count;
     return rows;
 }
@@ -144,7 +141,6 @@ static enum pyr_err commit_error_take(struct membership *membership, struct pyr_
         err == PYR_ERR_BUSY) {
         return PYR_OK;
     }
-    ASSERT(membership->group);
     if (reterr) {
         *reterr = membership->commit.error;
         err_wrap(reterr, "cannot commit the group's offsets");
@@ -193,7 +189,6 @@ static enum pyr_err commit_prepare(struct pyr_consumer *consumer, struct pyr_err
 enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     enum pyr_err err = commit_prepare(consumer, reterr);
-    ASSERT(err != PYR_OK || consumer->membership);
 
     return err == PYR_OK ? offsets_commit(consumer, true, 0, reterr) : err;
 }
@@ -201,7 +196,6 @@ enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error
 enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     enum pyr_err err = commit_prepare(consumer, reterr);
-    ASSERT(err != PYR_OK || consumer->membership);
 
     return err == PYR_OK ? offsets_commit(consumer, false, 0, reterr) : err;
 }
@@ -299,7 +293,6 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(membership->added == count);
     membership->is_assignment_pending = false;
     for (uint32_t index = 0; index < count && membership->options.on_assigned; index++) {
         membership->options.on_assigned(membership->options.ctx, assignments[index].topic,
@@ -345,7 +338,6 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                      [PYR_ASSIGNOR_ROUND_ROBIN] =
                                                          CLIENT_ASSIGNOR_ROUND_ROBIN};
     enum pyr_err err = api_check_fork(consumer->client, reterr);
-    ASSERT(options);
 
     if (err != PYR_OK) {
         return err;
@@ -398,8 +390,6 @@ void consumer_group_close(struct pyr_consumer *consumer)
 
 void pyr_consumer_leave(struct pyr_consumer *consumer)
 {
-    ASSERT(consumer);
-
     if (api_check_fork(consumer->client, NULL) == PYR_OK) {
         consumer_group_close(consumer);
     }

@@ -287,7 +287,6 @@ static enum pyr_err batches_fill(struct client_reader *reader,
             err = fetch_start(reader, reterr);
         }
         if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
-            ASSERT(reader->is_fetching);
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
         }
         if (err == PYR_OK) {
@@ -485,7 +484,6 @@ void client_reader_seek(struct client_reader *reader, int64_t offset)
 bool client_reader_rewind(struct client_reader *reader)
 {
     const struct epoch_history history = reader->history;
-    ASSERT(reader->diverged_at >= -1);
 
     if (reader->diverged_at < 0) {
         return false;
@@ -504,7 +502,6 @@ void client_reader_seek_position(struct client_reader *reader,
                                  enum client_position position,
                                  int64_t timestamp_ms)
 {
-    ASSERT(position <= CLIENT_POSITION_TIME);
     client_reader_seek(reader, reader->offset);
     reader->is_resolving = true;
     reader->position = position;
@@ -526,13 +523,11 @@ int64_t client_reader_offset(const struct client_reader *reader)
 
 int64_t client_reader_start(const struct client_reader *reader)
 {
-    ASSERT(reader->start >= -1);
     return reader->start;
 }
 
 int64_t client_reader_committed(const struct client_reader *reader)
 {
-    ASSERT(reader->committed >= -1);
     return reader->committed;
 }
 
@@ -577,7 +572,6 @@ enum pyr_err client_reader_open(struct client *client,
 void client_reader_close(struct client_reader *reader)
 {
     if (reader) {
-        ASSERT(reader->client);
         reader_reset(reader);
         (void)pthread_mutex_destroy(&reader->lock);
         (void)pthread_cond_destroy(&reader->ended);

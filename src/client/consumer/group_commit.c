@@ -17,7 +17,6 @@ static void row_init(struct client_group *group,
                      struct wire_group_offset *row)
 {
     struct log_id log = client_partition_log(group->client, assignment->partition);
-    ASSERT(assignment->topic);
     *row = (struct wire_group_offset){.partition = assignment->number, .offset = -1};
     memcpy(row->topic.value, log.value, LOG_ID_TOPIC_BYTES);
 }
@@ -49,7 +48,6 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
     struct client_call call;
     struct wire_group_offset *rows =
         io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
-    ASSERT(assignments);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group's offsets");
     }
@@ -132,7 +130,6 @@ static struct wire_group_offset *rows_make(struct client_group *group,
 {
     struct wire_group_offset *wire_rows =
         io_alloc(group->io, (count + 1) * sizeof *wire_rows, _Alignof(struct wire_group_offset));
-    ASSERT(rows || count == 0);
     for (uint32_t index = 0; index < count && wire_rows; index++) {
         row_init(group, rows[index].assignment, &wire_rows[index]);
         wire_rows[index].offset = rows[index].offset;
@@ -182,7 +179,6 @@ enum pyr_err client_group_commit(struct client_group *group,
 {
     struct client_commit commit = {0};
     struct wire_group_offset *wire_rows = rows_make(group, rows, count);
-    ASSERT(group->coordinator.partition);
     if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }

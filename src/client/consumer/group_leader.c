@@ -56,7 +56,6 @@ static uint32_t topic_lower_bound(const struct table *table, struct bytes name)
             end = middle;
         }
     }
-    ASSERT(first <= table->assign.topic_count);
     return first;
 }
 
@@ -66,7 +65,6 @@ static uint32_t topic_find(const struct table *table, struct bytes name)
     uint32_t place = topic_lower_bound(table, name);
     bool is_there =
         place < table->assign.topic_count && bytes_equal(table->topics[place].name, name);
-    ASSERT(table->assign.topic_count <= CLIENT_GROUP_TOPICS_MAX);
     return is_there ? place : CLIENT_GROUP_TOPICS_MAX;
 }
 

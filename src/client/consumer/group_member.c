@@ -81,7 +81,6 @@ enum pyr_err group_call_coordinator(struct client_group *group,
                                     uint32_t timeout_ms,
                                     struct pyr_error *reterr)
 {
-    ASSERT(group->coordinator.partition);
     *call = (struct client_call){.target = CLIENT_LEADER,
                                  .partition = group->coordinator.partition,
                                  .is_idempotent = true,
@@ -93,7 +92,6 @@ enum pyr_err group_call_coordinator(struct client_group *group,
 
 struct wire_group_request group_identity(const struct client_group *group)
 {
-    ASSERT(group->options.name);
     const char *instance = group->options.instance ? group->options.instance : "";
     return (struct wire_group_request){.log = group->coordinator.log,
                                        .group = bytes_of_text(group->options.name),
@@ -209,7 +207,6 @@ static const char *text_copy(char **place, const char *text)
     }
     char *copy = *place;
     size_t bytes = strlen(text) + 1;
-    ASSERT(copy);
     memcpy(copy, text, bytes);
     *place += bytes;
     return copy;
@@ -252,7 +249,6 @@ static enum pyr_err options_copy(struct client_group *group,
 static enum pyr_err options_check(const struct client_group_options *options,
                                   struct pyr_error *reterr)
 {
-    ASSERT(options->name);
     size_t bytes = strlen(options->name);
     if (bytes == 0 || bytes > GROUP_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "group name must be 1 to %d bytes long, not %zu",

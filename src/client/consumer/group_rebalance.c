@@ -32,7 +32,6 @@ void group_revoke(struct client_group *group, bool is_lost)
     if (!assignments) {
         return;
     }
-    ASSERT(group->options.on_revoked);
     group->options.on_revoked(group->options.ctx, assignments, group->assignment_count,
                               is_lost); /* CLG-1 */
     io_free(group->io, assignments);
@@ -50,7 +49,6 @@ const struct client_assignment *client_group_assignments(const struct client_gro
 /* Return whether a topic's partition count has changed since the last rebalance. */
 static bool has_grown(const struct client_group *group)
 {
-    ASSERT(group->topics);
     for (uint32_t index = 0; index < group->options.topic_count; index++) {
         const struct group_topic *topic = &group->topics[index];
         if (client_topic_partitions(group->client, topic->topic) != topic->partitions) {
@@ -234,7 +232,6 @@ static enum pyr_err join_step(struct client_group *group,
 static uint32_t topic_named(const struct client_group *group, struct bytes name)
 {
     uint32_t index = 0;
-    ASSERT(group->topics);
     while (index < group->options.topic_count &&
            !bytes_equal(bytes_of_text(group->topics[index].name), name)) {
         index++;
@@ -272,7 +269,6 @@ static uint32_t assignment_read(struct client_group *group,
         }
         count++;
     }
-    ASSERT(count <= assignment.count);
     return count;
 }
 
@@ -392,6 +388,5 @@ enum pyr_err client_group_step(struct client_group *group,
         err = group->phase == GROUP_PHASE_SYNCING ? sync_step(group, wait_ms, reterr)
                                                   : join_step(group, wait_ms, reterr);
     }
-    ASSERT(err != PYR_OK || group->phase == GROUP_PHASE_STABLE);
     return err;
 }

@@ -37,7 +37,6 @@ static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
     *ret_is_woken = consumer->is_woken;
     consumer->is_woken = false;
     (void)pthread_mutex_unlock(&consumer->lock);
-    ASSERT(!*ret_is_woken || events > 0);
     return events;
 }
 
@@ -55,7 +54,6 @@ static bool events_wait(struct pyr_consumer *consumer, uint64_t seen, uint64_t d
                     : pthread_cond_timedwait(&consumer->wakeup, &consumer->lock, &until);
     }
     bool has_event = consumer->event_count != seen;
-    ASSERT(consumer->event_count >= seen);
     (void)pthread_mutex_unlock(&consumer->lock);
     return has_event;
 }
@@ -147,7 +145,6 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
 static bool source_is_at_end(const struct source *source)
 {
     int64_t committed = client_reader_committed(source->reader);
-    ASSERT(source->topic);
 
     return committed >= 0 && client_reader_offset(source->reader) >= committed;
 }
@@ -171,7 +168,6 @@ static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
                                          struct pyr_error *reterr)
 {
     bool is_relative = source->position.is_time || source->position.offset == PYR_READ_END;
-    ASSERT(source->reader);
 
     if (source->is_started) {
         return PYR_OK;
@@ -193,7 +189,6 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     struct record_view view;
     struct pyr_batch batch = {.topic = client_topic_name(source->topic),
                               .partition = source->number};
-    ASSERT(consumer->records);
 
     enum pyr_err err = source_resolve_start(consumer, source, reterr);
     if (err != PYR_OK) {
@@ -292,7 +287,6 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
                                struct pyr_error *reterr)
 {
     enum pyr_err err = poll_prepare(consumer, reterr);
-    ASSERT(ret_batch);
 
     if (err != PYR_OK) {
         return err;

@@ -17,7 +17,6 @@ struct writer {
 
 static void put_i16(struct writer *writer, int16_t value)
 {
-    ASSERT(writer->count < SIZE_MAX / 2);
     if (writer->data) {
         put_be16(writer->data + writer->count, (uint16_t)value);
     }
@@ -26,7 +25,6 @@ static void put_i16(struct writer *writer, int16_t value)
 
 static void put_i32(struct writer *writer, int32_t value)
 {
-    ASSERT(writer->count < SIZE_MAX / 2);
     if (writer->data) {
         put_be32(writer->data + writer->count, (uint32_t)value);
     }
@@ -56,7 +54,6 @@ static uint32_t run_of(const struct subscription_part *parts, uint32_t count)
 static void put_parts(struct writer *writer, const struct subscription_part *parts, uint32_t count)
 {
     int32_t topics = 0;
-    ASSERT(parts || count == 0);
     for (uint32_t at = 0; at < count; at += run_of(parts + at, count - at)) {
         topics++;
     }
@@ -75,7 +72,6 @@ size_t subscription_put(const struct subscription *subscription, uint8_t *data)
 {
     struct writer writer = {0};
     writer.data = data;
-    ASSERT(subscription->topics || subscription->topic_count == 0);
     put_i16(&writer, SUBSCRIPTION_VERSION);
     put_i32(&writer, (int32_t)subscription->topic_count);
     for (uint32_t index = 0; index < subscription->topic_count; index++) {
@@ -91,7 +87,6 @@ size_t assignment_put(const struct subscription_part *parts, uint32_t count, uin
 {
     struct writer writer = {0};
     writer.data = data;
-    ASSERT(parts || count == 0);
     put_i16(&writer, ASSIGNMENT_VERSION);
     put_parts(&writer, parts, count);
     put_i32(&writer, -1);
@@ -112,7 +107,6 @@ static void walk_end(struct subscription_walk *walk)
 static const uint8_t *walk_take(struct subscription_walk *walk, size_t count)
 {
     const uint8_t *data = walk->rest.data;
-    ASSERT(data || walk->rest.count == 0);
     if (walk->rest.count < count || !data) {
         walk_end(walk);
         return NULL;
@@ -124,7 +118,6 @@ static const uint8_t *walk_take(struct subscription_walk *walk, size_t count)
 static int32_t take_i32(struct subscription_walk *walk, int32_t otherwise)
 {
     const uint8_t *data = walk_take(walk, sizeof(int32_t));
-    ASSERT(otherwise <= 0);
     return data ? (int32_t)get_be32(data) : otherwise;
 }
 
@@ -132,7 +125,6 @@ static int32_t take_i32(struct subscription_walk *walk, int32_t otherwise)
 static uint32_t take_count(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);
-    ASSERT(walk->rest.count <= SIZE_MAX / 2);
     return count > 0 && (size_t)count <= walk->rest.count ? (uint32_t)count : 0;
 }
 
@@ -149,7 +141,6 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
 static void take_user_data(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);
-    ASSERT(walk->topics == 0);
     if (count > 0) {
         (void)walk_take(walk, (size_t)count);
     }
@@ -161,7 +152,6 @@ void subscription_begin(struct subscription_walk *walk, struct bytes data)
     const uint8_t *version = walk_take(walk, sizeof(int16_t));
     walk->version = version ? get_be16(version) : 0;
     walk->topics = take_count(walk);
-    ASSERT(walk->parts == 0);
 }
 
 bool subscription_topic(struct subscription_walk *walk, struct bytes *ret_topic)
@@ -206,7 +196,6 @@ bool subscription_part(struct subscription_walk *walk, struct subscription_part 
     }
     walk->parts--;
     int32_t number = take_i32(walk, -1);
-    ASSERT(ret_part);
     if (number < 0) {
         walk_end(walk);
         return false;

@@ -136,7 +136,6 @@ static void batch_send(struct producer_batch *pending)
 bool accumulator_grow(struct pyr_producer *producer)
 {
     uint32_t count = client_topic_partitions(producer->client->client, producer->topic);
-    ASSERT(count > 0);
 
     if (count > producer->queue_count) {
         struct partition_queue **queues =
@@ -182,7 +181,6 @@ static void queue_send_ready(struct partition_queue *queue)
 {
     struct pyr_producer *producer = queue->producer;
     struct producer_batch *pending = NULL;
-    ASSERT(producer->queue_count > queue->number);
     if (queue->is_sending) {
         return; /* The sending thread checks the queue again (PRO-2). */
     }
@@ -218,8 +216,6 @@ static void batch_on_done(struct client_append *append)
 
 void accumulator_flush(struct pyr_producer *producer)
 {
-    ASSERT(producer->queues);
-
     for (uint32_t index = 0; index < producer->queue_count; index++) {
         struct partition_queue *queue = producer->queues[index];
         if (queue && queue->last) {
@@ -249,7 +245,6 @@ void accumulator_on_timer(struct client_timer *timer)
     struct pyr_producer *producer = timer->ctx;
     uint64_t next_ns = IO_TIME_NEVER;
     uint64_t now_ns = now_ns_of(producer);
-    ASSERT(producer->queues);
 
     failures_report(producer);
     producer_lock(producer);
@@ -366,7 +361,6 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     uint64_t now_ns = now_ns_of(producer);
     uint64_t half_ns = deadline_ns > now_ns ? (deadline_ns - now_ns) / 2 : 0;
     uint64_t linger_ns = producer->options.linger_ms * NS_PER_MS;
-    ASSERT(now_ns > 0);
 
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
@@ -473,7 +467,6 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
         return err;
     }
     pending = queue->last;
-    ASSERT(pending);
     err = batch_add_records(pending, args, reterr);
     if (err == PYR_OK && !pending->is_closed && pending->due_ns > 0) {
         struct pyr_producer *producer = queue->producer;

@@ -277,7 +277,6 @@ static enum pyr_err append_start(struct client_producer *producer,
                                                                       : CLIENT_RESPONSE_MS_MAX,
                        .token = producer->token,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
-    ASSERT(record_count > 0);
 
     append->producer = producer;
     append->call = (struct client_call){

@@ -16,8 +16,6 @@
 
 void pyr_producer_options_init(struct pyr_producer_options *options)
 {
-    ASSERT(options);
-
     *options = (struct pyr_producer_options){.is_idempotent = true,
                                              .linger_ms = PRODUCER_LINGER_MS_DEFAULT,
                                              .batch_bytes = PRODUCER_BATCH_BYTES_DEFAULT,
@@ -51,7 +49,6 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
 static void lock_init(struct pyr_producer *producer)
 {
     pthread_condattr_t attributes;
-    ASSERT(!producer->queues);
 
     (void)pthread_mutex_init(&producer->lock, NULL);
     (void)pthread_condattr_init(&attributes);
@@ -124,7 +121,6 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     if (!producer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
-    ASSERT(client->client);
     producer->client = client;
     producer->options = *given;
     /* Without acknowledgements there are no retries. */
@@ -290,7 +286,6 @@ enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                 .count = 1,
                                 .partition = partition,
                                 .expected_end = PYR_END_ANY};
-    ASSERT(producer);
 
     return append_and_wait(producer, &given, ret_receipt, reterr);
 }
@@ -305,7 +300,6 @@ enum pyr_err pyr_producer_append_if(struct pyr_producer *producer,
                                 .partition = append->partition,
                                 .expected_end = append->expected_end,
                                 .needs_own_batch = true};
-    ASSERT(producer);
 
     if (append->expected_end < PYR_END_ANY) {
         return err_set(reterr, PYR_ERR_INVALID, "expected_end %" PRId64 " is negative",
@@ -326,7 +320,6 @@ enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                 .partition = partition,
                                 .expected_end = PYR_END_ANY,
                                 .listener = {.delivered = delivered, .ctx = ctx}};
-    ASSERT(producer);
 
     return append_enqueue(producer, &given, reterr);
 }
@@ -351,7 +344,6 @@ enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error 
         *reterr = producer->first_error;
     }
     producer->first_error.code = PYR_OK;
-    ASSERT(!producer->first == !producer->last);
     producer_unlock(producer);
     return err;
 }

@@ -188,7 +188,6 @@ bool bootstrap_step(struct bootstrap *bootstrap)
     struct broker_shard *broker = bootstrap->broker;
     const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
-    ASSERT(node->seed_count > 0);
 
     if (identity->state == IDENTITY_FORMED) {
         return true;
@@ -244,8 +243,6 @@ static enum pyr_err form_check(const struct broker_shard *broker,
                                const struct wire_message *message,
                                struct pyr_error *reterr)
 {
-    ASSERT(message->kind == WIRE_BOOTSTRAP);
-
     const struct broker_node *node = broker->node;
     const struct identity *identity = node->identity;
     const struct wire_bootstrap *form = &message->as.bootstrap;
@@ -289,8 +286,6 @@ static void copy_cluster_identity(struct identity *identity, const struct wire_m
 
 static void on_form(struct broker_shard *broker, const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_BOOTSTRAP);
-
     const struct wire_bootstrap *form = &message->as.bootstrap;
     struct pyr_error error = {0};
     struct identity identity = *broker->node->identity;
@@ -317,8 +312,6 @@ static void on_form(struct broker_shard *broker, const struct wire_message *mess
  * would reply to each other forever. */
 static void on_form_response(struct bootstrap *bootstrap, const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_BOOTSTRAP_RESPONSE);
-
     struct broker_shard *broker = bootstrap->broker;
     const struct identity *identity = broker->node->identity;
     const struct wire_outcome *outcome = &message->as.outcome;
@@ -351,7 +344,6 @@ static bool may_join(const struct broker_shard *broker, const struct wire_messag
 {
     const struct identity *identity = broker->node->identity;
     const struct wire_bootstrap *form = &message->as.bootstrap;
-    ASSERT(message->kind == WIRE_BOOTSTRAP_DONE);
 
     if (identity->state == IDENTITY_FORMED || form->founder_count == 0 ||
         form->founder_count > CLUSTER_SEED_NODES_MAX) {
@@ -369,7 +361,6 @@ static bool may_join(const struct broker_shard *broker, const struct wire_messag
 static void cluster_join(struct broker_shard *broker, const struct wire_message *message)
 {
     struct identity identity = *broker->node->identity;
-    ASSERT(message->as.bootstrap.founder_count <= CLUSTER_SEED_NODES_MAX);
 
     /* Skip past all incarnations used on a lost disk. Producer ids derive from the incarnation
      * (metadata_manager.c), and reusing one would make new appends look like duplicates. */

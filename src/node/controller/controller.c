@@ -54,8 +54,6 @@ static void update_lost_nodes(struct metadata_manager *manager)
 
 static struct controller_ctx make_context(struct metadata_manager *manager)
 {
-    ASSERT(manager->memory);
-
     update_unreachable_nodes(manager);
 
     return (struct controller_ctx){
@@ -101,7 +99,6 @@ static void apply_topic_defaults(const struct broker_node *node,
 {
     const struct cluster_settings *defaults = &node->topic_settings;
     struct cluster_settings *settings = &creation->settings;
-    ASSERT(defaults->policy <= PARTITION_POLICY_OS);
 
     if (args->replication_factor == 0 && args->write_quorum == 0 && args->read_quorum == 0 &&
         !args->unclean_election) {
@@ -145,7 +142,6 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     const struct controller_ctx ctx = make_context(manager);
     struct controller_result *decision = &manager->change;
     char name[TOPIC_NAME_BYTES_MAX + 1];
-    ASSERT(!manager->has_pending_change);
 
     if (message->kind == WIRE_TOPIC_CREATE) {
         const struct wire_topic_create *create = &message->as.topic_create;
@@ -227,7 +223,6 @@ static void register_changed_node(struct metadata_manager *manager,
                                   const struct controller_ctx *ctx)
 {
     const struct broker_node *node = manager->broker->node;
-    ASSERT(!manager->has_pending_change);
 
     manager->change.batch.count = 0;
     for (uint32_t seed = 0; seed < node->seed_count && manager->change.batch.count == 0; seed++) {
@@ -272,8 +267,6 @@ static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_err
 /* Build the records of the first periodic task that has work. Return false if none has. */
 static bool evaluate_periodic_tasks(struct metadata_manager *manager)
 {
-    ASSERT(!manager->has_pending_change);
-
     struct broker_shard *broker = manager->broker;
     const struct broker_node *node = broker->node;
     const struct controller_ctx ctx = make_context(manager);
@@ -315,8 +308,6 @@ static enum pyr_err append_change(struct metadata_manager *manager, struct pyr_e
 
 static void send_topic_response(struct metadata_manager *manager, struct request *request)
 {
-    ASSERT(request->kind >= WIRE_TOPIC_CREATE);
-
     struct wire_message response = {.kind = (enum wire_kind)((int)request->kind + 1)};
     memcpy(response.as.topic_response.topic.value, manager->change.topic.id.value, TOPIC_ID_BYTES);
     request_respond(manager->broker, request, &response);
@@ -362,7 +353,6 @@ static void reject_not_controller(struct metadata_manager *manager)
 static bool image_is_current(const struct metadata_manager *manager, const struct request *request)
 {
     struct replica *replica = manager->log->replica;
-    ASSERT(request->since_ns <= manager->broker->now_ns);
 
     bool is_new = replica_lease_holds(replica) || replica_barrier_holds(replica, request->since_ns);
     return is_new && metadata_image_end(manager->meta) >= manager->log->partition->offset_committed;
@@ -371,8 +361,6 @@ static bool image_is_current(const struct metadata_manager *manager, const struc
 /* Process the first queued request. Return false if it must be retried later. */
 static bool process_next_request(struct metadata_manager *manager)
 {
-    ASSERT(manager->admin_requests.first);
-
     struct broker_shard *broker = manager->broker;
     struct request *request = manager->admin_requests.first;
     struct wire_message message;

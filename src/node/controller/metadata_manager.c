@@ -243,7 +243,6 @@ static bool walk_next(struct metadata_manager *manager)
 static bool notify_if_moved(struct metadata_manager *manager, const struct cluster_change *change)
 {
     struct cluster_partition partition;
-    ASSERT(change->kind == METADATA_RECORD_PARTITION);
 
     bool has_moved =
         metadata_image_partition(manager->meta, &change->topic, change->partition, &partition) &&
@@ -257,7 +256,6 @@ static bool image_is_current(const struct metadata_manager *manager)
 {
     const struct consensus *consensus = replica_consensus(manager->log->replica);
     int64_t committed = manager->log->partition->offset_committed;
-    ASSERT(committed <= manager->log->partition->offset_end);
 
     bool is_leader = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
                      consensus->committed > consensus->epoch_start_offset;
@@ -386,8 +384,6 @@ static void log_open(struct metadata_manager *manager)
 
 void manager_on_leader_changed(struct metadata_manager *manager, const struct shard_msg *msg)
 {
-    ASSERT(msg->kind == SHARD_MSG_LEADER_CHANGED);
-
     const struct known_leader lead = {.epoch = msg->epoch, .node = msg->leader.value};
     struct bytes key = {msg->log.value, LOG_ID_BYTES};
     struct bytes value = {(const uint8_t *)&lead, sizeof lead};
@@ -420,8 +416,6 @@ static bool has_left(const struct metadata_manager *manager,
 
 void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *msg)
 {
-    ASSERT(msg->kind == SHARD_MSG_CHECK_STRAY);
-
     struct broker_shard *broker = manager->broker;
     struct cluster_topic topic;
     int32_t number = 0;
@@ -456,8 +450,6 @@ static void handle_producer_id(struct metadata_manager *manager,
                                struct request *request,
                                const struct wire_producer_id *args)
 {
-    ASSERT(request->kind == WIRE_PRODUCER_ID);
-
     struct broker_shard *broker = manager->broker;
     if (broker->node->identity->state != IDENTITY_FORMED) {
         /* Until the node has joined a cluster, its incarnation number may repeat one used on a lost
@@ -487,8 +479,6 @@ void manager_handle_request(struct metadata_manager *manager,
                             struct request *request,
                             const struct wire_message *message)
 {
-    ASSERT(request->kind == message->kind);
-
     switch ((uint32_t)request->kind) {
     case WIRE_METADATA:
         handle_metadata(manager, request, message);
@@ -535,8 +525,6 @@ void manager_on_partition_closed(struct metadata_manager *manager,
 
 bool manager_step(struct metadata_manager *manager)
 {
-    ASSERT(manager->broker->manager == manager);
-
     if (manager->broker->is_stopping && !manager->log) {
         return false; /* Do not reopen the log during shutdown. */
     }

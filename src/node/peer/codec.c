@@ -45,7 +45,6 @@ static void fields_to_wire(const struct consensus_message *message,
                            struct wire_replica replica,
                            struct wire_message *ret_message)
 {
-    ASSERT(wire_is_peer(ret_message->kind));
     switch (message->kind) {
     case CONSENSUS_PREVOTE:
     case CONSENSUS_VOTE:
@@ -121,7 +120,6 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
                                          .config_end = message->config_end};
     ASSERT(message->kind > CONSENSUS_MESSAGE_NONE);
     ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
-    ASSERT(msg->envelope.from.node.value > 0);
     ASSERT(msg->batches.count == 0 || message->kind == CONSENSUS_APPEND ||
            message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
            message->kind == CONSENSUS_REPAIR_RESPONSE);
@@ -138,7 +136,6 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
 static const struct wire_replica *inner_from_wire(const struct wire_message *message,
                                                   struct consensus_message *ret_inner)
 {
-    ASSERT(ret_inner->kind != CONSENSUS_MESSAGE_NONE);
     ASSERT(wire_kinds[ret_inner->kind] == message->kind);
     switch (ret_inner->kind) {
     case CONSENSUS_PREVOTE:

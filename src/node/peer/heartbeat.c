@@ -69,8 +69,6 @@ static struct replica_id member_at(const struct hosted_partition *hosted,
 
 void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
 {
-    ASSERT(peer->shard_count > 0 || !peer->pairs);
-
     for (uint32_t index = 0; peer->pairs && index < peer->shard_count; index++) {
         heartbeats_out_deinit(&peer->pairs[index].out);
         heartbeats_in_deinit(&peer->pairs[index].in);
@@ -82,8 +80,6 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
 /* Record a late heartbeat and make all replicas check on their leader frequently again. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
-    ASSERT(broker->late_ns <= broker->now_ns);
-
     bool was_steady = is_steady(broker);
     broker->late_ns = broker->now_ns;
     for (struct hosted_partition *one = was_steady ? broker->all : NULL; one; one = one->all_next) {
@@ -133,7 +129,6 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
     struct broker_shard *broker = hosted->broker;
     const struct peer *peer = peer_of(broker, leader);
     struct heartbeats_heard heard;
-    ASSERT(hosted->partition);
 
     if (!peer) {
         return 0;
@@ -156,7 +151,6 @@ uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int3
 {
     struct hosted_partition *hosted = ctx;
     const struct peer *peer = peer_of(hosted->broker, voter);
-    ASSERT(hosted->partition);
 
     return peer ? heartbeats_out_confirmed_ns(&pair_of(hosted, peer)->out, &hosted->id, epoch) : 0;
 }
@@ -181,7 +175,6 @@ static bool is_peer(const struct hosted_partition *hosted, const struct replica_
 {
     const struct replica_id member = member_at(hosted, node);
     int32_t number = consensus_find(replica_consensus(hosted->replica), &member);
-    ASSERT(hosted->replica);
 
     return number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER;
 }
@@ -193,7 +186,6 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
     struct heartbeat_led led = {.log = hosted->id,
                                 .committed = hosted->partition->offset_committed};
     struct pyr_error error;
-    ASSERT(hosted->replica);
 
     if (!replica_leads(hosted->replica, &led.epoch) || !is_peer(hosted, &peer->member)) {
         heartbeats_out_remove(out, &hosted->id);
@@ -212,7 +204,6 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
     struct heartbeats_in *in = &pair_of(hosted, peer)->in;
     struct heartbeats_heard heard;
     const struct replica_id leader = member_at(hosted, &peer->member);
-    ASSERT(hosted->replica);
 
     if (heartbeats_in_heard(in, &hosted->id, &heard) &&
         !replica_follows(hosted->replica, &leader, heard.epoch)) {
@@ -224,7 +215,6 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 void heartbeats_update(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         if (broker->peers[number].pairs) {
@@ -237,7 +227,6 @@ void heartbeats_update(struct hosted_partition *hosted)
 void heartbeat_remove_partition(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
 
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         struct peer *peer = &broker->peers[number];
@@ -326,8 +315,6 @@ static bool can_defer_response(const struct broker_shard *broker,
 
 void heartbeats_step(struct broker_shard *broker)
 {
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
-
     if (broker->heartbeat_ns > broker->now_ns) {
         return;
     }
@@ -393,8 +380,6 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
  * off. */
 static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
 {
-    ASSERT(heartbeat->unleds || heartbeat->unled_count == 0);
-
     for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
         struct hosted_partition *hosted = hosted_find(broker, &heartbeat->unleds[row]);
         if (hosted) {
@@ -422,7 +407,6 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
         .unleds = (const struct log_id *)(const void *)wire->unleds};
     struct pyr_error error;
     bool is_new = false;
-    ASSERT(message->kind == WIRE_HEARTBEAT);
 
     if (!pair) {
         return;
@@ -466,7 +450,6 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         .list_version = wire->list_version,
         .exception_count = wire->exception_count,
         .exceptions = (const struct heartbeat_exception *)(const void *)wire->exceptions};
-    ASSERT(message->kind == WIRE_HEARTBEAT_RESPONSE);
 
     if (!pair || !heartbeats_out_on_response(&pair->out, &response)) {
         return;

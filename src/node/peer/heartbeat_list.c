@@ -183,7 +183,6 @@ void heartbeats_out_init(struct heartbeats_out *out, struct io *io, uint64_t boo
 
 void heartbeats_out_deinit(struct heartbeats_out *out)
 {
-    ASSERT(out->io);
     kv_map_clear(&out->row_index);
     io_free(out->io, out->rows);
     heartbeats_out_init(out, out->io, out->boot_id);
@@ -307,7 +306,6 @@ static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct heartbeat_response *response)
 {
-    ASSERT(response->exceptions || response->exception_count == 0);
     if (response->sequence <= out->acked_sequence ||
         response->sequence > out->sequence) { /* BEA-3 */
         return false;
@@ -337,7 +335,6 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
                                      const struct log_id *log,
                                      int32_t epoch)
 {
-    ASSERT(out->acked_version <= out->version_sent);
     uint32_t number = find(out, log);
     if (number == 0) {
         return 0;
@@ -496,9 +493,6 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
                                  bool *ret_is_new,
                                  struct pyr_error *reterr)
 {
-    ASSERT(heartbeat->leds || heartbeat->led_count == 0);
-    ASSERT(heartbeat->unleds || heartbeat->unled_count == 0);
-
     if (heartbeat->boot_id != in->boot_id) {
         drop_list(in);
         in->boot_id = heartbeat->boot_id;

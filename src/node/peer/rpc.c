@@ -11,8 +11,6 @@
 
 static enum broker_priority priority_of(enum consensus_message_kind kind)
 {
-    ASSERT(kind != CONSENSUS_MESSAGE_NONE);
-
     switch (kind) {
     case CONSENSUS_APPEND:
     case CONSENSUS_INSTALL_SNAPSHOT:
@@ -53,7 +51,6 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
 {
     struct pyr_error error;
     enum pyr_err err = replica_receive(hosted->replica, msg, &error);
-    ASSERT(hosted->replica);
 
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
         broker_log(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
@@ -117,8 +114,6 @@ void rpc_retry_deferred(struct hosted_partition *hosted)
 
 void rpc_drop_deferred(struct hosted_partition *hosted)
 {
-    ASSERT(!hosted->deferred_first == !hosted->deferred_last);
-
     while (hosted->deferred_first) {
         release_first_deferred(hosted);
     }

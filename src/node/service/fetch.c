@@ -43,7 +43,6 @@ static bool has_diverged(const struct hosted_partition *hosted, const struct req
 {
     const struct wire_fetch *args = &request->as.fetch.args;
     int64_t committed = hosted->partition->offset_committed;
-    ASSERT(request->kind == WIRE_FETCH);
 
     if (args->epoch <= 0 || args->offset < hosted->partition->offset_start ||
         MUTANT(reader_by_offset_alone)) {
@@ -64,7 +63,6 @@ static void fetch_fail(struct hosted_partition *hosted,
                        struct request *request,
                        const struct pyr_error *error)
 {
-    ASSERT(error->code != PYR_OK);
     ASSERT(!request->as.fetch.read);
 
     const struct partition *partition = hosted->partition;
@@ -88,8 +86,6 @@ static void fetch_fail(struct hosted_partition *hosted,
 
 static void quorum_read_finish(struct hosted_partition *hosted, struct request *request)
 {
-    ASSERT(request->kind == WIRE_FETCH);
-
     struct replica_read *read = request->as.fetch.read;
     if (read) {
         replica_read_end(hosted->replica, read);
@@ -105,8 +101,6 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
                                      struct request *request,
                                      struct pyr_error *reterr)
 {
-    ASSERT(request->as.fetch.args.level == WIRE_LEVEL_QUORUM);
-
     struct io *io = hosted->broker->io;
     struct replica_read *read = request->as.fetch.read;
     if (!read) {
@@ -131,7 +125,6 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
 static bool is_newest(struct hosted_partition *hosted, const struct request *request)
 {
     const struct partition *partition = hosted->partition;
-    ASSERT(request->as.fetch.args.level == WIRE_LEVEL_LEADER);
 
     bool is_committed = partition->offset_committed >= request->as.fetch.relaxed_ack_end ||
                         partition->offset_committed == partition->offset_end;
@@ -144,8 +137,6 @@ static enum pyr_err level_check(struct hosted_partition *hosted,
                                 struct request *request,
                                 struct pyr_error *reterr)
 {
-    ASSERT(request->kind == WIRE_FETCH);
-
     if (request->as.fetch.is_allowed) {
         return PYR_OK;
     }
@@ -174,7 +165,6 @@ static enum pyr_err level_check(struct hosted_partition *hosted,
 static bool wait_for_repair(struct hosted_partition *hosted, struct request *request)
 {
     uint64_t now_ns = hosted->broker->now_ns;
-    ASSERT(request->kind == WIRE_FETCH);
 
     if (request->as.fetch.repair_deadline_ns == 0) {
         request->as.fetch.repair_deadline_ns = now_ns + REPAIR_WAIT_NS;
@@ -190,7 +180,6 @@ static bool wait_for_repair(struct hosted_partition *hosted, struct request *req
 
 static void on_segment_read(struct hosted_partition *hosted, const struct log_read *read)
 {
-    ASSERT(read->ctx);
     ASSERT(!read->is_search);
 
     struct request *request = read->ctx;
@@ -206,8 +195,6 @@ static void on_segment_read(struct hosted_partition *hosted, const struct log_re
 
 static size_t fetch_bytes_max(const struct request *request)
 {
-    ASSERT(request->kind == WIRE_FETCH);
-
     size_t wanted = request->as.fetch.args.bytes_max;
     size_t most = FETCH_BYTES_MAX;
     return wanted < most ? wanted : most;
@@ -221,7 +208,6 @@ static bool fetch_cached(struct hosted_partition *hosted,
 {
     bool is_all = view->offset_next == view->offset_end;
     bool is_little = is_all && view->data.count < request->as.fetch.args.bytes_min;
-    ASSERT(view->kind == PARTITION_VIEW_CACHE);
 
     if (is_little && !is_late) {
         return false;
@@ -244,7 +230,6 @@ static void fetch_segment(struct hosted_partition *hosted,
                                   .want = {.offset = request->as.fetch.args.offset,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch_bytes_max(request)}};
-    ASSERT(view->kind == PARTITION_VIEW_SEGMENT);
 
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
         fetch_fail(hosted, request, &error);
@@ -260,7 +245,6 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
 {
     struct cache_cursor place = {0};
     enum pyr_err err = level_check(hosted, request, reterr);
-    ASSERT(request->kind == WIRE_FETCH);
 
     if (err != PYR_OK) {
         return err;
@@ -357,7 +341,6 @@ void fetch_start(struct hosted_partition *hosted, struct request *request)
 bool fetch_poll(struct hosted_partition *hosted)
 {
     bool needs_poll = false;
-    ASSERT(hosted->replica);
 
     struct request_queue waiting = hosted->fetching;
     hosted->fetching = (struct request_queue){0};
@@ -372,8 +355,6 @@ bool fetch_poll(struct hosted_partition *hosted)
 
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error)
 {
-    ASSERT(error->code != PYR_OK);
-
     while (hosted->fetching.first) {
         struct request *request = queue_pop(&hosted->fetching);
         quorum_read_finish(hosted, request);

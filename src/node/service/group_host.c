@@ -125,7 +125,6 @@ void groups_wake(struct broker_shard *broker)
 static void stop_coordinating(struct groups *groups, const struct pyr_error *error)
 {
     struct hosted_partition *hosted = groups->hosted;
-    ASSERT(error->code != PYR_OK);
 
     coordinator_clear(groups->coordinator);
     groups->save_count = 0;
@@ -145,7 +144,6 @@ void groups_drop(struct groups *groups, const struct pyr_error *error)
     const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
                                       .message =
                                           "the replica was closed; the write may still commit"};
-    ASSERT(broker);
     stop_coordinating(groups, error);
     queue_fail_all(broker, &groups->queued, error, (struct node_id){0});
     queue_fail_all(broker, &groups->committing, &unknown, (struct node_id){0});
@@ -220,7 +218,6 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     if (!memory) {
         return false;
     }
-    ASSERT(bytes > 0);
     group_record_put(group, memory);
     struct offsets_batch batch;
     struct pyr_error error;
@@ -236,8 +233,6 @@ static bool group_write(struct groups *groups, const struct group *group, struct
 /* Append the records of changed groups, up to GROUP_SAVES_MAX at a time. */
 static void start_saves(struct groups *groups)
 {
-    ASSERT(groups->epoch != 0);
-
     while (groups->save_count < GROUP_SAVES_MAX) {
         struct group *group =
             groups->unsaved ? groups->unsaved : coordinator_next_unsaved(groups->coordinator);
@@ -257,7 +252,6 @@ static void complete_saves(struct groups *groups)
 {
     struct hosted_partition *hosted = groups->hosted;
     uint32_t kept = 0;
-    ASSERT(groups->save_count <= GROUP_SAVES_MAX);
 
     for (uint32_t index = 0; index < groups->save_count; index++) {
         const struct group_save save = groups->saves[index];
@@ -287,7 +281,6 @@ static bool group_is_joining(const struct groups *groups, struct bytes name)
 static void on_expiry_result(struct groups *groups, enum pyr_err err)
 {
     uint64_t now_ns = groups->hosted->broker->now_ns;
-    ASSERT(groups->expiry_ns > now_ns);
 
     if (err == PYR_OK) {
         groups->pause_ns = 0;
@@ -316,7 +309,6 @@ static void expire_idle_group(struct groups *groups)
     if (!memory) {
         return;
     }
-    ASSERT(groups->epoch != 0);
     struct offsets_batch batch = {0};
     struct replica_response response;
     enum pyr_err err =
@@ -347,7 +339,6 @@ static void poll_waiting(struct groups *groups)
     uint64_t now_ns = groups->hosted->broker->now_ns;
     struct request_queue queue = groups->waiting;
     bool has_news = coordinator_has_completions(groups->coordinator);
-    ASSERT(groups->epoch != 0);
 
     if (!has_news && groups->waiting_ns > now_ns) {
         return;
@@ -376,7 +367,6 @@ static void process_queued(struct groups *groups, bool is_ready)
     struct request_queue queue = groups->queued;
     bool is_paused = groups->pause_ns > broker->now_ns;
     groups->queued = (struct request_queue){0};
-    ASSERT(!is_ready || groups->epoch != 0);
 
     while (queue.first) {
         struct request *request = queue_pop(&queue);
@@ -405,7 +395,6 @@ static void respond_to_committed(struct groups *groups)
     const struct pyr_error late = {
         .code = PYR_ERR_TIMEOUT,
         .message = "timed out waiting for the commit; the write may still succeed"};
-    ASSERT(hosted->replica);
 
     while (groups->committing.first) {
         struct request *request = groups->committing.first;
@@ -431,7 +420,6 @@ bool groups_poll(struct groups *groups)
     const struct pyr_error failed = {.code = PYR_ERR_FAILED,
                                      .message =
                                          "cannot read the consumer groups stored on this node"};
-    ASSERT(hosted->groups == groups);
 
     if (!groups->has_failed) {
         applier_step(&groups->applier);

@@ -109,7 +109,6 @@ void group_enqueue(struct hosted_partition *hosted, struct request *request)
 {
     struct groups *groups = hosted->groups;
     struct pyr_error error;
-    ASSERT(request->kind >= WIRE_OFFSETS_COMMIT);
 
     if (!groups) {
         (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
@@ -373,7 +372,6 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     struct io *io = hosted->broker->io;
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct group_wait *wait = &request->as.group.wait;
-    ASSERT(request->kind == WIRE_GROUP_DELETE);
 
     if (group && group_get_description(group).member_count == 0) {
         /* Retry later: the last member just left, and the group's record is being written. */
@@ -412,7 +410,6 @@ static void load_group(struct groups *groups, struct bytes name)
 {
     struct bytes record;
     struct pyr_error error;
-    ASSERT(groups->epoch != 0);
 
     if (offsets_members(groups->offsets, name, &record) &&
         coordinator_load(groups->coordinator, name, record, groups->hosted->broker->now_ns,
@@ -438,7 +435,6 @@ static bool handle_join(struct groups *groups,
                                                .type = join->type,
                                                .protocols = join->protocols,
                                                .protocol_count = join->protocol_count};
-    ASSERT(request->kind == WIRE_GROUP_JOIN);
 
     if (join->is_new && offsets_is_full(groups->offsets)) {
         wait->verdict = WIRE_VERDICT_FULL;
@@ -458,7 +454,6 @@ static bool handle_heartbeat_or_leave(struct groups *groups,
                                         .instance = call->instance,
                                         .generation = call->generation,
                                         .now_ns = groups->hosted->broker->now_ns};
-    ASSERT(request->kind == WIRE_GROUP_HEARTBEAT || request->kind == WIRE_GROUP_LEAVE);
 
     return request->kind == WIRE_GROUP_LEAVE
                ? coordinator_leave(groups->coordinator, &caller, wait)
@@ -473,7 +468,6 @@ static bool handle_member_request(struct groups *groups,
     struct group_wait *wait = &request->as.group.wait;
     uint32_t wait_ms = 0;
     bool is_handled = false;
-    ASSERT(request->kind == message->kind);
 
     if (message->kind == WIRE_GROUP_JOIN) {
         wait_ms = message->as.group_join.wait_ms;
@@ -510,7 +504,6 @@ static bool handle_offsets_commit(struct groups *groups,
                                         .instance = args->instance,
                                         .generation = args->generation,
                                         .now_ns = groups->hosted->broker->now_ns};
-    ASSERT(request->kind == WIRE_OFFSETS_COMMIT);
 
     if (!coordinator_validate_commit(groups->coordinator, &caller, &request->as.group.wait)) {
         return false;

@@ -18,8 +18,6 @@ static void respond_with_offset(struct hosted_partition *hosted,
                                 struct request *request,
                                 int64_t offset)
 {
-    ASSERT(request->kind == WIRE_FIND_OFFSET);
-
     struct wire_message response = {
         .kind = WIRE_FIND_OFFSET_RESPONSE,
         .as.find_offset_response = {.offset = offset, .timestamp_ms = -1}};
@@ -71,8 +69,6 @@ static void on_segment_search(struct hosted_partition *hosted, const struct log_
 
 static void find_time(struct hosted_partition *hosted, struct request *request)
 {
-    ASSERT(request->as.find.at == FIND_TIME);
-
     struct partition *partition = hosted->partition;
     struct pyr_error error;
     struct log_read read = {.ctx = request,

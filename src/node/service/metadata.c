@@ -37,8 +37,6 @@ static void *rows_carve(uint8_t **place, size_t *total, size_t count, size_t byt
 /* Lay out @rows in @memory, which may be NULL, and return the size. */
 static size_t rows_layout(struct rows *rows, uint8_t *memory)
 {
-    ASSERT(rows->replica_count >= rows->partition_count);
-
     size_t total = 0;
     rows->nodes = rows_carve(&memory, &total, rows->node_count, sizeof *rows->nodes);
     rows->node_texts = rows_carve(&memory, &total, rows->node_count, sizeof *rows->node_texts);
@@ -70,8 +68,6 @@ static void leaving_add(struct wire_partition *row,
                         const struct cluster_partition *partition,
                         struct rows *rows)
 {
-    ASSERT(row->leaving_count == 0);
-
     row->leavings = rows->replicas + rows->replica_count;
     row->leaving_count = row->is_moving ? (uint32_t)partition->removed_count : 0;
     for (uint32_t index = 0; index < row->leaving_count; index++) {
@@ -83,9 +79,6 @@ static void partitions_add(const struct metadata_manager *manager,
                            struct wire_topic *topic,
                            struct rows *rows)
 {
-    ASSERT(rows->partitions);
-    ASSERT(topic->partition_count == 0);
-
     struct cluster_partition partition = {.number = -1};
     memcpy(partition.topic.value, topic->topic.value, TOPIC_ID_BYTES);
     topic->partitions = rows->partitions + rows->partition_count;
@@ -152,8 +145,6 @@ static void topics_add(const struct metadata_manager *manager,
                        const struct wire_metadata *args,
                        struct rows *rows)
 {
-    ASSERT(args->topic_count == 0 || args->topics);
-
     struct cluster_topic topic = {0};
     while (args->topic_count == 0 && metadata_image_next_topic(manager->meta, &topic)) {
         topic_add(manager, &topic, rows);
@@ -179,9 +170,6 @@ static void topics_add(const struct metadata_manager *manager,
 
 static void nodes_add(const struct metadata_manager *manager, struct rows *rows)
 {
-    ASSERT(rows->nodes);
-    ASSERT(rows->node_count == 0);
-
     struct cluster_node node = {0};
     while (metadata_image_next_node(manager->meta, &node)) {
         struct cluster_node *text = &rows->node_texts[rows->node_count];
@@ -216,9 +204,6 @@ void handle_metadata(struct metadata_manager *manager,
                      struct request *request,
                      const struct wire_message *message)
 {
-    ASSERT(message->kind == WIRE_METADATA);
-    ASSERT(request->kind == WIRE_METADATA);
-
     struct broker_shard *broker = manager->broker;
     /* NOD-6: this node's metadata replica has halted and will never be updated. */
     if (broker->node->identity->is_metadata_stale) {

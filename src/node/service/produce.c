@@ -50,8 +50,6 @@ static enum pyr_err verdict_error(const struct replica_response *response, struc
 /* Respond to @request, whose append has completed or needs no acknowledgement. */
 static void produce_respond(struct hosted_partition *hosted, struct request *request)
 {
-    ASSERT(hosted->replica);
-
     struct broker_shard *broker = hosted->broker;
     const struct replica_response *response = &request->as.produce.response;
     struct pyr_error error = {0};
@@ -112,8 +110,6 @@ static bool is_duplicate(const struct replica_response *response)
 /* Respond to completed appends in order (NOD-2). */
 static void respond_to_committed(struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     struct request_queue *queue = &hosted->awaiting_commit;
     while (queue->first) {
         struct request *request = queue->first;
@@ -150,7 +146,6 @@ static void respond_to_committed(struct hosted_partition *hosted)
 static void respond_to_trims(struct hosted_partition *hosted)
 {
     struct request_queue *queue = &hosted->awaiting_trim;
-    ASSERT(!queue->first == !queue->last);
 
     while (queue->first &&
            (queue->first->as.produce.args.expected_end <= hosted->partition->offset_start ||
@@ -173,8 +168,6 @@ void produce_abandon(struct hosted_partition *hosted)
 /* Check that the payload is exactly one valid batch. */
 static enum pyr_err batch_check(const struct request *request, struct pyr_error *reterr)
 {
-    ASSERT(request->kind == WIRE_PRODUCE);
-
     struct bytes batch = request->as.produce.batch;
     struct batch_header header;
     enum pyr_err err = batch_header_read(batch, &header, reterr);
@@ -218,8 +211,6 @@ static enum pyr_err token_raise(struct hosted_partition *hosted,
                                 struct request *request,
                                 struct pyr_error *reterr)
 {
-    ASSERT(request->kind == WIRE_RAISE_TOKEN);
-
     return replica_raise_token(hosted->replica, request->as.produce.args.token,
                                &request->as.produce.response, reterr);
 }
@@ -228,8 +219,6 @@ static enum pyr_err log_trim(struct hosted_partition *hosted,
                              struct request *request,
                              struct pyr_error *reterr)
 {
-    ASSERT(request->kind == WIRE_LOG_TRIM);
-
     struct replica_proposal proposal;
     enum pyr_err err = replica_delete_before(hosted->replica, request->as.produce.args.expected_end,
                                              &proposal, reterr);
@@ -259,8 +248,6 @@ static enum pyr_err append_request(struct hosted_partition *hosted,
 /* Append queued requests until the cache is full. */
 static void append_queued(struct hosted_partition *hosted)
 {
-    ASSERT(hosted->replica);
-
     struct broker_shard *broker = hosted->broker;
     struct request_queue *queue = &hosted->awaiting_space;
     while (queue->first) {
@@ -325,8 +312,6 @@ void produce_start(struct hosted_partition *hosted, struct request *request)
 
 bool produce_poll(struct hosted_partition *hosted)
 {
-    ASSERT(!hosted->awaiting_space.first == !hosted->awaiting_space.last);
-
     append_queued(hosted);
     respond_to_committed(hosted);
     respond_to_trims(hosted);

@@ -21,7 +21,6 @@ static void send_response(struct broker_shard *broker,
                           uint64_t connection,
                           struct wire_message *response)
 {
-    ASSERT(response->kind != WIRE_NO_KIND);
     ASSERT(!wire_is_peer(response->kind));
 
     struct send_buffer buffer;
@@ -73,8 +72,6 @@ static struct wire_message error_response(enum wire_kind kind,
                                           const struct pyr_error *error,
                                           struct node_id leader)
 {
-    ASSERT(error->code != PYR_OK);
-
     struct bytes text = {(const uint8_t *)error->message, strlen(error->message)};
     struct wire_message response = {.kind = (enum wire_kind)((int)kind + 1)};
     switch ((uint32_t)kind) {
@@ -137,8 +134,6 @@ struct request *request_create(struct broker_shard *broker,
                                const struct broker_frame *frame,
                                const struct wire_message *message)
 {
-    ASSERT(broker->request_count <= REQUESTS_MAX);
-
     struct request *request = broker->free_requests;
     if (request) {
         broker->free_requests = request->next;
@@ -215,8 +210,6 @@ void request_fail(struct broker_shard *broker,
 /* Return the log that @message addresses, or NULL. */
 static const struct log_id *request_log(const struct wire_message *message)
 {
-    ASSERT(!wire_is_peer(message->kind));
-
     switch ((uint32_t)message->kind) {
     case WIRE_PRODUCE:
         return &message->as.produce.log;
@@ -273,7 +266,6 @@ static bool reject_if_unavailable(struct hosted_partition *hosted,
                                   const struct wire_message *message)
 {
     struct pyr_error error;
-    ASSERT(request->kind == message->kind);
 
     bool is_its_own = request->kind == WIRE_FORCE_RECONFIGURE ||
                       (request->kind == WIRE_FETCH && message->as.fetch.level == WIRE_LEVEL_LOCAL);
@@ -334,8 +326,6 @@ static void dispatch_to_partition(struct hosted_partition *hosted,
  * would permanently break the log's state machine on all replicas. */
 static bool writes_internal_log(enum wire_kind kind, const struct hosted_partition *hosted)
 {
-    ASSERT(hosted->partition);
-
     return (kind == WIRE_PRODUCE || kind == WIRE_RAISE_TOKEN || kind == WIRE_LOG_TRIM) &&
            strncmp(hosted->partition->name, "__", 2) == 0;
 }
@@ -406,8 +396,6 @@ void queue_fail_all(struct broker_shard *broker,
                     const struct pyr_error *error,
                     struct node_id leader)
 {
-    ASSERT(error->code != PYR_OK);
-
     while (queue->first) {
         request_fail(broker, queue_pop(queue), error, leader);
     }

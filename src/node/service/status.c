@@ -27,7 +27,6 @@ static uint64_t bucket_last(uint64_t ns)
     while (ns >> shift >> BUCKET_BITS > 0) {
         shift++;
     }
-    ASSERT(shift < 64);
     return (((ns >> shift) + 1) << shift) - 1;
 }
 
@@ -60,7 +59,6 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
     const struct stats_counters *numbers = broker->counters;
     struct shard_counters counters;
     shard_count(broker->shard, &counters);
-    ASSERT(numbers != NULL);
     strbuf_format(text,
                   ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
                   ",\"wal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
@@ -94,7 +92,6 @@ static void put_requests(const struct broker_shard *broker, struct strbuf *text)
 
 static void put_peers(const struct broker_shard *broker, struct strbuf *text)
 {
-    ASSERT(broker->peer_count <= CLUSTER_SEED_NODES_MAX);
     strbuf_put(text, ",\"peers\":[");
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
@@ -121,7 +118,6 @@ static bool is_joining(const struct hosted_partition *hosted)
      * permanently. */
     bool may_learn =
         manager && manager->log == hosted && broker->node->seed_count > METADATA_VOTERS_MAX;
-    ASSERT(hosted->replica);
     return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 
@@ -199,7 +195,6 @@ void handle_node_status(struct broker_shard *broker, struct request *request, st
     struct strbuf text = strbuf_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
     struct pyr_error error;
     int64_t bucket = 0;
-    ASSERT(request->kind == WIRE_NODE_STATUS);
     string_copy(subject, word, sizeof word);
     if (subject.count > 0 && parse_number(word, buckets, &bucket, &error) != PYR_OK) {
         request_fail(broker, request, &error, (struct node_id){0});

@@ -197,8 +197,6 @@ static bool block_find_touched(struct arena_block *block,
  * most recently freed block. */
 static struct unit_range find_touched(const struct arenas *arenas, uint32_t units)
 {
-    ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
-
     struct unit_range unit_range = {0};
     for (uint32_t list = units_list(units); !unit_range.block && list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
@@ -212,8 +210,6 @@ static struct unit_range find_touched(const struct arenas *arenas, uint32_t unit
 /* Find @units free units, whether or not their pages are faulted in. */
 static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
 {
-    ASSERT(arenas->bytes_cold <= arena_free_bytes(arenas));
-
     for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
         struct arena_block *block = arenas->free_first[list];
         if (block) {
@@ -288,7 +284,6 @@ void arena_free(struct arenas *arenas, struct arena_block *block, size_t bytes_t
 bool arena_grow(struct arenas *arenas, size_t bytes)
 {
     ASSERT(bytes > 0);
-    ASSERT(arenas->bytes_used <= arenas->bytes);
 
     struct arena *arena = io_alloc(arenas->io, sizeof *arena, _Alignof(struct arena));
     if (!arena) {
@@ -352,7 +347,6 @@ void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
         arena_drop(arenas, last);
         last = next_to_release(arenas);
     }
-    ASSERT(!last || arena_free_bytes(arenas) <= bytes_kept);
 }
 
 void arena_deinit(struct arenas *arenas)

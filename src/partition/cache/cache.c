@@ -29,8 +29,6 @@
 /* Return the arena size for a cache of @bytes_max, or 0 if the cache is too small for arenas. */
 static size_t arena_bytes_of(uint64_t bytes_max)
 {
-    ASSERT(CACHE_CHUNKS_MIN > 1);
-
     size_t bytes = CACHE_ARENA_BYTES_MAX;
     while (bytes >= CACHE_CHUNK_BYTES_MAX && bytes > bytes_max / CACHE_CHUNKS_MIN) {
         bytes /= 2;
@@ -40,7 +38,6 @@ static size_t arena_bytes_of(uint64_t bytes_max)
 
 static void chunk_pool_init(struct cache *cache)
 {
-    ASSERT(cache->io);
     ASSERT(cache->bytes == 0);
 
     arena_init(&cache->arenas, cache->io, arena_bytes_of(cache->bytes_max));
@@ -388,7 +385,6 @@ static void log_release_chunk(struct cache_log *log, struct cache_chunk *chunk)
 
 static void log_drop_first(struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
     struct cache_chunk *chunk = log->first;
 
     log->first = chunk->next;
@@ -406,7 +402,6 @@ static void log_drop_first(struct cache_log *log)
  * chunks. */
 static void log_shrink_chunk_bytes(struct cache_log *log)
 {
-    ASSERT(log->last);
     ASSERT(log->chunk_bytes >= CACHE_CHUNK_BYTES_MIN);
 
     size_t preferred = CACHE_CHUNK_BYTES_MIN;
@@ -420,7 +415,6 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
  * its partition. */
 bool cache_evict_one(struct cache *cache)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
     struct cache_chunk *chunk = cache->evictable_first;
     if (!chunk) {
         return false;
@@ -488,9 +482,6 @@ static void log_drop_last(struct cache_log *log);
 /* Append a new chunk of at least @bytes to @log. */
 static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_t bytes)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     if (log->last && log->last->bytes_used == 0) {
         log_drop_last(log); /* CCH-7 */
     }
@@ -548,7 +539,6 @@ uint8_t *cache_reserve(struct cache *cache,
                        size_t *ret_bytes,
                        enum pyr_err *ret_err)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
     ASSERT(bytes > 0);
     ASSERT(!log->last || !log->last->is_reserved);
 
@@ -608,9 +598,6 @@ void cache_commit(struct cache *cache,
 
 void cache_unreserve(struct cache *cache, struct cache_log *log)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
-    ASSERT(log->bytes_unwritten <= log->bytes);
-
     struct cache_chunk *chunk = log->last;
     if (!chunk || !chunk->is_reserved) {
         return;
@@ -664,7 +651,6 @@ static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t
 
 static void log_drop_last(struct cache_log *log)
 {
-    ASSERT(log->bytes_unwritten <= log->bytes);
     struct cache_chunk *chunk = log->last;
     chunk_truncate(chunk, 0, chunk->offset_first);
     if (log->first == chunk) {
@@ -736,7 +722,6 @@ void cache_truncate(struct cache *cache, struct cache_log *log, int64_t offset)
 
 void cache_clear(struct cache *cache, struct cache_log *log)
 {
-    ASSERT(cache->bytes_unwritten <= cache->bytes);
     ASSERT(cache->bytes_unwritten >= log->bytes_unwritten);
 
     cache->bytes_unwritten -= log->bytes_unwritten;

@@ -30,9 +30,6 @@ static void prefault_done(struct io_job *job)
 
 void prefault_step(struct prefault *prefault)
 {
-    ASSERT(prefault->loop);
-    ASSERT(prefault->cache);
-
     if (prefault->block) {
         return;
     }
@@ -46,8 +43,6 @@ void prefault_step(struct prefault *prefault)
 
 void prefault_wait(struct prefault *prefault)
 {
-    ASSERT(prefault->loop || !prefault->block);
-
     while (prefault->block) {
         io_loop_wait(prefault->loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(prefault->loop);

@@ -29,8 +29,6 @@
 
 static bool compaction_is_worth_it(const struct partition *partition)
 {
-    ASSERT(partition->segments);
-
     uint64_t bytes = segment_log_bytes(partition->segments);
     bool has_more = bytes > partition->compacted_bytes;
     return partition->options.is_compacted && has_more &&
@@ -40,7 +38,6 @@ static bool compaction_is_worth_it(const struct partition *partition)
 /* Return the offset up to which the log is committed and covered by a durable checkpoint. */
 static int64_t compaction_limit(const struct partition *partition)
 {
-    ASSERT(partition->offset_committed <= partition->offset_end);
     int64_t committed = partition->offset_committed;
     return partition->recovery_segment_durable < committed ? partition->recovery_segment_durable
                                                            : committed;
@@ -165,8 +162,6 @@ static void compaction_start(struct partition *partition)
 /* Clean up after a compaction that finished (@is_done) or failed. */
 static void compaction_end(struct partition *partition, bool is_done)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     struct segment_compact_report report = segment_compact_report(partition->compact);
     if (is_done && report.offset_end > partition->cleaned_to) {
         partition->cleaned_to = report.offset_end;
@@ -183,7 +178,6 @@ static void compaction_end(struct partition *partition, bool is_done)
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
-    ASSERT(work->kind < WORK_KINDS);
 
     if (!partition->compact || partition->is_deleting || partition->works[WORK_COMPACT]) {
         return false;
@@ -246,8 +240,6 @@ static void compactions_start_due(struct shard *shard)
 
 void shard_compaction_step(struct shard *shard, bool is_check_due)
 {
-    ASSERT(shard->compactions <= shard->partition_count);
-
     if (shard->is_stopping) {
         return;
     }

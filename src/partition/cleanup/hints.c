@@ -66,8 +66,6 @@ static void hints_decode(struct shard *shard, struct bytes body)
 
 static bool body_is_valid(struct bytes body)
 {
-    ASSERT(body.data);
-
     if (body.count < FILE_BYTES_MIN || memcmp(body.data, magic, sizeof magic) != 0 ||
         get_le16(body.data + 4) != HINTS_VERSION) {
         return false;
@@ -172,7 +170,6 @@ static bool hints_plan(struct shard *shard, struct hints_write *write)
 /* Write the file. Blocks; normally runs on the thread pool. */
 static void hints_write_file(struct hints_write *write)
 {
-    ASSERT(write->data);
     ASSERT(write->count >= FILE_BYTES_MIN);
 
     struct bytes data = {write->data, write->count};

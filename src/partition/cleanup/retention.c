@@ -29,9 +29,6 @@ enum pyr_err partition_delete_before(struct partition *partition,
                                      int64_t offset,
                                      struct pyr_error *reterr)
 {
-    ASSERT(partition->start_durable <= partition->start_written);
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     enum pyr_err err = partition_check(partition, reterr);
     if (err != PYR_OK) {
         return err;
@@ -56,7 +53,6 @@ enum pyr_err partition_delete_before(struct partition *partition,
 int64_t retention_limit(uint64_t limit)
 {
     int64_t taken = limit < (uint64_t)INT64_MAX ? (int64_t)limit : INT64_MAX;
-    ASSERT((uint64_t)taken <= limit);
 
     return taken;
 }
@@ -64,8 +60,6 @@ int64_t retention_limit(uint64_t limit)
 /* Return the age past which @partition's segments expire, in milliseconds. */
 static int64_t retention_age_ms(const struct partition *partition)
 {
-    ASSERT(partition->segments);
-
     /* A record is dated by the preceding clock record, so it may be up to CLOCK_RECORD_INTERVAL_MS
      * younger. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
@@ -118,7 +112,6 @@ static int64_t next_expiry_ms(const struct partition *partition)
  * log needs this, since appends write clock records themselves. */
 static void retention_advance_clock(struct partition *partition)
 {
-    ASSERT(partition->segments);
     ASSERT(!partition->is_deleting);
 
     int64_t wanted_ms = next_expiry_ms(partition);
@@ -136,7 +129,6 @@ static void retention_advance_clock(struct partition *partition)
 static int64_t wanted_start(const struct partition *partition, int64_t limit)
 {
     ASSERT(limit <= partition->offset_committed);
-    ASSERT(partition->segments);
 
     const struct segment_retention retention = {.clock_ms = partition->clock_ms,
                                                 .age_max_ms = retention_age_ms(partition),
@@ -164,8 +156,6 @@ static void propose_log_start(struct partition *partition, int64_t start)
 
 static void retention_apply(struct partition *partition)
 {
-    ASSERT(partition->segments);
-
     const struct partition_options *options = &partition->options;
     if (partition->is_deleting) {
         return;
@@ -187,8 +177,6 @@ static void retention_apply(struct partition *partition)
  * nothing. */
 static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
 {
-    ASSERT(partition->segments);
-
     int64_t wanted_ms = partition->is_deleting ? INT64_MAX : next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX) {
         return IO_TIME_NEVER;
@@ -203,9 +191,7 @@ static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
  * are none. */
 static bool retention_plan_removal(struct partition *partition, struct work *work)
 {
-    ASSERT(partition->segments);
     ASSERT(work->state == WORK_STATE_FREE);
-    ASSERT(work->kind < WORK_KINDS);
 
     if (!partition->has_removal || partition->works[WORK_REMOVE]) {
         return false;

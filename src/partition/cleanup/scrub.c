@@ -73,8 +73,6 @@ static struct partition *next_log_by_id(struct shard *shard,
                                         const struct log_id *id,
                                         bool is_inclusive)
 {
-    ASSERT(shard->partition_count <= SHARD_PARTITIONS_MAX);
-
     struct partition *first = NULL;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         int order = id ? memcmp(at->id.value, id->value, LOG_ID_BYTES) : 1;

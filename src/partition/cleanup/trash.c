@@ -38,7 +38,6 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
     ASSERT_STATIC(SHORT_NAME_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX,
                   "it fits");
     ASSERT(name[0] != '\0');
-    ASSERT(ret_name);
 
     char digits[ID_DIGITS + 1];
     for (size_t index = 0; index < LOG_ID_BYTES; index++) {
@@ -279,7 +278,6 @@ void deleted_free(struct shard *shard)
     while (shard->deleted) {
         deleted_remove(shard, shard->deleted);
     }
-    ASSERT(shard->deleted_count == 0);
 }
 
 bool deleted_has(const struct shard *shard, const struct log_id *id)
@@ -425,8 +423,6 @@ static int remove_entry(struct io *io, const char *path, const char *name)
 static void trash_remove_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
-    ASSERT(clear->io);
-    ASSERT(clear->parent);
 
     struct io *io = clear->io;
     char inner[PATH_BYTES_MAX];

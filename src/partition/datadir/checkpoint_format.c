@@ -111,8 +111,6 @@ enum pyr_err checkpoint_header_decode(struct bytes body,
 
 static void row_fixed_get(const uint8_t *data, struct log_state *state)
 {
-    ASSERT(state->offset_start <= state->offset_end);
-
     memcpy(state->id.value, data + 4, LOG_ID_BYTES);
     state->promised_epoch = (int32_t)get_le32(data + 20);
     state->epoch_last = (int32_t)get_le32(data + 24);

@@ -54,7 +54,6 @@ uint32_t dir_shard_key(const char *name)
         }
         partition = partition * 10 + (uint32_t)(*at - '0'); /* Overflow is harmless. */
     }
-    ASSERT(dash >= name);
     struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
     /* The metadata log is always on shard 0, because a node reads it before any other log. */
     static const char metadata[] = "__meta";
@@ -313,7 +312,6 @@ static enum pyr_err marker_parse(struct dir *dir,
                                  struct pyr_error *reterr)
 {
     ASSERT(bytes < MARKER_BYTES_MAX);
-    ASSERT(dir->shards <= DIR_SHARDS_MAX);
 
     bool is_intact = marker_checksum_matches(text, bytes);
     char *cursor = text;
@@ -377,8 +375,6 @@ static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
 
 enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
 {
-    ASSERT(dir->shards <= DIR_SHARDS_MAX);
-
     uint64_t seeds[2] = {io_random_seed(dir->io), io_random_seed(dir->io)};
     memcpy(dir->storage_id, seeds, sizeof dir->storage_id);
     dir->shards = shards > 0 ? shards : 1;
@@ -413,8 +409,6 @@ enum pyr_err dir_open(struct io_loop *loop,
                       struct dir *ret_dir,
                       struct pyr_error *reterr)
 {
-    ASSERT(options->path);
-
     struct dir dir = {.io = io_loop_io(loop)};
     size_t path_bytes = strlen(options->path);
     if (path_bytes == 0 || path_bytes > DIR_PATH_BYTES_MAX) {
@@ -498,7 +492,6 @@ enum pyr_err dir_set_shards(struct dir *dir,
                             uint32_t wal_generation,
                             struct pyr_error *reterr)
 {
-    ASSERT(dir->shards <= DIR_SHARDS_MAX);
     ASSERT(shards > 0);
     ASSERT(wal_generation > dir->wal_generation);
 

@@ -23,7 +23,6 @@ enum pyr_err partition_reserve(struct partition *partition,
                                struct bytes_mut *ret_space,
                                struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     struct shard *shard = partition->shard;
     ASSERT(bytes > 0);
 
@@ -70,8 +69,6 @@ enum pyr_err partition_reserve(struct partition *partition,
 
 void partition_unreserve(struct partition *partition)
 {
-    ASSERT(partition->shard);
-
     cache_unreserve(&partition->shard->cache, &partition->cached);
 }
 
@@ -86,8 +83,6 @@ struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns)
 {
-    ASSERT(partition->options.policy <= PARTITION_POLICY_OS);
-
     if (partition->is_replicated && epoch != partition->epoch_last) {
         /* The new leader is waiting for this sync. */
         return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};

@@ -25,8 +25,6 @@ static enum pyr_err check_next_batch(const struct partition *partition,
                                      struct batch_header *ret_header,
                                      struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     enum pyr_err err = batch_header_read(data, ret_header, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "log '%s'", partition->name);

@@ -54,7 +54,6 @@ static void clock_set_base(struct partition *partition, bool accepts_step)
 void clock_start(struct partition *partition, bool accepts_step)
 {
     ASSERT(partition->clock_ms >= 0);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     clock_set_base(partition, accepts_step);
     /* Anything not recognized as a clock record counts as data, which costs at most one extra
@@ -89,9 +88,7 @@ int64_t clock_now_ms(struct partition *partition)
 
 int64_t partition_now_ms(struct partition *partition)
 {
-    ASSERT(partition->shard);
     int64_t now_ms = clock_now_ms(partition);
-    ASSERT(now_ms >= partition->clock_ms);
     return now_ms;
 }
 

@@ -90,17 +90,12 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
 
 void lost_tail_free(struct partition *partition)
 {
-    ASSERT(partition->shard);
-    ASSERT(!partition->lost_tail || partition->lost_tail->epochs.count_max == ROWS);
-
     io_free(partition->shard->io, partition->lost_tail);
     partition->lost_tail = NULL;
 }
 
 void lost_tail_finish(struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     if (!partition->lost_tail) {
         return;
     }

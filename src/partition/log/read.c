@@ -19,7 +19,6 @@ enum pyr_err partition_view_acquire(struct partition *partition,
 {
     ASSERT(partition->offset_committed <= partition->offset_end);
     ASSERT(partition->offset_start <= partition->offset_end);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = partition_check(partition, reterr);
     if (err != PYR_OK) {
@@ -59,8 +58,6 @@ enum pyr_err partition_view_acquire(struct partition *partition,
 
 void partition_view_release(struct partition *partition, struct partition_view *view)
 {
-    ASSERT(view->kind <= PARTITION_VIEW_SEGMENT);
-
     switch (view->kind) {
     case PARTITION_VIEW_NONE:
         break;

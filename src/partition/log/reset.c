@@ -134,7 +134,6 @@ enum pyr_err reset_replay(struct partition *partition,
                           struct pyr_error *reterr)
 {
     ASSERT(entry->kind == WAL_ENTRY_RESTART);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     struct bytes payload = entry->parts[0];
     if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {

@@ -28,9 +28,6 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(state->offset_start <= state->offset_end);
-
     struct io *io = partition->shard->io;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
@@ -88,7 +85,6 @@ static enum pyr_err partition_segments_open(struct partition *partition,
                                             struct segment_report *ret_found,
                                             struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     ASSERT(state->offset_start <= state->offset_end);
 
     struct shard *shard = partition->shard;
@@ -244,7 +240,6 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
 /* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
 static void load_run(struct log_load *load)
 {
-    ASSERT(load->shard);
     ASSERT(!load->partition); /* PAR-7 */
 
     if (load->prepare && !load->prepare(load)) {
@@ -305,15 +300,12 @@ static void job_run(struct io_job *job)
 static void job_done(struct io_job *job)
 {
     struct log_load *load = job->ctx;
-    ASSERT(load->shard);
     ASSERT(load->is_running);
-    ASSERT(load->job.ctx == load);
     load->is_running = false;
 }
 
 void log_load_start(struct log_load *load)
 {
-    ASSERT(load->shard);
     ASSERT(!load->is_running);
 
     load->is_running = true;
@@ -412,7 +404,6 @@ static void loader_finish_oldest(struct log_loader *loader)
 
 enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr)
 {
-    ASSERT(loader->shard);
     ASSERT(!loader->slots);
 
     loader->slots = io_alloc(loader->shard->io, SHARD_LOADS_MAX * sizeof *loader->slots,

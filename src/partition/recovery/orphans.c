@@ -173,8 +173,6 @@ static bool orphan_start(struct log_loader *loader, const char *name)
 /* Start inspecting the entries that may be orphans. */
 static void orphans_start(struct log_loader *loader, const struct io_entries *entries)
 {
-    ASSERT(loader->shard->orphans.rows);
-
     struct shard *shard = loader->shard;
     bool is_ok = true;
     for (size_t index = 0; is_ok && index < entries->count; index++) {

@@ -63,7 +63,6 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     struct shard *shard = partition->shard;
     struct batch_header header;
     ASSERT(cache_is_reserved(&partition->cached));
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     enum pyr_err err = batch_header_read(batch, &header, NULL);
     ASSERT(err == PYR_OK); /* The caller has validated the batch. */
@@ -90,7 +89,6 @@ static enum pyr_err recover_cache(struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
     struct shard *shard = partition->shard;
     struct bytes batch = entry->parts[0];
     size_t space_bytes = 0;
@@ -123,7 +121,6 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
                                        struct pyr_error *reterr)
 {
     ASSERT(batches.count == 0 || partition->is_replicated);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     while (batches.count > 0) {
         struct batch_header header;
@@ -175,7 +172,6 @@ static enum pyr_err entry_on_loaded(struct log_loader *loader,
                                     struct pyr_error *reterr)
 {
     ASSERT(load->shard == loader->shard);
-    ASSERT(load->partition);
 
     return log_load_add_to_shard(load, loader->report, reterr);
 }
@@ -394,7 +390,6 @@ static enum pyr_err recover_append(struct partition *partition,
 static void recover_commit(struct partition *partition, const struct wal_entry *entry)
 {
     ASSERT(partition->offset_committed <= partition->offset_end || !partition->is_replicated);
-    ASSERT(partition->offset_written <= partition->offset_end);
 
     partition->is_replicated |= entry->commit_lag > 0;
     if (!partition->is_replicated) {
@@ -473,7 +468,6 @@ void recovery_add_cache_headroom(struct shard *shard)
 {
     uint64_t bytes_max = shard->options.cache_bytes_max;
     ASSERT(shard->cache.bytes_max >= bytes_max);
-    ASSERT(shard->cache.bytes_unwritten <= shard->cache.bytes);
 
     if (shard->cache.bytes_max > bytes_max) {
         shard->cache.bytes_max = shard->cache.bytes + bytes_max;

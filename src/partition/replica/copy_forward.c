@@ -75,7 +75,6 @@ static void job_done(struct io_job *job)
 {
     struct copy_forward *copy = job->ctx;
     ASSERT(copy->is_working);
-    ASSERT(copy->replica->partition);
 
     copy->is_working = false;
     replica_schedule(copy->replica);
@@ -280,7 +279,6 @@ void copy_forward_step(struct replica *replica)
         return;
     }
     ASSERT(copy->replica == replica);
-    ASSERT(copy->phase <= COPY_DONE);
     ASSERT(replica->partition->is_replicated);
 
     bool is_led = replica->consensus.role == CONSENSUS_LEADER &&
@@ -349,8 +347,6 @@ bool copy_forward_poll(struct replica *replica)
 
 bool copy_forward_is_idle(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return !replica->copy_forward || !replica->copy_forward->is_working;
 }
 

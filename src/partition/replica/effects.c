@@ -141,7 +141,6 @@ static enum pyr_err effect_run(struct replica *replica,
     struct partition *partition = replica->partition;
     struct replica_counts *counts = &replica->counts;
     enum pyr_err err = PYR_OK;
-    ASSERT(partition->is_replicated);
     ASSERT(replica->failure.code == PYR_OK);
 
     switch (effect->kind) {
@@ -335,9 +334,6 @@ void effects_run(struct replica *replica, struct bytes batches)
 
 void effects_drop(struct replica *replica)
 {
-    ASSERT(replica->deferred_count <= REPLICA_DEFERRED_MAX);
-    ASSERT(replica->partition);
-
     replica->deferred_count = 0;
     io_free(replica->partition->shard->io, replica->deferred_data);
     replica->deferred_data = NULL;

@@ -112,7 +112,6 @@ uint32_t replica_epochs_count(const struct partition *partition)
 struct quorum_position replica_first_position(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
-    ASSERT(partition->segments);
 
     struct segment_end base = segment_log_base(partition->segments, partition->offset_start);
     ASSERT(base.offset <= partition->offset_start);

@@ -53,7 +53,6 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
     const struct consensus_install_snapshot *head = &msg->message.as.install_snapshot;
     struct snapshot_info position = {0};
     ASSERT(msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT);
-    ASSERT(replica->partition);
 
     enum pyr_err err = partition_state_inspect(msg->batches, &replica->partition->id, &position);
     if (err == PYR_OK && position.position.end >= head->position.end) {

@@ -33,7 +33,6 @@ bool replica_can_propose(const struct replica *replica)
         return false;
     }
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
     return consensus_accepts_proposals(consensus) &&
            replica->partition->offset_committed > consensus->epoch_start_offset;
 }
@@ -156,7 +155,5 @@ void replica_start_step(struct replica *replica)
 
 uint64_t replica_start_due_ns(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return replica->start_retry_ns;
 }

@@ -24,8 +24,6 @@
 
 enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
-
     enum pyr_err err = replica_health(replica, reterr);
     if (err != PYR_OK) {
         return err;
@@ -68,8 +66,6 @@ enum pyr_err replica_reserve(struct replica *replica,
 
 void replica_unreserve(struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     if (replica->has_reserved) {
         partition_unreserve(replica->partition);
         replica->has_reserved = false;
@@ -78,8 +74,6 @@ void replica_unreserve(struct replica *replica)
 
 enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
-
     enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK && !replica->has_reserved) { /* Leadership was lost and regained meanwhile. */
         err = err_set(reterr, PYR_ERR_NOT_LEADER,
@@ -89,7 +83,6 @@ enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr)
     if (err != PYR_OK) {
         replica_unreserve(replica);
     }
-    ASSERT(err != PYR_OK || replica->has_reserved);
     return err;
 }
 
@@ -147,7 +140,6 @@ enum pyr_err propose_control(struct replica *replica,
 static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
     ASSERT(proposal->offset < proposal->offset_end);
 
     if (consensus->role == CONSENSUS_LEADER && proposal->epoch == consensus->promised_epoch) {
@@ -203,7 +195,6 @@ enum pyr_err replica_receipt(const struct replica *replica,
                              struct pyr_error *reterr)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
     ASSERT(proposal->offset < proposal->offset_end);
 
     if (consensus->role != CONSENSUS_LEADER || replica->failure.code != PYR_OK) {

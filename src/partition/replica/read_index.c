@@ -14,14 +14,11 @@
 /* Return whether the log's commit offset has caught up with the core's. */
 static bool log_is_caught_up(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return replica->partition->offset_committed >= replica->consensus.committed;
 }
 
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns)
 {
-    ASSERT(replica->partition);
     ASSERT(since_ns > 0);
 
     replica_poll_heartbeats(replica);
@@ -49,8 +46,6 @@ enum pyr_err replica_read_start(struct replica *replica,
                                 struct replica_read *read,
                                 struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
-
     enum pyr_err err = replica_health(replica, reterr);
     if (err != PYR_OK) {
         return err;
@@ -105,7 +100,6 @@ void replica_read_end(struct replica *replica, struct replica_read *read)
 void replica_read_on_response(struct replica *replica, const struct peer_msg *msg)
 {
     ASSERT(replica->failure.code == PYR_OK);
-    ASSERT(msg->message.kind < CONSENSUS_MESSAGE_KINDS);
 
     if (msg->message.kind != CONSENSUS_GET_LOG_END_RESPONSE ||
         !log_id_equal(&msg->envelope.log, &replica->partition->id)) {

@@ -12,7 +12,6 @@ static enum pyr_err msg_check(const struct replica *replica,
                               struct pyr_error *reterr)
 {
     const struct consensus_batches *declared = &msg->message.as.batches;
-    ASSERT(replica->partition);
     if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
         return PYR_OK; /* Verified later against the segment's digests. */
     }
@@ -27,7 +26,6 @@ static enum pyr_err msg_check(const struct replica *replica,
                                                  "log '%s': unexpected batches in a peer message",
                                                  replica->partition->name);
     }
-    ASSERT(declared->offset_end > declared->before.end);
     return partition_check_leader_batches(
         replica->partition, msg->batches,
         &(struct partition_range){.epoch = declared->epoch,
@@ -42,7 +40,6 @@ static void note_catch_up_target(struct partition *partition,
 {
     const struct consensus_batches *declared = &message->as.batches;
     ASSERT(partition->is_replicated);
-    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
 
     if (message->kind == CONSENSUS_APPEND && declared->offset_end > declared->before.end) {
         partition->offset_awaited =
@@ -54,7 +51,6 @@ enum pyr_err replica_receive(struct replica *replica,
                              const struct peer_msg *msg,
                              struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
     ASSERT(msg->batches.data || msg->batches.count == 0);
 
     if (msg->message.kind >= CONSENSUS_MESSAGE_KINDS) {

@@ -160,7 +160,6 @@ bool config_has_changed(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
     ASSERT(replica->configured <= replica->membership.changes);
-    ASSERT(replica->partition);
 
     bool has_changed = replica->configured != replica->membership.changes ||
                        (consensus->queries_removed_voters && !consensus->is_checking_rollback);
@@ -486,7 +485,6 @@ static enum pyr_err change_step(struct replica *replica,
 {
     struct membership_row row = {.config = *wanted};
     enum pyr_err err = PYR_OK;
-    ASSERT(replica->partition);
     ASSERT(consensus_can_reconfigure(&replica->consensus)); /* RPL-9 */
 
     if (!same_voters(now, wanted) && !learners_admit(now, wanted, &row)) {
@@ -524,7 +522,6 @@ static bool is_wanted(const struct replica_config *now, const struct quorum_conf
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted)
 {
     struct replica_config now;
-    ASSERT(replica->partition);
 
     if (!replica->membership.is_known) {
         return false;
@@ -553,7 +550,6 @@ enum pyr_err replica_reconfigure(struct replica *replica,
                                  int64_t expected_end,
                                  struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
     ASSERT(expected_end >= -1);
 
     enum pyr_err err = quorum_config_check(wanted, reterr);

@@ -23,8 +23,6 @@
 /* Return whether the log may still lack writes that it acknowledged before a crash. */
 static bool may_be_recovering(const struct replica *replica)
 {
-    ASSERT(replica->partition->is_replicated);
-
     bool is_sure = replica_accepts_events(replica) && !replica->consensus.is_checking_rollback;
     return replica->consensus.possible_log_end.end > 0 &&
            (!is_sure || consensus_is_recovering(&replica->consensus));

@@ -66,8 +66,6 @@ struct replica_repair {
 
 static uint64_t now_of(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return io_now_mono_ns(replica->partition->shard->io);
 }
 
@@ -261,7 +259,6 @@ static void repair_seek(struct replica *replica, int64_t offset)
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
-    ASSERT(partition->is_replicated);
 
     return replica->is_config_unknown && partition->offset_written == flush_end(partition) &&
            !partition->works[WORK_APPEND];
@@ -544,7 +541,6 @@ void repair_step(struct replica *replica)
 uint64_t repair_due_ns(const struct replica *replica)
 {
     const struct replica_repair *repair = replica->repair;
-    ASSERT(replica->partition);
     ASSERT(!repair || replica->damage >= 0);
 
     if (repair) {

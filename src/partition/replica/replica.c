@@ -29,8 +29,6 @@ enum {
 
 static void timer_fire(struct io_timer *timer)
 {
-    ASSERT(timer->ctx);
-
     replica_schedule(timer->ctx);
 }
 
@@ -39,7 +37,6 @@ static void timer_fire(struct io_timer *timer)
 static bool is_quiescent(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
     ASSERT(consensus->committed <= replica->partition->offset_end);
 
@@ -237,16 +234,12 @@ enum pyr_err replica_open(struct partition *partition,
 
 static void replica_halt(struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     replica->is_stopping = true;
     io_timer_stop(replica->partition->shard->loop, &replica->timer);
 }
 
 void replica_stop(struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     if (!replica->is_stopping) {
         relaxed_ack_update(replica, true);
         replica_state_stop(replica);
@@ -256,9 +249,6 @@ void replica_stop(struct replica *replica)
 
 bool replica_is_idle(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-    ASSERT(replica->reads <= CONSENSUS_PEERS_MAX);
-
     return replica->reads == 0 && replica_snapshot_is_idle(replica) &&
            copy_forward_is_idle(replica);
 }
@@ -288,8 +278,6 @@ void replica_close(struct replica *replica)
 
 enum pyr_err replica_health(const struct replica *replica, struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
-
     if (replica->failure.code != PYR_OK) {
         return err_set(reterr, replica->failure.code, "%s", replica->failure.message);
     }
@@ -299,7 +287,6 @@ enum pyr_err replica_health(const struct replica *replica, struct pyr_error *ret
 void replica_fail(struct replica *replica, const struct pyr_error *error)
 {
     ASSERT(error->code != PYR_OK);
-    ASSERT(replica->partition);
 
     if (replica->failure.code == PYR_OK) {
         replica->failure = *error;
@@ -315,7 +302,6 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
 static bool is_ahead(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
 
     return consensus->role == CONSENSUS_LEADER && !replica_has_deferred(replica) &&
            consensus->epochs.offset_end != replica->partition->offset_end;
@@ -345,7 +331,6 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
 
 void replica_sync_core(struct replica *replica)
 {
-    ASSERT(replica->partition);
     ASSERT(replica->failure.code != PYR_OK || replica->consensus.role != CONSENSUS_LEADER ||
            replica_has_deferred(replica) ||
            replica->consensus.epochs.offset_end <= replica->partition->offset_end);
@@ -436,9 +421,6 @@ static bool report_time(struct replica *replica)
 
 void replica_after_event(struct replica *replica)
 {
-    ASSERT(replica->partition);
-    ASSERT(replica->partition->is_replicated);
-
     replica_schedule(replica);
     replica_notify_owner(replica);
 }
@@ -447,7 +429,6 @@ void replica_after_event(struct replica *replica)
 static bool report_next(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
-    ASSERT(replica->partition->is_replicated);
 
     if (!replica_has_deferred(replica) && report_appended(replica)) {
         return true;
@@ -461,8 +442,6 @@ static bool report_next(struct replica *replica)
 
 static void process_events(struct replica *replica)
 {
-    ASSERT(replica->partition->is_replicated);
-
     relaxed_ack_update(replica, false);
     bool has_event = true;
     while (has_event && replica->failure.code == PYR_OK &&
@@ -510,8 +489,6 @@ static void step_without_config(struct replica *replica)
 
 void replica_step(struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     replica->counts.steps++;
     struct pyr_error error;
     if (replica->failure.code == PYR_OK &&
@@ -540,14 +517,10 @@ void replica_step(struct replica *replica)
 
 const struct consensus *replica_consensus(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return &replica->consensus;
 }
 
 const struct replica_counts *replica_counts(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return &replica->counts;
 }

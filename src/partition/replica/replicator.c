@@ -25,8 +25,6 @@ enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batc
 
 static uint64_t now_ns_of(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return io_now_mono_ns(replica->partition->shard->io);
 }
 
@@ -275,8 +273,6 @@ static void stream_reset(struct replica *replica,
 static bool is_peer(const struct replica *replica, const struct replica_id *owner)
 {
     int32_t number = consensus_find(&replica->consensus, owner);
-    ASSERT(replica->partition);
-    ASSERT(number >= QUORUM_NO_MEMBER);
 
     return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
 }
@@ -327,7 +323,6 @@ void replicator_renumber(struct replica *replica)
 void replicator_free_orphaned_reads(struct replica *replica)
 {
     struct peer_read **place = &replica->orphaned_reads;
-    ASSERT(replica->partition);
 
     while (*place) {
         struct peer_read *read = *place;
@@ -400,7 +395,6 @@ static void sent_join(struct replica *replica, int32_t number, struct consensus_
 
 bool replicator_send(struct replica *replica)
 {
-    ASSERT(replica->partition);
     ASSERT(replica->streams_busy >> CONSENSUS_PEERS_MAX == 0);
 
     struct consensus_event sent = {.kind = CONSENSUS_EVENT_SENT};

@@ -47,7 +47,6 @@ void shard_replicas_step(struct shard *shard)
 static bool is_following(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
 
     return replica_accepts_events(replica) && consensus->role == CONSENSUS_FOLLOWER &&
            consensus->leader != QUORUM_NO_MEMBER &&
@@ -56,8 +55,6 @@ static bool is_following(const struct replica *replica)
 
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
-    ASSERT(replica->partition);
-
     *ret_epoch = replica->consensus.promised_epoch;
     /* A leader's only deferred effect is its epoch start batch. Until that is appended, it sends no
      * heartbeats. */
@@ -68,7 +65,6 @@ bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 bool replica_follows(const struct replica *replica, const struct replica_id *leader, int32_t epoch)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
 
     return is_following(replica) && consensus->promised_epoch == epoch &&
            replica_id_equal(consensus_peer(consensus, consensus->leader), leader);
@@ -76,7 +72,6 @@ bool replica_follows(const struct replica *replica, const struct replica_id *lea
 
 void replica_notify_owner(struct replica *replica)
 {
-    ASSERT(replica->partition);
     ASSERT(replica->observed.committed <= replica->partition->offset_committed); /* PAR-3 */
 
     replica->relaxed_ack_max = replica_relaxed_ack_end(replica);
@@ -149,8 +144,6 @@ static void poll_voter_confirmations(struct replica *replica)
 void replica_poll_heartbeats(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
-    ASSERT(replica->partition->is_replicated);
 
     if (!replica_accepts_events(replica)) {
         return;
@@ -169,7 +162,6 @@ bool replica_on_heartbeat(struct replica *replica,
                           int64_t committed)
 {
     int32_t number = consensus_find(&replica->consensus, from);
-    ASSERT(replica->partition);
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
@@ -198,7 +190,6 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
                                     uint64_t sent_ns)
 {
     int32_t number = consensus_find(&replica->consensus, by);
-    ASSERT(replica->partition);
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
@@ -215,7 +206,6 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
 {
     int32_t number = consensus_find(&replica->consensus, to);
-    ASSERT(replica->partition);
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
@@ -232,7 +222,6 @@ void replica_transfer_leadership(struct replica *replica, const struct replica_i
 static uint64_t woke_ns(struct shard *shard)
 {
     uint64_t slept_ns = io_suspended_ns(shard->io);
-    ASSERT(shard->io);
 
     if (slept_ns > shard->slept_ns + SLEPT_NS_MIN && !MUTANT(lease_over_suspend)) {
         shard->woke_ns = io_now_mono_ns(shard->io);

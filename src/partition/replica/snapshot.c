@@ -62,7 +62,6 @@ static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_cou
 {
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    ASSERT(partition->shard);
 
     dir_path(partition->shard->dir, partition->name, dir);
     return segment_path_join(path, dir, SNAPSHOT_FILE_NAME)
@@ -365,14 +364,12 @@ static bool save_is_due(const struct replica *replica, uint64_t bytes)
 static uint64_t save_bytes(const struct replica *replica)
 {
     uint64_t bytes = replica->options.snapshot_interval_bytes;
-    ASSERT(replica->partition);
 
     return bytes > 0 ? bytes : STATE_SAVE_BYTES;
 }
 
 uint64_t replica_state_due_ns(const struct replica *replica)
 {
-    ASSERT(replica->partition);
     ASSERT(replica->failure.code == PYR_OK);
 
     if (!replica->state.is_known) {
@@ -424,7 +421,6 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset)
 
 void replica_state_stop(struct replica *replica)
 {
-    ASSERT(replica->partition);
     ASSERT(!replica->is_stopping);
 
     uint64_t bytes = save_bytes(replica) / STATE_SAVE_STOP_SHARE;
@@ -435,8 +431,6 @@ void replica_state_stop(struct replica *replica)
 
 bool replica_snapshot_is_idle(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return !replica->saving || replica->saving->is_done;
 }
 
@@ -453,7 +447,5 @@ void replica_state_free(struct replica *replica)
 
 const struct partition_state *replica_partition_state(const struct replica *replica)
 {
-    ASSERT(replica->partition);
-
     return &replica->state;
 }

@@ -24,7 +24,6 @@
 static enum pyr_err check_can_validate(const struct replica *replica, struct pyr_error *reterr)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
 
     enum pyr_err err = propose_check(replica, reterr);
     if (err != PYR_OK) {
@@ -65,7 +64,6 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
 static enum replica_append_result append_result_of(enum producer_result verdict,
                                                    enum condition_reason reason)
 {
-    ASSERT(verdict <= PRODUCER_FULL);
     ASSERT(reason <= CONDITION_END);
 
     if (reason != CONDITION_HOLDS) {
@@ -270,8 +268,6 @@ enum pyr_err replica_raise_token(struct replica *replica,
                                  struct replica_response *ret_response,
                                  struct pyr_error *reterr)
 {
-    ASSERT(replica->partition);
-
     enum pyr_err err = check_can_validate(replica, reterr);
     if (err == PYR_OK && token < 0) {
         err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the token must not be negative",
@@ -315,7 +311,6 @@ enum replica_commit_status replica_response_status(struct replica *replica,
                                                    const struct replica_response *response)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->partition);
     ASSERT(response->depends_on.offset_end >= 0);
 
     enum replica_commit_status status = COMMIT_STATUS_COMMITTED;

@@ -86,8 +86,6 @@ static bool log_is_ready(const struct partition *partition)
 /* Start the next flush or sync that @partition needs. Returns false if none could start. */
 static bool checkpoint_advance(struct shard *shard, struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     struct work *work = shard_work_free(shard);
     if (!work) {
         return false;

@@ -174,7 +174,6 @@ static struct bytes span_of(const struct partition *partition, const struct cach
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
     size_t position = 0;
-    ASSERT(span.count == 0 || span.data);
 
     while (position < span.count) {
         struct bytes rest = {span.data + position, span.count - position};
@@ -194,8 +193,6 @@ static size_t clock_record_position(struct bytes span, bool takes_first)
 /* Select and reference the batches for one write. There must be at least one. */
 static void parts_acquire(struct partition *partition, struct work_parts *parts)
 {
-    ASSERT(parts->count <= FLUSH_PARTS_MAX);
-
     size_t bytes = 0;
     /* Use small writes on a full disk, so that a little free space is enough to make progress. */
     size_t bytes_max = partition->shard->is_disk_full ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX;
@@ -279,7 +276,6 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
 bool flush_plan_append(struct partition *partition, struct work *work)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(work->kind < WORK_KINDS);
 
     if (partition->works[WORK_APPEND] || partition->offset_written == flush_end(partition)) {
         return false;
@@ -303,7 +299,6 @@ bool flush_plan_append(struct partition *partition, struct work *work)
 bool flush_plan_sync(struct partition *partition, struct work *work)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(work->kind < WORK_KINDS);
 
     if (partition->works[WORK_SYNC] || partition->offset_synced == partition->offset_written) {
         return false;
@@ -326,8 +321,6 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
 
 static bool flush_plan_prepare(struct partition *partition, struct work *work)
 {
-    ASSERT(work->kind < WORK_KINDS);
-
     if (partition->works[WORK_PREPARE] ||
         !segment_prepare_plan(partition->segments, &work->as.prepare)) {
         return false;

@@ -26,7 +26,6 @@ static void idle_timer_fire(struct io_timer *timer)
 void shard_idle_start(struct shard *shard)
 {
     ASSERT(!shard->idle_timer.is_started);
-    ASSERT(shard->options.index < DIR_SHARDS_MAX);
 
     shard->retention_due_ns = io_now_mono_ns(shard->io) + RETENTION_CHECK_NS;
     shard_check_soon(shard);

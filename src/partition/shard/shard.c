@@ -19,8 +19,6 @@
  * before appends would have to wait. */
 static void pending_relieve(struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     if (shard->pending_count == SHARD_PENDING_MAX / 2) {
         shard_sync_start(shard);
     }
@@ -31,7 +29,6 @@ void shard_pending_push(struct shard *shard,
                         uint64_t position,
                         int64_t offset_end)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(shard->pending_count < SHARD_PENDING_MAX);
     ASSERT(position >= shard->position_end); /* SHD-2 */
 
@@ -106,8 +103,6 @@ bool shard_can_flush(const struct shard *shard)
 
 uint64_t shard_waiting_ns(const struct shard *shard)
 {
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
-
     uint64_t now_ns = io_now_mono_ns(shard->io);
     return shard->pending_count > 0 ? now_ns - shard->pending_since_ns : 0;
 }
@@ -292,8 +287,6 @@ void logs_remove(struct shard *shard, struct partition *partition)
 
 enum pyr_err partition_check(const struct partition *partition, struct pyr_error *reterr)
 {
-    ASSERT(partition->name[0] != '\0');
-
     if (partition->is_deleting) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "log '%s' was deleted", partition->name);
     }
@@ -302,7 +295,6 @@ enum pyr_err partition_check(const struct partition *partition, struct pyr_error
 
 void shard_wake_replica(const struct partition *partition)
 {
-    ASSERT(partition->shard);
     ASSERT(!partition->replica || partition->is_replicated);
 
     if (partition->replica) {

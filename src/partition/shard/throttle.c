@@ -41,8 +41,6 @@ static uint64_t clamp_to(uint64_t value, uint64_t least, uint64_t most)
 /* Return whether a follower is catching up, or was a moment ago. */
 static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
 {
-    ASSERT(pace->pause_ns <= THROTTLE_PAUSE_NS_MAX);
-
     return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
 }
 

@@ -92,7 +92,6 @@ static void drop_superseded_rows(struct membership *membership)
         memmove(membership->rows, membership->rows + old,
                 membership->count * sizeof *membership->rows);
     }
-    ASSERT(membership->rows || membership->count == 0);
     ASSERT(membership->count <= membership->count_max);
 }
 

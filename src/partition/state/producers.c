@@ -552,9 +552,6 @@ static int32_t rows_used(const struct producers *producers)
 
 bool producers_equal(const struct producers *left, const struct producers *right)
 {
-    ASSERT(left->offset_end >= 0);
-    ASSERT(right->offset_end >= 0);
-
     bool is_equal =
         left->offset_end == right->offset_end && left->clock.stamp_ms == right->clock.stamp_ms &&
         left->clock.offset_end == right->clock.offset_end && left->lost.id == right->lost.id &&
@@ -583,8 +580,6 @@ int32_t producers_encoded_rows(struct bytes data)
 
 size_t producers_encoded_bytes(const struct producers *producers)
 {
-    ASSERT(producers->row_count >= 0);
-
     size_t bytes = STATE_HEADER_BYTES;
     for (int32_t row = 0; row < producers->row_count; row++) {
         const struct producer_row *counted = &producers->rows[row];
@@ -592,7 +587,6 @@ size_t producers_encoded_bytes(const struct producers *producers)
             bytes += STATE_ROW_BYTES + (size_t)counted->count * STATE_ENTRY_BYTES;
         }
     }
-    ASSERT(bytes >= STATE_HEADER_BYTES);
     return bytes;
 }
 

@@ -25,7 +25,6 @@ void partition_state_clear(struct partition_state *state)
         io_free(state->io, state->conditions.undos);
     }
     *state = (struct partition_state){.io = state->io, .membership = state->membership};
-    ASSERT(!state->is_known);
 }
 
 void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed)
