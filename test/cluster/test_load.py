@@ -108,7 +108,7 @@ class Results(Load):
         begin = ["--embedded=store", "--duration=1h"]
         self.end(self.start(*begin, "--report=none/x.json"), 1, "pyralog-load: --report: create 'none/x.json': No such .*")
         self.end(self.start(*begin, "--report=x.txt"), 2, "pyralog-load: --report: 'x.txt' must end in .*")
-        self.end(self.start(*begin, "--baseline=other.json"), 2, "pyralog-load: --baseline: 'other.json' is not a pyralog-load result .*")
+        self.end(self.start(*begin, "--baseline=other.json"), 2, "pyralog-load: --baseline: 'other.json' is not a pyralog-load result; .*")
         self.end(self.start("--compare", "other.json"), 2, "pyralog-load: --compare takes two results: .*")
         self.end(self.start(*begin, "--fail-over=10%"), 2, "pyralog-load: --fail-over needs .*")
         self.assertFalse((self.directory / "store").exists())
