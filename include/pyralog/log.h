@@ -72,7 +72,7 @@ struct pyr_log_options {
     enum pyr_compression compression;
     uint64_t segment_max_size;   /* Maximum segment size in bytes; at most 2 GiB - 1. */
     uint64_t segment_max_age_ms; /* Roll the active segment at this age, even if idle; 0: never. */
-    uint64_t retention_ms;       /* Delete segments older than this by the log's clock; 0: never. */
+    uint64_t retention_ms;       /* Delete segments this long after their last append; 0: never. */
     uint64_t retention_bytes;    /* Delete the oldest segments above this total size; 0: never. */
     const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
 };

@@ -157,9 +157,9 @@
 #define WAL_FILES_MIN     2
 #define WAL_FILES_MAX     1024
 
-/* Extra WAL files reserved for state entries (entries other than appends), so that a full WAL can
- * still be checkpointed. A roll may leave one file partly used; the other holds the checkpoint mark
- * that frees a file. */
+/* Extra WAL files reserved for entries other than appends, so that a full WAL can still be
+ * checkpointed. Switching files may leave one partly used; the other holds the entry that completes
+ * the checkpoint and so frees a file. */
 #define WAL_FILES_RESERVED 2
 
 /* WAL flushes in flight. Two keep the device busy while the next one accumulates. */
@@ -179,8 +179,8 @@
 /* Maximum state entries (entries other than appends) per WAL flush. The next flush repeats them. */
 #define WAL_STATE_ENTRIES_MAX 64
 
-/* After this idle time the WAL writes an empty flush, which proves that the previous flush
- * completed. */
+/* After this idle time the WAL writes a block with no new entries, which proves to recovery that
+ * the previous write completed. */
 #define WAL_IDLE_MS_DEFAULT 10
 
 /* Maximum checkpoint size: a few hundred bytes for each of 100,000 partitions, plus uncommitted
@@ -221,8 +221,8 @@
 #define FLUSH_QUIET_NS    UINT64_C(5000000)
 #define FLUSH_YIELD_SHARE 4
 
-/* Below this append rate (a tenth of a fast disk), segment flushes do not yield: deferring them
- * gains nothing and would stall appends later. */
+/* Below this append rate (a tenth of a fast disk), segment flushes are not postponed in favor of
+ * WAL writes: that gains nothing and would stall appends later. */
 #define FLUSH_BURST_BYTES_PER_US 64
 
 /* Concurrent background jobs per shard. */
@@ -257,9 +257,9 @@
 #define REPLICA_IN_FLIGHT_MAX 16
 #define REPLICA_WINDOW_BYTES  ((uint64_t)(8 * MIB))
 
-/* Catch-up throttle. Data is sent in chunks that occupy the disk for under 1 ms. While appends are
- * slowed, the shard pauses after each chunk, but still allows 32 MB/s and serves each follower
- * within a second. */
+/* Throttle for followers that are catching up. Data is sent in chunks that occupy the disk for
+ * under 1 ms. If that slows appends, the shard pauses after each chunk, but still allows 32 MB/s
+ * and serves each follower within a second. */
 #define THROTTLE_CHUNK_BYTES  ((size_t)(256 * KIB))
 #define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
 #define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
@@ -283,12 +283,12 @@
 ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
               "it fits a checkpoint");
 
-/* Logs take turns using UNCOMMITTED_OLD_BYTES_MAX. A log loses its turn when its leader is silent
- * for this long. */
+/* Logs take turns using the extra cache allowance for uncommitted batches of earlier epochs. A log
+ * loses its turn when its leader is silent for this long. */
 #define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
 
-/* How far the cache may exceed its configured size to hold the batches that
- * UNCOMMITTED_OLD_BYTES_MAX admits. */
+/* How far the cache may exceed its configured size to hold uncommitted batches of earlier epochs
+ * (see UNCOMMITTED_OLD_BYTES_MAX). */
 #define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
 
 /* Defaults and bounds for the options of an embedded store. */
@@ -344,8 +344,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Timeouts longer than a year are treated as infinite. */
 #define TIMEOUT_MS_MAX INT64_C(31536000000)
 
-/* Interval between clock records in a log, and the largest wall clock jump (relative to the
- * monotonic clock) that is accepted without confirmation. */
+/* Interval between the control records that store the time in a log, and the largest wall clock
+ * jump (relative to the monotonic clock) accepted without the operator's confirmation. */
 #define CLOCK_RECORD_INTERVAL_MS INT64_C(1000)
 #define CLOCK_STEP_MS_MAX        INT64_C(3600000)
 
@@ -360,9 +360,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRASH_POLL_NS           UINT64_C(1000000000)
 #define TRASH_RETRY_NS          UINT64_C(60000000000)
 
-/* Interval between writes of a shard's hints file. If it holds only deleted logs, the interval is
- * at least 1/64 of their grace period. Deleted logs beyond the row limit restart their grace period
- * at each startup. */
+/* Interval between writes of a shard's hints file, which saves scrub progress and how long each
+ * deleted log has awaited removal. Outside a scrub pass, the interval is at least 1/64 of that
+ * grace period. Deleted logs beyond the row limit restart their grace period at each startup. */
 #define HINTS_INTERVAL_NS UINT64_C(60000000000)
 #define HINTS_GRACE_SHARE 64
 #define HINTS_ROWS_MAX    65536
@@ -417,8 +417,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Default memory limit of a table: about seven million 16-byte keys with 100-byte values. */
 #define KV_TABLE_BYTES_DEFAULT ((uint64_t)(1024 * MIB))
 
-/* Tables allocate memory in slabs, each holding slots of one size or part of the index. Larger
- * entries than the maximum slot are allocated individually. */
+/* Key-value tables allocate memory in slabs, each holding equal-sized slots or part of the index.
+ * An entry too large for any slot is allocated individually. */
 #define KV_UNIT_BYTES     ((size_t)(64 * KIB))
 #define KV_SLOT_BYTES_MAX ((size_t)(8 * KIB))
 
@@ -437,8 +437,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Log2 of the maximum number of hash index parts: about 300 million keys. */
 #define KV_INDEX_DEPTH_MAX 16
 
-/* Maximum B-tree height, ample even with nodes one-third full. One update retires at most a node
- * per level and a separator key. */
+/* Maximum B-tree height, ample even with nodes one-third full. One update queues at most one node
+ * per level and one separator key for deferred freeing. */
 #define KV_ORDER_LEVELS_MAX  8
 #define KV_ORDER_RETIRED_MAX (KV_ORDER_LEVELS_MAX + 1)
 

@@ -48,7 +48,7 @@ static inline bool storage_id_is_set(const struct storage_id *id)
     return !storage_id_equal(id, &none);
 }
 
-/* Prefix of a storage id that is independent of the assignment epoch. */
+/* Leading bytes of a storage id that identify the disk; the rest vary with the assignment epoch. */
 #define STORAGE_ID_DISK_BYTES 12
 
 /** Return the storage id of a replica on @disk with the assignment epoch @assignment_epoch. */

@@ -28,7 +28,7 @@ struct strbuf {
 /** Return an empty builder over the @capacity bytes at @data, which must outlive it. */
 struct strbuf strbuf_of(char *data, size_t capacity);
 
-/** Make @strbuf empty again. */
+/** Make @text empty again. */
 void strbuf_clear(struct strbuf *text);
 
 /** Append the string @more. */
@@ -42,7 +42,7 @@ void strbuf_format(struct strbuf *text, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /** Append @value as a quoted, escaped JSON string. Invalid UTF-8 becomes U+FFFD. A string that does
- * not fit is omitted entirely, and @strbuf is marked as truncated. */
+ * not fit is omitted entirely, and @text is marked as truncated. */
 void strbuf_put_json_string(struct strbuf *text, struct bytes value);
 
 /** Return whether @bytes is valid UTF-8. */

@@ -50,7 +50,7 @@ MUST_CHECK enum pyr_err api_fetch_metadata(struct pyr_client *client,
  * api_callback_exit. */
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread);
 
-/** Remove the mark that api_callback_enter set. */
+/** Mark this thread as no longer running callbacks; undoes api_callback_enter. */
 void api_callback_exit(struct pyr_client *client, struct callback_thread *callback_thread);
 
 /** Return whether this thread is inside a delivery callback of any producer, and so must not

@@ -69,7 +69,8 @@ static void *housekeeper_run(void *arg)
     client_lock(client);
     while (!client->is_closing) {
         client->has_work = false;
-        client->wake_ns = IO_TIME_NEVER; /* Any deadline set from now on triggers another pass. */
+        /* Any deadline set from now on makes this loop run again. */
+        client->wake_ns = IO_TIME_NEVER;
         uint64_t now_ns = io_now_mono_ns(client->io);
         uint64_t next_ns = calls_poll(client, now_ns);
         bool has_worked = calls_run_callback(client) || topics_refresh(client, now_ns, &next_ns) ||

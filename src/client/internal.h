@@ -45,7 +45,7 @@ struct client_node {
     int32_t id;                 /* 0: unknown. */
     uint32_t version;           /* Negotiated protocol version; 0: no handshake yet. */
     bool is_bootstrap;          /* The address came from client_options. */
-    bool has_dropped_handshake; /* It closed a connection before any handshake completed. */
+    bool has_dropped_handshake; /* The node closed a connection before any handshake completed. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct client_link links[]; /* One link per connection to this node. */
 };
@@ -85,7 +85,7 @@ struct call_slot {
 struct client {
     struct io *io;
     struct transport *transport;
-    uint32_t lanes; /* Connections to each node: see lane_of. */
+    uint32_t lanes; /* Number of connections to each node; see lane_of. */
     uint32_t timeout_ms;
     char name[WIRE_NAME_BYTES_MAX + 1];
 
@@ -95,7 +95,7 @@ struct client {
     pthread_t housekeeper;
     bool has_work;
     bool is_closing;
-    bool is_used;     /* Calls were sent since the housekeeper last slept. */
+    bool is_used;     /* Calls were sent since the background thread last slept. */
     uint64_t wake_ns; /* The housekeeper's next scheduled wakeup. */
     struct prng prng;
 
@@ -160,7 +160,7 @@ void links_set_address(struct client *client, int32_t id, struct bytes address);
 /** Return the link of @lane to node @id, or NULL if the node is unknown. */
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane);
 
-/** Return the link of @lane to any node, preferring a connected one. */
+/** Return connection number @lane of any node, preferring one that is connected. */
 struct client_link *links_any(struct client *client, uint32_t lane, uint64_t now_ns);
 
 /** Return the link of @lane to the next node in round-robin order that is not down. */
@@ -169,8 +169,8 @@ struct client_link *links_next(struct client *client, uint32_t lane, uint64_t no
 /** Return whether @link is unresponsive or backing off. */
 bool link_is_down(const struct client_link *link, uint64_t now_ns);
 
-/** Connect one requested link that is due, releasing the lock meanwhile. If there is none, lower
- * *@ret_next_ns to the next due time and return false. */
+/** Open one requested connection whose retry delay has passed, releasing the lock meanwhile. If
+ * there is none, lower *@ret_next_ns to the time of the next attempt and return false. */
 bool links_connect(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
 /** Record that a response arrived on @connection. */
@@ -209,7 +209,7 @@ void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
 /** Complete @call, whose error is set. The caller must then call `done` without the lock. */
 void call_end(struct client *client, struct client_call *call);
 
-/** Complete @call like call_end, but let the housekeeper call `done`. */
+/** Complete @call like call_end, but let the client's background thread call `done`. */
 void call_end_later(struct client *client, struct client_call *call);
 
 /** Retry or fail @call, which was sent and whose outcome is unknown. */

@@ -454,7 +454,8 @@ static bool slot_acquire(struct client *client, struct client_call *call)
     return true;
 }
 
-/* Return whether all calls of @stream have been sent, so that a new one can be sent directly. */
+/* Return whether all calls in the ordered @stream have been sent, so that a new one need not
+ * queue. */
 static bool stream_is_flowing(const struct client_stream *stream)
 {
     bool is_sent = !stream->last || stream->last->state == CALL_SENT;

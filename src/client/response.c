@@ -121,7 +121,7 @@ static void call_retry(struct client *client, struct client_call *call)
     uint64_t wait_ns = CLIENT_BACKOFF_NS << (call->tries < 6 ? call->tries : 6);
     ASSERT(call->state == CALL_SENT);
 
-    /* Follow the first leader hint without delay. */
+    /* If the first NOT_LEADER response names the leader, retry there without delay. */
     bool has_hint = call->tries == 0 && call->error.code == PYR_ERR_NOT_LEADER &&
                     call->target == CLIENT_LEADER && call->partition->leader != 0;
     wait_ns = has_hint ? 0 : wait_ns + prng_below(&client->prng, wait_ns);
@@ -223,12 +223,13 @@ void calls_on_response(struct client *client,
     if (is_current) {
         call->link->last_response_ns = io_now_mono_ns(client->io);
         call->link->is_unresponsive = false;
-    } else { /* The call has completed or was resent elsewhere. */
+    } else { /* A late response: its call has completed or was resent on another connection. */
         links_on_response(client, connection.value, io_now_mono_ns(client->io));
     }
     bool is_complete = is_current && call_apply_status(client, call, &status);
     if (is_complete) {
-        /* A sequence gap has the same error code, but no end offset. */
+        /* A gap in producer sequence numbers also gives PYR_ERR_CONDITION, but without an end
+         * offset. */
         call->is_condition_failed = response.kind == WIRE_PRODUCE_RESPONSE &&
                                     status.err == PYR_ERR_CONDITION &&
                                     response.as.produce_response.offset_end >= 0;

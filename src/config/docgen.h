@@ -11,13 +11,13 @@
 
 #include "config/keys.h"
 
-/** Append the JSON Schema for @table and a newline to @strbuf. */
+/** Append the JSON Schema for @table and a newline to @text. */
 void config_put_schema(const struct config_table *table, struct strbuf *text);
 
-/** Append @table to @strbuf as a Markdown table. */
+/** Append @table to @text as a Markdown table. */
 void config_put_markdown(const struct config_table *table, struct strbuf *text);
 
-/** Append one "key = value (origin)" line for each key of @target to @strbuf. */
+/** Append one "key = value (origin)" line for each key of @target to @text. */
 void config_put_values(const struct config_target *target, struct strbuf *text);
 
 #endif /* CONFIG_DOCGEN_H */

@@ -65,7 +65,7 @@ static size_t utf8_bytes(struct bytes bytes)
     static const struct {
         uint8_t mask;
         uint8_t lead;
-        uint32_t least; /* Smallest code point of this length. */
+        uint32_t least; /* Smallest code point that needs this many bytes. */
     } forms[] = {{0x80, 0x00, 0}, {0xE0, 0xC0, 0x80}, {0xF0, 0xE0, 0x800}, {0xF8, 0xF0, 0x10000}};
 
     static const uint32_t code_last = 0x10FFFF;

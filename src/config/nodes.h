@@ -25,7 +25,7 @@ bool config_set_nodes(const struct config_key *key, void *values, const struct c
 /** Set @key from @text, either "1,2,3" or "1=host:port,...". Return false if it is invalid. */
 bool config_parse_nodes(const struct config_key *key, void *values, const char *text);
 
-/** Append @nodes to @strbuf as JSON. */
+/** Append @nodes to @text as JSON. */
 void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text);
 
 #endif /* CONFIG_NODES_H */

@@ -72,7 +72,8 @@ static void check_listener(const struct config_target *target,
                            struct config_problems *problems)
 {
     const struct config *config = target->values;
-    bool is_set = address[0] != '\0'; /* No default is filled in if node.node_id is wrong. */
+    /* The address can be empty: it gets no default if node.node_id is invalid. */
+    bool is_set = address[0] != '\0';
     if (is_set && !config->node.allow_insecure && !config_is_local(address)) {
         config_report_invalid(
             target, path,

@@ -229,7 +229,7 @@ static void put_time(int64_t number, struct strbuf *text)
 {
     static const struct {
         const char *name;
-        int64_t factor; /* Multiple of the previous unit. */
+        int64_t factor; /* How many of the previous unit make one of this. */
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
 
     size_t unit = 0;

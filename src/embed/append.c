@@ -107,8 +107,8 @@ void log_discard_on_disk_full(struct pyr_store *store)
     }
 }
 
-/* Return when the open batch of @log must be sealed: 0 for now, a deadline, or IO_TIME_NEVER while
- * the WAL is busy, because its completion triggers another check. */
+/* Return when the open batch of @log must be sealed: 0 for now, or a deadline. Return IO_TIME_NEVER
+ * while the WAL is busy, because this is rechecked when its write completes. */
 static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger trigger)
 {
     ASSERT(log->has_open_batch);

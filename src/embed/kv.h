@@ -62,8 +62,8 @@ struct pyr_kv {
 struct pyr_kv_reader {
     const struct kv_table *table; /* Same as kv->table; saves a load on each lookup. */
     struct pyr_kv *kv;
-    struct kv_reader_slot *slot;      /* Protects the results of point lookups. */
-    struct kv_reader_slot *scan_slot; /* Protects the results of scans. */
+    struct kv_reader_slot *slot; /* Keeps the entries that point lookups return from being freed. */
+    struct kv_reader_slot *scan_slot; /* Keeps the entries that scans return from being freed. */
     bool is_pinned;
 
     /* Scan state; see kv_scan.c. */
@@ -73,10 +73,11 @@ struct pyr_kv_reader {
     bool is_scanning;
     uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;
-    const struct kv_secondary *secondary;  /* The secondary index being scanned, or NULL. */
-    struct kv_reader_slot *secondary_slot; /* Reader slot in the secondary index being scanned. */
-    uint8_t *secondary_range;              /* The range's bounds, encoded as index keys. */
-    bool is_scan_pinned;                   /* The scan is pinned, although the reader is not. */
+    const struct kv_secondary *secondary; /* The secondary index being scanned, or NULL. */
+    /* This reader's registration with the index being scanned. */
+    struct kv_reader_slot *secondary_slot;
+    uint8_t *secondary_range; /* The range's bounds, encoded as index keys. */
+    bool is_scan_pinned; /* The scan holds a snapshot of its own, because the reader has none. */
 };
 
 /* The read set of a transaction; see kv_txn.h. */
@@ -126,15 +127,17 @@ MUST_CHECK enum pyr_err kv_indexes_open(struct pyr_kv *kv,
 /** Free the indexes. Call this before destroying the table. */
 void kv_indexes_close(struct pyr_kv *kv);
 
-/** Stage @change in all indexes. @older is the key's newest entry before the change, or NULL.
- * @ret_staged has one element per index, and must be rolled back even after an error. */
+/** Tentatively apply @change to all secondary indexes. @older is the key's newest entry before the
+ * change, or NULL. @ret_staged has one element per index, and must be rolled back even after an
+ * error. */
 MUST_CHECK enum pyr_err kv_indexes_stage(struct pyr_kv *kv,
                                          const struct kv_entry *older,
                                          const struct kv_change *change,
                                          struct kv_secondary_staged *ret_staged,
                                          struct pyr_error *reterr);
 
-/** Confirm the staged index entries in @staged with the given @version. */
+/** Give the pending secondary index entries in @staged their @version, the log offset of the
+ * write. */
 void kv_indexes_confirm(struct pyr_kv *kv,
                         const struct kv_secondary_staged *staged,
                         int64_t version);

@@ -106,7 +106,8 @@ size_t pyr_kv_get_many(struct pyr_kv_reader *reader,
 
 /* -- Pinning and releasing -- */
 
-/* End an index scan, because it is pinned to a version that the reader is about to leave. */
+/* End any secondary index scan, because it reads a table snapshot that the reader is about to
+ * release. */
 static void end_index_scan(struct pyr_kv_reader *reader)
 {
     if (reader->secondary) {

@@ -218,8 +218,9 @@ static bool find_next_own_write(const struct pyr_kv_txn *txn,
     return is_found && (!span->has_end || kv_compare(ret_own->key, span->end) < 0);
 }
 
-/* Advance to the next key of @span and store it in @ret_entry. Returns false if the transaction has
- * deleted that key, or at the end, where the span is marked as finished. */
+/* Store the next key of the scanned range @span in @ret_entry, merging the table with the
+ * transaction's own writes. Returns false if the transaction deleted that key, or at the end of the
+ * range, which sets is_finished. */
 static bool merge_next(struct pyr_kv_txn *txn, struct kv_span *span, struct pyr_kv_entry *ret_entry)
 {
     if (!txn->has_lookahead && !txn->is_table_exhausted) {

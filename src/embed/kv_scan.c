@@ -234,7 +234,8 @@ static enum pyr_err find_index(struct pyr_kv_reader *reader,
     return encode_range(reader, &kv->secondaries[index].field, reterr);
 }
 
-/* Allocate a reader slot in the index, and pin the index and the table to the same version. */
+/* Register the reader with the secondary index, and pin the index and the table to the same
+ * version. */
 static enum pyr_err pin_index(struct pyr_kv_reader *reader,
                               const struct kv_secondary *secondary,
                               struct pyr_error *reterr)

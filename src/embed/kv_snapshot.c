@@ -77,7 +77,8 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
     bool is_rewritten = position->offset_end <= partition->cleaned_to;
     store_unlock(kv->log->store);
     if (!is_in_log || is_rewritten) {
-        /* Compaction changes checksums, but only in sealed segments, which are never truncated. */
+        /* Skip the checksum comparison for a compacted batch: compaction changes checksums, but
+         * only in sealed segments, which are never truncated. */
         return is_in_log;
     }
     struct kv_snapshot_position actual = *position;
@@ -217,8 +218,8 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
     uint64_t bytes_new = kv->bytes_since_snapshot;
     struct kv_reader_slot *slot = kv_table_add_reader(kv->table);
     bool has_changes = kv_table_visible_end(kv->table) > kv->snapshot_version;
-    kv->bytes_since_snapshot =
-        0; /* A failed snapshot is retried after the same amount of new data. */
+    /* Reset now, so that a failed snapshot is retried only after another full interval of data. */
+    kv->bytes_since_snapshot = 0;
     kv_unlock(kv);
     if (!slot) {
         err =

@@ -18,7 +18,7 @@
 struct pyr_kv_watch {
     struct pyr_kv *kv;
     struct pyr_reader *log;
-    struct bytes prefix; /* The bounds are stored in `data`. */
+    struct bytes prefix; /* `prefix`, `first` and `end` point into `data`. */
     struct bytes first;
     struct bytes end; /* Empty if there is no upper bound. */
     bool has_range;
@@ -114,7 +114,8 @@ static bool is_watched(const struct pyr_kv_watch *watch, const struct pyr_record
 /* Make all committed records visible to readers (EMB-7). */
 static void publish_committed(struct pyr_kv *kv)
 {
-    kv_lock(kv); /* With the lock, every appended record has been confirmed in the table. */
+    /* Taking the lock ensures that every appended record already has its version in the table. */
+    kv_lock(kv);
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
     store_unlock(kv->log->store);

@@ -40,7 +40,7 @@ struct changes {
     size_t record_count;
     uint64_t bytes; /* Approximate size of the records. */
     int64_t now_ms;
-    /* The result depends on versions below this one, which may not be committed yet. */
+    /* The result depends on writes below this log offset, which may not be committed yet. */
     int64_t depends_on_end;
 };
 
@@ -86,7 +86,8 @@ static bool condition_holds(const struct pyr_kv_write *write, const struct kv_en
     return false;
 }
 
-/* Record that the result of the call depends on @entry, which may be NULL. */
+/* Record that the write's outcome depends on the version of @entry (may be NULL), by raising
+ * depends_on_end past it. */
 static void add_dependency(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;
@@ -120,7 +121,8 @@ static enum pyr_err check_read_set(struct pyr_kv *kv,
     if (!entry) {
         return PYR_OK;
     }
-    add_dependency(changes, entry); /* Wait for the conflicting write, so that a retry sees it. */
+    /* Wait for the conflicting write to commit, so that a retry sees it. */
+    add_dependency(changes, entry);
     int print_bytes =
         entry->key_bytes < KEY_PRINT_BYTES_MAX ? (int)entry->key_bytes : KEY_PRINT_BYTES_MAX;
     return err_set(reterr, PYR_ERR_CONDITION,
@@ -327,7 +329,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
     enum pyr_err err = stage_and_append(kv, changes, writes, count, &receipt, reterr);
     if (changes->depends_on_end > kv_table_visible_end(kv->table)) {
-        /* Round up to a batch boundary, so that no write is partly published. */
+        /* Wait for the end of the last appended batch, so that readers never see only part of a
+         * batch. */
         changes->depends_on_end = kv->offset_end;
     }
     kv_unlock(kv);
@@ -336,7 +339,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
         offset_end = receipt.offset_end;
     }
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
-        /* If the write that failed the condition cannot commit, report that error instead. */
+        /* The condition may have failed against an uncommitted write. If that write cannot commit,
+         * report its error instead. */
         enum pyr_err wait_err = wait_and_publish(kv, offset_end, reterr);
         err = wait_err == PYR_OK ? err : wait_err;
     }
@@ -348,8 +352,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     return err;
 }
 
-/* In a cache, sleep briefly so that readers, which are usually just descheduled, can release
- * evicted entries. Returns whether to retry the write. */
+/* If the table is a cache, sleep briefly so that readers, which are usually just descheduled, can
+ * release evicted entries. Returns whether to retry the write. */
 static bool wait_for_readers(const struct pyr_kv *kv, int *waits)
 {
     static const struct timespec delay = {.tv_nsec = 1000000};

@@ -82,8 +82,8 @@ enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
 void log_discard_batch(struct pyr_log *log);
 
 /** Discard the batches that the WAL rejects because the disk is full, provided that all their
- * appenders are still blocked and can be given the error. The caller holds the store lock, and must
- * check the waiters before releasing it. */
+ * appending threads are still blocked and can be given the error. The caller holds the store lock,
+ * and must check the waiting threads for completion before releasing it. */
 void log_discard_on_disk_full(struct pyr_store *store);
 
 /** Return whether the WAL rejects the sealed batch of @log because the disk is full. The caller
@@ -97,9 +97,10 @@ void log_flush_for_readers(struct pyr_log *log);
 
 /* The reason for checking which open batches to seal. */
 enum seal_trigger {
-    SEAL_TRIGGER_TICK,   /* Event loop iteration: seal batches that are due; others may linger. */
-    SEAL_TRIGGER_WAITER, /* A caller is about to wait, so batches do not linger. */
-    SEAL_TRIGGER_SYNC,   /* Explicit sync: seal every batch. */
+    SEAL_TRIGGER_TICK, /* Event loop iteration: seal only the batches that are due. */
+    /* A caller is about to wait for its append, so do not wait for more records. */
+    SEAL_TRIGGER_WAITER,
+    SEAL_TRIGGER_SYNC, /* Explicit sync: seal every batch. */
 };
 
 /** Seal the open batches in @store that are due for the reason @trigger, and start a WAL flush. The

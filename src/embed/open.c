@@ -129,9 +129,9 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
 
 /* -- Housekeeper thread -- */
 
-/* Return whether the housekeeper must drive the event loop: a timer is due, or I/O is in flight and
- * no thread has driven since the last check. A waiting appender is the better driver, because it
- * needs no wakeup, so the housekeeper defers to it. */
+/* Return whether the background housekeeper thread must run the event loop: a timer is due, or I/O
+ * is in flight and no thread has run the loop since the last check. It is better for a thread that
+ * waits for an append to run the loop, because that saves a wakeup. */
 static bool housekeeper_must_drive(struct pyr_store *store, uint64_t now_ns)
 {
     bool is_undriven = store->iterations == store->housekeeper_iterations;
@@ -159,7 +159,7 @@ static void housekeeper_sleep(struct pyr_store *store, uint64_t until_ns)
     store->housekeeper_until_ns = 0;
 }
 
-/* Return when the housekeeper should next wake up on its own. */
+/* Return when the store's background thread should next wake up on its own. */
 static uint64_t housekeeper_deadline_ns(struct pyr_store *store, uint64_t now_ns)
 {
     ASSERT(!store->is_closing);
@@ -179,7 +179,8 @@ static void *housekeeper_main(void *ctx)
         uint64_t now_ns = io_now_mono_ns(store->io);
         if (housekeeper_must_drive(store, now_ns)) {
             bool has_woken = store_drive(store, IO_TIME_NEVER);
-            /* If a waiter was woken, it will probably append again and drive the loop itself. */
+            /* If an application thread was woken, it will probably append again and run the event
+             * loop itself. */
             store->housekeeper_iterations =
                 has_woken ? store->housekeeper_iterations : store->iterations;
             store_ensure_driver(store);

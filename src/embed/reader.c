@@ -32,8 +32,9 @@
 
 struct pyr_reader {
     struct pyr_log *log;
-    int64_t offset;       /* Offset of the next record to return. */
-    uint64_t purge_round; /* Value of partition_purge_round when the reader was positioned. */
+    int64_t offset; /* Offset of the next record to return. */
+    /* Tombstone purge counter (partition_purge_round) when the reader was positioned. */
+    uint64_t purge_round;
 
     /* The current run: consecutive batches that were fetched together. */
     /* Holds a reference on the cache chunk, if the batches come from the cache. */
@@ -101,7 +102,7 @@ static enum pyr_err buffer_grow(uint8_t **buffer,
     return PYR_OK;
 }
 
-/* Read consecutive batches from the reader's segment view, and release the view. */
+/* Read consecutive batches from the segment that reader->view references, then release it. */
 static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error *reterr)
 {
     const struct segment_read want = {.offset = reader->offset,
@@ -152,8 +153,8 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
     return PYR_OK;
 }
 
-/* Take the next batches to read from the view that was just acquired, and release the store lock.
- * If there are none, the caller must retry. */
+/* Take the next batches from the cache chunk or segment in reader->view, and release the store
+ * lock. If there are none, the caller must retry. */
 static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)

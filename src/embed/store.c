@@ -92,8 +92,9 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether @waiter must fail because the disk is full and its batch was discarded. A sync
- * instead waits for the remaining records, and fails if they are blocked on the full disk. */
+/* Return whether @waiter must fail because the disk is full and its batch was discarded. A thread
+ * waiting for a sync instead waits for the records that were not discarded, and fails only if the
+ * full disk blocks those too. */
 static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
@@ -198,10 +199,10 @@ void store_ensure_driver(struct pyr_store *store)
             int error = sem_post(&waiter->wake);
             ASSERT(error == 0);
         }
-        return; /* This waiter will become the driver (EMB-2). */
+        return; /* The woken thread will run the event loop next (EMB-2). */
     }
     if (store->housekeeper_until_ns == 0) {
-        return; /* The housekeeper is already awake. */
+        return; /* The background thread is already awake. */
     }
     uint64_t needed_ns = io_loop_timer_ns(store->loop);
     if (io_loop_pending(store->loop) > 0 || store->has_async_appends) {

@@ -24,8 +24,8 @@
  *
  * Invariants:
  *   EMB-1  At most one thread is in io_loop_wait.
- *   EMB-2  While I/O is in flight, a thread is driving, or has been asked to drive, or the
- *          housekeeper will check within HOUSEKEEPER_POLL_NS.
+ *   EMB-2  While I/O is in flight, a thread is running the event loop, or has been asked to run it,
+ *          or the background thread will check within HOUSEKEEPER_POLL_NS.
  *   EMB-3  A waiter is woken exactly once.
  */
 #ifndef EMBED_STORE_H
@@ -52,7 +52,8 @@ enum waiter_kind {
 /* A waiting thread. It lives on that thread's stack, and is linked into the store's list. */
 struct waiter {
     enum waiter_kind kind;
-    bool is_passive; /* Never becomes the driver. Used by readers at the end of a log. */
+    /* This thread never runs the event loop while it waits. Used by readers at the end of a log. */
+    bool is_passive;
     struct pyr_log *log;
     struct shard *shard; /* The log's shard. Set by the caller if there is no log. */
     int64_t offset_end;
@@ -64,7 +65,7 @@ struct waiter {
     bool is_posted;
     atomic_bool is_done;     /* The wait is over, successfully or not. */
     enum pyr_err err;        /* The result of the wait. Written before is_done is set. */
-    atomic_bool is_released; /* Set just before the final sem_post. */
+    atomic_bool is_released; /* Set just before the last sem_post on `wake`. */
     sem_t wake;
     struct waiter *prev;
     struct waiter *next;
@@ -89,8 +90,9 @@ struct pyr_store {
     bool is_driven;
     bool has_async_appends; /* An asynchronous append started since the housekeeper's last check. */
     uint64_t iterations;    /* Number of event loop iterations so far. */
-    uint64_t housekeeper_iterations; /* The iteration count at the housekeeper's last check. */
-    uint64_t housekeeper_until_ns;   /* When the housekeeper will wake up; 0 while it is awake. */
+    /* The value of `iterations` when the housekeeper thread last checked. */
+    uint64_t housekeeper_iterations;
+    uint64_t housekeeper_until_ns; /* When the background thread wakes; 0 while it is awake. */
     struct waiter *waiters_first;
     struct waiter *waiters_last;
     struct pyr_log *open_batches; /* List of logs with an open batch. */
@@ -134,8 +136,8 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns);
 /** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */
 uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms);
 
-/** Ensure that some thread will drive the I/O or timer that was just started (EMB-2). The caller
- * holds the store lock. */
+/** Ensure that some thread will run the event loop for the I/O or timer that was just started
+ * (EMB-2). The caller holds the store lock. */
 void store_ensure_driver(struct pyr_store *store);
 
 /* -- Shards -- */

@@ -331,7 +331,8 @@ static enum wire_verdict store_assignments(struct group *group,
     for (uint32_t index = 0; index < count; index++) {
         struct group_member *member = member_find(group, shares[index].member);
         if (member && !group_member_set_assignment(member, shares[index].assignment)) {
-            return WIRE_VERDICT_FULL; /* The group leader will retry. */
+            /* Out of memory; the group leader will resend the assignments. */
+            return WIRE_VERDICT_FULL;
         }
     }
     return WIRE_VERDICT_DONE;

@@ -33,8 +33,8 @@ enum {
     IDLE_TIME_BYTES = 8,
 };
 
-/* Far above the admission limit, because running out of space while applying is fatal. The margin
- * covers commits in flight and membership records. */
+/* Far above the size at which new offset commits are rejected, because running out of space while
+ * applying the log is fatal. The margin covers commits in flight and membership records. */
 #define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
 
 struct offsets {
@@ -46,7 +46,7 @@ struct offsets {
     bool has_failed;
 };
 
-/* A key of `rows` or `idle` under construction. */
+/* A buffer for building a key of the `rows` table or the `idle` map. */
 struct row_key {
     size_t count;
     uint8_t data[ROW_KEY_BYTES_MAX];
@@ -183,7 +183,7 @@ void offsets_destroy(struct offsets *offsets)
     }
 }
 
-/* Return the entry of @group, which has zero rows if the group does not exist. */
+/* Return the summary of @group, which is all zeros if the group does not exist. */
 static struct group_summary find_group(const struct offsets *offsets, struct bytes group)
 {
     struct kv_view view;
@@ -545,7 +545,8 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
         ret_batch->group = err == PYR_OK ? group : ret_batch->group;
         return err;
     }
-    /* The group has members but nothing to commit. Rewrite its record to restart the idle time. */
+    /* The group has members but has not committed recently. Rewrite its membership record to
+     * postpone its expiry. */
     struct offsets_batch batch = {.expected_end = offsets->offset_end, .group = group};
     enum pyr_err err = members_batch(group, members, now_ms, memory, &batch, reterr);
     if (err == PYR_OK) {

@@ -288,7 +288,8 @@ int file_posix_sync(struct io *io, struct io_file *file)
     int64_t bytes = 0;
     int error = file_posix_bytes(io, file, &bytes);
 
-    int64_t pieces_end = bytes - SYNC_PIECE_BYTES; /* fdatasync writes the last chunk. */
+    /* The loop skips the last piece, which fdatasync writes. */
+    int64_t pieces_end = bytes - SYNC_PIECE_BYTES;
     for (int64_t position = 0; error == 0 && position < pieces_end; position += SYNC_PIECE_BYTES) {
         error = file_posix_write_back(io, file, position, SYNC_PIECE_BYTES);
     }

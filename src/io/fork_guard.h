@@ -20,7 +20,7 @@
 /** Create a guard for this process. The caller must free it with fork_guard_free(). */
 MUST_CHECK enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reterr);
 
-/** Free @mark, which may be NULL. */
+/** Free the fork guard @mark, which may be NULL. */
 void fork_guard_free(const uint8_t *mark);
 
 /** Return true in the process that created @mark, and false in a forked child. */

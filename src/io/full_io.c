@@ -9,7 +9,7 @@
 #include "io/ops.h"
 
 enum {
-    TRIES_STUCK_MAX = 4, /* Limit on consecutive pieces that make no progress. */
+    TRIES_STUCK_MAX = 4, /* Limit on consecutive reads or writes that make no progress. */
 };
 
 /* Return the offset at which to resume: the last block boundary reached, but not before the
@@ -48,8 +48,8 @@ enum next_step {
     STEP_AGAIN, /* Resubmit from resume_at(). */
 };
 
-/* Decide whether the transfer is done after a piece that covered [`from`, `reached`). Return 0, or
- * the errno value that ends the transfer. */
+/* Decide whether the transfer is done after one read or write covered its bytes [@from, @reached).
+ * Return 0, or the errno value that ends the transfer. */
 static int step_after(const struct io_transfer *transfer,
                       size_t from,
                       size_t reached,

@@ -37,7 +37,8 @@ struct io_transfer {
     void (*complete)(struct io_transfer *transfer);
     void *ctx;
     struct io_loop *loop; /* This and the following fields are private. */
-    uint32_t tries_stuck; /* Consecutive pieces that did not advance by a block. */
+    /* Consecutive short reads or writes that advanced by less than a block. */
+    uint32_t tries_stuck;
     struct io_op op;
 };
 

@@ -105,8 +105,7 @@ uint64_t io_now_mono_ns(struct io *io);
  * count. The result may be slightly too high if the caller is preempted. Thread-safe. */
 uint64_t io_suspended_ns(struct io *io);
 
-/** Return milliseconds of the wall clock since 1970; for record timestamps and the log's clock
- * only. */
+/** Return the wall clock in milliseconds since 1970. Use it only for times stored in a log. */
 int64_t io_now_wall_ms(struct io *io);
 
 /** Return a fresh 64-bit seed for one subsystem's generator (base/prng). */

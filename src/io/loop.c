@@ -222,7 +222,8 @@ static void timer_next_set(struct io_loop *loop)
         atomic_store(&loop->timer_next_ns, next_ns);
     }
     if (next_ns < before_ns) {
-        loop_notify(loop); /* The waiter may be asleep until a later time. */
+        /* Wake the thread in io_loop_wait, which may be sleeping past the new deadline. */
+        loop_notify(loop);
     }
 }
 

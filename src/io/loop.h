@@ -44,17 +44,17 @@ struct io_loop {
     _Atomic(struct io_job *) jobs_finished; /* Newest first. */
     atomic_bool has_mail;                   /* A mailbox of the loop may hold an item. */
     atomic_bool is_woken;                   /* io_loop_wake was called since the last wait. */
-    _Atomic uint32_t sleeper;               /* 1 while the waiter sleeps, or is about to. */
-    _Atomic uint32_t notifiers;             /* Threads that are notifying the loop right now. */
+    _Atomic uint32_t sleeper;   /* 1 while the thread in io_loop_wait sleeps, or is about to. */
+    _Atomic uint32_t notifiers; /* Threads that are notifying the loop right now. */
 
-    /* Written by the owner, read by the waiter. */
+    /* Written by the loop's owner thread, read by the thread in io_loop_wait. */
     _Atomic uint64_t timer_next_ns; /* The earliest deadline; IO_TIME_NEVER without timers. */
 
     /* Owner only. */
     struct io_timer *timers; /* Root of the heap. */
     uint64_t timer_order;    /* Number of timer starts so far. */
     struct io_mailbox *mailboxes;
-    size_t pending; /* Operations and jobs that were started and not delivered. */
+    size_t pending; /* Started operations and jobs whose completion callback has not run yet. */
     bool is_dispatching;
 
     /* Waiter only. */
@@ -85,8 +85,8 @@ void loop_mail_arrived(struct io_loop *loop);
 /** Wake the waiter if it is asleep. Thread-safe and async-signal-safe. */
 void loop_notify(struct io_loop *loop);
 
-/** Mark the waiter as sleeping. Return false instead if an event is pending, or if @deadline_ns or
- * a timer is due. Waiter only. */
+/** Mark the thread in io_loop_wait as sleeping. Return false instead if an event is pending, or if
+ * @deadline_ns or a timer is due. Only that thread may call this. */
 MUST_CHECK bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
 
 /** Return until when the waiter may sleep: @deadline_ns or the earliest timer. */

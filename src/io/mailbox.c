@@ -68,7 +68,8 @@ size_t mailbox_deliver(struct io_mailbox *mailbox)
     while (count < mailbox->cell_count) {
         void *msg = mpsc_pop(&mailbox->ring);
         if (!msg) {
-            return count; /* Empty, or a sender is mid-post and will notify the loop. */
+            /* The mailbox is empty, or a sender is still posting and will wake the loop. */
+            return count;
         }
         count++;
         mailbox->receive(mailbox, msg); /* IO-7 */

@@ -34,8 +34,9 @@
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
-    WAITER_NONE,   /* No thread is waiting. */
-    WAITER_BUSY,   /* Executing an operation, or entering or leaving the wait. */
+    WAITER_NONE, /* No thread is waiting. */
+    /* The thread in io_loop_wait is executing an operation, or entering or leaving that call. */
+    WAITER_BUSY,
     WAITER_ASLEEP, /* Asleep, or about to check the queue once more and sleep. */
 };
 

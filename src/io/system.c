@@ -45,7 +45,7 @@ uint64_t kernel_suspended_ns(struct io *io)
 {
     struct timespec now;
 
-    /* Read the monotonic clock first, so that the result is never too low. */
+    /* Read the monotonic clock first, so that the time spent suspended is never underestimated. */
     uint64_t mono_ns = kernel_now_mono_ns(io);
     int result = clock_gettime(CLOCK_BOOTTIME, &now);
     ASSERT(result == 0);

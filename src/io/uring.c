@@ -63,7 +63,7 @@ struct uring_loop {
     pthread_mutex_t lock; /* Guards all below but wake_fd. */
     struct io_uring ring;
     bool is_dead;
-    struct io_op *waiting_first; /* Operations without a slot, oldest first. */
+    struct io_op *waiting_first; /* Operations waiting for space in the ring, oldest first. */
     struct io_op *waiting_last;
     int32_t slot_free; /* The first free slot, or SLOT_NONE. */
     bool is_wake_armed;
@@ -216,7 +216,7 @@ static void slot_result(struct uring_loop *loop, uint32_t index, int32_t result)
         return;
     }
     if (is_write && op->is_durable && !slot->has_flag) {
-        slot->is_syncing = true; /* IO-2: nothing is reported before the sync. */
+        slot->is_syncing = true; /* IO-2: a durable write completes only after its fdatasync. */
         slot->count = (size_t)result;
         slot_issue(loop, index);
         return;

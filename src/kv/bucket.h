@@ -43,14 +43,16 @@
 #define KV_ADDRESS_MASK (~KV_HASH_MASK & ~KV_PROBE_MASK)
 
 struct kv_bucket {
-    _Atomic uint64_t tags; /* One tag byte per slot (0 if empty), then the overflow count. */
+    /* One byte of hash bits per slot (0 if empty), then the number of keys that overflowed to later
+     * buckets. */
+    _Atomic uint64_t tags;
     _Atomic uint64_t slots[KV_BUCKET_SLOTS];
 };
 
 /* Maps the top `depth` bits of a hash to a subtable. A subtable with a smaller local depth appears
  * several times. */
 struct kv_directory {
-    uint32_t shift; /* 64 - depth; at most 63. */
+    uint32_t shift; /* Right shift from hash to index: 64 - depth, at most 63. */
     uint32_t count; /* 1 << depth. */
     _Atomic(struct kv_bucket *) subtables[];
     /* The array is followed by one byte per element: that subtable's local depth. Writer only. */
@@ -112,8 +114,8 @@ static inline struct kv_bucket *kv_subtable_of(const struct kv_index *index, uin
                                 memory_order_acquire);
 }
 
-/** Return the newest entry for @key, whose hash is @hash, or NULL. Any thread may call this inside
- * a read section. */
+/** Return the newest entry for @key, whose hash is @hash, or NULL. Any thread may call this while
+ * protected by epoch-based reclamation (kv/reclaim.h). */
 struct kv_entry *kv_index_search(const struct kv_index *index, uint64_t hash, struct bytes key);
 
 /** Return the entry for the short key @key if it is in the first slot whose tag matches, which is

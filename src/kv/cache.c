@@ -46,8 +46,8 @@ void kv_table_count_use(struct kv_reader_slot *slot, const struct kv_entry *entr
     }
 }
 
-/* Return whether @entry has no older version and is not referenced by the prune queue, so that it
- * can be moved. */
+/* Return whether @entry can be moved in memory: it has no older version and is not in the queue of
+ * entries whose older versions await freeing. */
 static bool is_movable(const struct kv_table *table, const struct kv_entry *entry)
 {
     ASSERT(table->staged == 0);
@@ -101,7 +101,9 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
         table->reinserted += !keeps_all;
     }
-    return NULL; /* An entry that could not be moved is retried in the next pass. */
+    /* Evict nothing. An entry that could not be moved to the newest page is retried in the next
+     * eviction pass. */
+    return NULL;
 }
 
 /* Set the memory target to @bytes, clamped to the allowed range. */
@@ -155,7 +157,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
 {
     ASSERT(table->staged == 0);
     size_t found = 0;
-    /* While a reader is pinned, entries cannot move and eviction would free nothing. */
+    /* While a reader holds a snapshot, entries cannot move and eviction would free nothing. */
     bool is_due = table->pages.pool && table->pinned == 0 && kv_pages_need_eviction(&table->pages);
     for (int examined = 0; is_due && examined < KV_CACHE_SCAN_MAX && found < KV_SWEEP_MAX;
          examined++) {

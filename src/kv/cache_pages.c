@@ -9,7 +9,7 @@ struct kv_page {
     struct kv_page *next; /* Next newer page. */
     struct kv_page *prev;
     size_t bytes;  /* Page size, including this header. */
-    size_t end;    /* Position of the next allocation. */
+    size_t end;    /* Offset in the page of the next allocation. */
     uint64_t live; /* Entries that have not been freed. */
 };
 

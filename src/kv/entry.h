@@ -23,7 +23,8 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 
-/* The version of a staged entry, which has no offset yet. It is above every visible version. */
+/* The version (log offset) of an entry whose record is not appended yet. It is above every version
+ * that readers can see. */
 #define KV_VERSION_NONE INT64_MAX
 
 #define KV_KEY_BYTES_MASK UINT32_C(0xffffff)
@@ -35,7 +36,7 @@ struct kv_entry {
     uint32_t is_deleted : 1; /* The entry is a tombstone. */
     uint32_t has_older  : 1; /* Has a link to the key's previous version. */
     uint32_t has_expiry : 1; /* Has an expiry time. */
-    uint32_t has_uses   : 1; /* Has a use count (caches only). */
+    uint32_t has_uses   : 1; /* Has an access counter for eviction (cache tables only). */
     uint8_t data[];
 };
 

@@ -24,7 +24,8 @@ static inline uint64_t kv_hash_short(uint64_t seed, struct bytes key)
 {
     uint64_t first = kv_load64(key.data);
     uint64_t last = kv_load64(key.data + key.count - sizeof(uint64_t));
-    /* Mix the seed into both factors: if a key could force one to zero, the other would be lost. */
+    /* Mix the seed into both factors, so that a crafted key cannot make one zero and cancel the
+     * other. */
     kv_u128 mixed = (kv_u128)(first ^ seed) * (last ^ (seed << 32 | seed >> 32) ^ KV_HASH_ONE);
     mixed = (kv_u128)((uint64_t)mixed ^ seed ^ key.count) * ((uint64_t)(mixed >> 64) ^ KV_HASH_TWO);
     return (uint64_t)mixed ^ (uint64_t)(mixed >> 64);

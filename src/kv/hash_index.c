@@ -227,13 +227,14 @@ static bool redistribute(const struct kv_bucket *subtable,
     return is_done;
 }
 
-/* Replace the subtable of @hash with @halves in the directory, and retire it. */
+/* Replace the subtable of @hash with @halves in the directory. The old subtable is freed once no
+ * reader can be using it. */
 static void install(struct kv_index *index, uint64_t hash, struct kv_bucket *halves[2])
 {
     struct kv_directory *directory = atomic_load_explicit(&index->directory, memory_order_relaxed);
     uint32_t number = (uint32_t)(hash >> directory->shift);
     uint32_t depth = depths_of(directory)[number];
-    /* Number of directory elements that point to the subtable. */
+    /* Extendible hashing: the number of directory slots that point to the subtable. */
     uint32_t span = UINT32_C(1) << (depth_of(directory) - depth);
     ASSERT(span > 1);
     number -= number % span;

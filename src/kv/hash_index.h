@@ -25,7 +25,7 @@
  *
  * Invariants:
  *   KV-7  A lookup finds any key that exists for the whole lookup, regardless of concurrent writes.
- *   KV-8  A key occupies at most one slot in the current subtables.
+ *   KV-8  A key occupies at most one slot in the hash index's current subtables.
  *   KV-13  An iteration returns exactly once each key that exists for the whole iteration.
  *
  * References: R. Fagin et al., "Extendible hashing", 1979; N. Bronson and X. Shi, "Open-sourcing
@@ -47,8 +47,8 @@
 struct kv_index_iter {
     uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
     uint32_t end;   /* Exclusive end of the current range of hash prefixes. */
-    uint32_t at;    /* Prefixes below this one have been visited for bucket `home`. */
-    uint32_t home;  /* The home bucket whose keys are returned next. */
+    uint32_t at;    /* Keys of bucket `home` with a lower hash prefix were already returned. */
+    uint32_t home;  /* Keys that hash to this bucket are returned next. */
     bool is_done;
 };
 

@@ -8,15 +8,16 @@
 #include "kv/hash_index.h"
 #include "kv/table.h"
 
-/* The version limit of a reader that is not pinned. */
+/* The version limit of a reader that sees the latest data rather than a pinned snapshot. */
 #define KV_NOT_PINNED INT64_MAX
 
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
     uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    /* Value of evicted + reinserted when the hit and miss counters were last read. */
+    /* Keys considered for eviction (evicted + reinserted) when the hit and miss counters were last
+     * read. */
     uint64_t examined;
-    uint64_t hits; /* Hit and miss counters at the last resize decision. */
+    uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
 };
 
@@ -34,12 +35,14 @@ struct kv_table {
 
     /* This and the following fields are writer only. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
-    struct kv_pages pages;       /* Entry storage of a cache; unused in other tables. */
-    struct kv_queue prune_queue; /* Entries waiting to be pruned, in version order. */
-    /* While a reader is pinned, the prune queue holds every change from this version on. */
+    struct kv_pages pages; /* Entry storage of a cache; unused in other tables. */
+    /* Entries whose older versions have yet to be freed, in version order. */
+    struct kv_queue prune_queue;
+    /* While a reader is pinned to a snapshot, prune_queue holds every change from this version
+     * on. */
     int64_t tracked_from;
-    uint32_t staged;                  /* Entries that are neither confirmed nor revoked. */
-    uint32_t pinned;                  /* Number of pinned readers. */
+    uint32_t staged; /* Entries whose log append has been neither confirmed nor rolled back. */
+    uint32_t pinned; /* Number of pinned readers. */
     uint64_t expiring_count;          /* Number of entries with an expiry time. */
     struct kv_index_iter expiry_iter; /* Position of the scan for expired entries. */
     uint64_t evicted;                 /* Keys chosen for eviction. */
@@ -79,8 +82,8 @@ void kv_table_replace(struct kv_table *table,
                       struct kv_entry *from,
                       struct kv_entry *to);
 
-/** Retire @entry, which must already be unlinked. Space in the retire queue must have been
- * reserved. */
+/** Queue the already unlinked @entry to be freed once no reader references it. Space in that queue
+ * must have been reserved. */
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry);
 
 /**

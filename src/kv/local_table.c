@@ -43,7 +43,7 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
     if (err != PYR_OK) {
         return err;
     }
-    /* One record can make several changes, so a version is complete only when a later one
+    /* One record can make several changes, so they become visible only when a later record
      * arrives. */
     kv_table_publish(rows->table, version);
     kv_table_prune(rows->table);

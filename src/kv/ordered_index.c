@@ -20,7 +20,7 @@ struct kv_order_node {
     uint32_t count;
     uint16_t level;          /* 0 for a leaf. */
     atomic_bool is_obsolete; /* The node has been replaced by a copy. */
-    uint32_t live;           /* Rows that are not holes. Writer only. */
+    uint32_t live;           /* Number of non-NULL rows. Used only by the writer. */
     _Atomic(void *) rows[ROWS];
     struct separator *separators[]; /* Inner nodes only: one for each row except the first. */
 };
@@ -60,7 +60,7 @@ static uint32_t child_of(const struct kv_order_node *node, struct bytes key)
 }
 
 /* Return the first row of @leaf whose key is >= @key (> @key if @is_after), or the row count if
- * there is none. The binary search skips holes. */
+ * there is none. The binary search skips empty (NULL) rows. */
 static uint32_t lower_bound(const struct kv_order_node *leaf, struct bytes key, bool is_after)
 {
     ASSERT(leaf->level == 0);
@@ -118,8 +118,8 @@ static bool move_to_adjacent_leaf(struct path *path, bool is_backward)
     return true;
 }
 
-/* Position @cursor at the first entry of @leaf, starting at @row. Returns false if only holes
- * remain. */
+/* Position @cursor at the first entry of @leaf, starting at @row. Returns false if all remaining
+ * rows are empty (NULL). */
 static bool seek_in_leaf(const struct kv_order_node *leaf,
                          uint32_t row,
                          bool is_backward,
@@ -349,7 +349,8 @@ static void node_content(const struct kv_order_node *node,
     }
 }
 
-/* Publish @node in place of the path's node at @depth, and retire the path from there down. */
+/* Replace the node at @depth of @path with @node. The old nodes from there down are freed once no
+ * reader can reference them. */
 static void install(struct kv_order *order,
                     const struct path *path,
                     uint32_t depth,

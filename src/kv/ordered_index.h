@@ -74,7 +74,7 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry);
 
 /** Position @ret_cursor at the entry nearest to @key in the direction that @mode selects. Any
- * thread may call this inside a read section. */
+ * thread may call this inside an epoch-based reclamation read section (kv/reclaim.h). */
 void kv_order_seek(const struct kv_order *order,
                    struct bytes key,
                    enum kv_seek_mode mode,
@@ -83,8 +83,9 @@ void kv_order_seek(const struct kv_order *order,
 /** Position @ret_cursor at the last entry. Otherwise like kv_order_seek. */
 void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor);
 
-/** Move @cursor to the next entry, or to the previous one if @is_backward. Call this in a new read
- * section, while the reader's slot still protects the current entry. */
+/** Move @cursor to the next entry, or to the previous one if @is_backward. Call this during a new
+ * lock-free read, while epoch-based reclamation (kv/reclaim.h) still keeps the current entry from
+ * being freed. */
 void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward);
 
 #endif /* KV_ORDERED_INDEX_H */

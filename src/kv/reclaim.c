@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-/* Allocations are 16-byte aligned, so the low bit of a retired pointer marks cache page entries. */
+/* Allocations are 16-byte aligned, so the low bit of a pointer that awaits freeing is used as a
+ * tag: if set, it must be freed with kv_pages_free. */
 enum { PAGED_TAG = 1 };
 
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages)
@@ -42,7 +43,9 @@ uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slo
         ASSERT(epoch < KV_EPOCH_IDLE);
         atomic_store_explicit(&slot->epoch, epoch, memory_order_seq_cst);
         uint64_t now = atomic_load_explicit(&epochs->now, memory_order_seq_cst);
-        if (now == epoch) { /* KV-6: the writer will see the slot before it collects this epoch. */
+        /* KV-6: the epoch has not changed, so the writer will see this reader's slot before it
+         * frees memory retired in that epoch. */
+        if (now == epoch) {
             return epoch;
         }
         epoch = now;

@@ -42,14 +42,14 @@
 
 #define KV_CACHE_LINE 64
 
-/* Special values of a reader slot's epoch. */
+/* Special values of the reclamation epoch that a reader announces in its slot. */
 #define KV_EPOCH_UNUSED UINT64_MAX /* The slot is unused. */
 #define KV_EPOCH_IDLE   (UINT64_MAX - 1)
 
 struct kv_reader_slot {
-    /* Epoch of the last read section, or a special value. */
+    /* Reclamation epoch of the reader's last lookup, or KV_EPOCH_UNUSED or KV_EPOCH_IDLE. */
     _Alignas(KV_CACHE_LINE) _Atomic uint64_t epoch;
-    int64_t limit; /* The version that the reader is pinned to; see kv/table.h. */
+    int64_t limit; /* A snapshot reader sees only writes below this log offset; see kv/table.h. */
     /* Cache hits and misses, summed over all readers that have used this slot. */
     _Atomic uint64_t hits;
     _Atomic uint64_t misses;
@@ -57,31 +57,35 @@ struct kv_reader_slot {
 
 /* Fields are private. */
 struct kv_epochs {
-    _Alignas(KV_CACHE_LINE) _Atomic uint64_t now; /* The current epoch, starting at 1. */
+    /* The current reclamation epoch, starting at 1. */
+    _Alignas(KV_CACHE_LINE) _Atomic uint64_t now;
     _Alignas(KV_CACHE_LINE) struct kv_queue retired;
-    struct kv_pages *pages;  /* Allocator that retired cache entries are returned to. */
-    uint64_t retired_before; /* Length of the retire queue after the last collection. */
-    uint64_t retired_bytes;  /* Bytes retired since the last collection. */
-    uint32_t slots_used;     /* Slots from this index on have never been used. */
+    /* Allocator that cache entries return to once no reader can see them. */
+    struct kv_pages *pages;
+    /* Objects still waiting to be freed after the last reclamation pass. */
+    uint64_t retired_before;
+    uint64_t retired_bytes; /* Bytes queued for freeing since the last reclamation pass. */
+    uint32_t slots_used;    /* Reader slots from this index on have never been used. */
     struct kv_reader_slot slots[KV_READERS_MAX];
 };
 
-/** Initialize @epochs, which must be zeroed. @pool and @pages must outlive it. */
+/** Initialize the epoch-based reclamation state @epochs, which must be zeroed. @pool and @pages
+ * must outlive it. */
 void kv_epochs_init(struct kv_epochs *epochs, struct kv_pool *pool, struct kv_pages *pages);
 
 /** Allocate an idle reader slot, or return NULL if all are in use. Free it with
  * kv_epochs_unregister. The caller must hold the writer's lock. */
 struct kv_reader_slot *kv_epochs_register(struct kv_epochs *epochs);
 
-/** Free a reader slot, releasing everything that it protects. The caller must hold the writer's
- * lock. */
+/** Unregister a reader, so that it no longer keeps unlinked memory from being freed. The caller
+ * must hold the writer's lock. */
 void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
-/** Activate an idle reader slot in the current epoch, and return that epoch. */
+/** Mark the idle @slot as reading in the current reclamation epoch, and return that epoch. */
 uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
-/** Begin a read section, and return the epoch to pass to kv_epochs_read_end. The reader's previous
- * results stay protected until then. */
+/** Begin a read under epoch-based reclamation, and return the epoch to pass to kv_epochs_read_end.
+ * Entries from the reader's previous read stay valid until that call. */
 static inline uint64_t kv_epochs_read_begin(const struct kv_epochs *epochs,
                                             struct kv_reader_slot *slot)
 {
@@ -91,8 +95,8 @@ static inline uint64_t kv_epochs_read_begin(const struct kv_epochs *epochs,
     return atomic_load_explicit(&epochs->now, memory_order_acquire);
 }
 
-/** Return whether the slot already holds the current epoch, in which case a read section needs no
- * bookkeeping. */
+/** Return whether the reader's @slot already holds the current reclamation epoch, so that a lookup
+ * need not update it. */
 static inline bool kv_epochs_is_current(const struct kv_epochs *epochs,
                                         const struct kv_reader_slot *slot)
 {
@@ -100,8 +104,8 @@ static inline bool kv_epochs_is_current(const struct kv_epochs *epochs,
            atomic_load_explicit(&slot->epoch, memory_order_relaxed);
 }
 
-/** End a read section that began in @epoch. From now on, only the results of that section are
- * protected. */
+/** End a lock-free read that began in @epoch. Its results stay valid, but memory returned by
+ * earlier reads with @slot may now be freed. */
 static inline void kv_epochs_read_end(struct kv_reader_slot *slot, uint64_t epoch)
 {
     if (atomic_load_explicit(&slot->epoch, memory_order_relaxed) != epoch) {
@@ -109,7 +113,8 @@ static inline void kv_epochs_read_end(struct kv_reader_slot *slot, uint64_t epoc
     }
 }
 
-/** Mark the slot as idle, so that it protects nothing and does not delay reclamation. */
+/** Mark the reader's @slot as idle: it references no entries, so it does not delay freeing
+ * memory. */
 static inline void kv_epochs_set_idle(struct kv_reader_slot *slot)
 {
     atomic_store_explicit(&slot->epoch, KV_EPOCH_IDLE, memory_order_release);
@@ -122,7 +127,8 @@ bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
  * approximate size. Capacity must have been reserved. Writer only. */
 void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
 
-/** Retire an entry that was allocated from the cache pages. Otherwise like kv_epochs_retire. */
+/** Like kv_epochs_retire (free once no reader references it), for an entry allocated from a cache
+ * table's pages. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
 /** Advance the epoch and free retired memory that no reader references. Does nothing unless enough

@@ -2,8 +2,8 @@
 /*
  * Scans a table in key order.
  *
- * The ordered index holds the newest entry of each key. Keys that are deleted, or not yet visible
- * to the reader, are skipped within the same read section.
+ * The ordered index holds the newest entry of each key. A scan step skips keys that are deleted or
+ * not yet visible to the reader.
  */
 #include "kv/internal.h"
 

@@ -24,8 +24,9 @@
 
 struct kv_secondary {
     struct kv_field field;
-    struct kv_table *table; /* Each value is the length of the field part of its key. */
-    uint8_t *scratch;       /* Buffer for two index keys. */
+    /* The index entries. Each value is the length of the indexed field within the entry's key. */
+    struct kv_table *table;
+    uint8_t *scratch; /* Buffer for two index keys. */
 };
 
 /* The index entries staged for one change. Either may be NULL. */

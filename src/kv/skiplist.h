@@ -16,7 +16,7 @@
  * Invariants:
  *   KV-1  Entries are in ascending memcmp order of their keys, with a prefix before any longer key.
  *   KV-2  A call that fails leaves the map unchanged.
- *   KV-3  `bytes` is the total size of all entries, and never exceeds `bytes_max`.
+ *   KV-3  The counter `bytes` is the total size of all entries, and never exceeds `bytes_max`.
  *
  * Reference: W. Pugh, "Skip lists: a probabilistic alternative to balanced trees", 1990.
  */

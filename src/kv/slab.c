@@ -35,7 +35,7 @@ struct kv_slab {
     struct kv_free *free; /* Free list of objects. */
     uint64_t bytes;       /* Object size. */
     uint32_t class;
-    uint32_t capacity;    /* Number of objects that fit. */
+    uint32_t capacity;    /* Number of objects that fit in the slab. */
     uint32_t next_unused; /* Objects from this index on have never been allocated. */
     uint32_t used;
 };
@@ -169,7 +169,7 @@ void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes)
     size_t total_bytes = (size_t)align_up(bytes < space ? bytes : space, IO_LARGE_PAGE_BYTES);
     total_bytes -= total_bytes > space ? IO_LARGE_PAGE_BYTES : 0;
     for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
-        free_unit(pool, pool->fresh); /* Only one chunk at a time can have never-used units. */
+        free_unit(pool, pool->fresh); /* Move the old chunk's unused units to the free list. */
         pool->fresh += KV_UNIT_BYTES;
     }
     if (total_bytes > 0 && add_chunk(pool, total_bytes)) { /* KV-5 */

@@ -40,13 +40,14 @@ struct kv_free;
 struct kv_pool {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t bytes;          /* Total allocated from io. */
-    uint64_t bytes_external; /* The part of `bytes` allocated by the cache pages. */
+    uint64_t bytes; /* Total allocated from io. */
+    /* The part of `bytes` that the page allocator (kv/cache_pages.h) holds. */
+    uint64_t bytes_external;
     uint64_t bytes_children; /* Allocated by child pools, which share this pool's limit. */
     struct kv_pool *parent;  /* The parent pool whose limit this one shares, or NULL. */
     struct kv_chunk *chunks;
     struct kv_free *units; /* Free list of units. */
-    uint8_t *fresh;        /* Start of the never-used units in the newest chunk. */
+    uint8_t *fresh;        /* Start of the never-allocated part of the newest chunk. */
     uint64_t fresh_bytes;
     struct kv_slab *slabs[KV_POOL_CLASSES]; /* Slabs that are not full, by size class. */
     struct kv_slab *large;                  /* Objects too large for a slab. */

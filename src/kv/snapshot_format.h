@@ -73,7 +73,7 @@ struct kv_snapshot_writer {
     int64_t bytes_synced;
     uint64_t entries;
     uint64_t checksum;
-    int64_t offset; /* The table's visible offset when the snapshot was started. */
+    int64_t offset; /* Log offset up to which writes were visible when the snapshot began. */
     int64_t bytes;  /* Bytes written so far. */
 };
 

@@ -8,8 +8,8 @@
 #include "kv/internal.h"
 
 enum {
-    /* Maximum allocations retired by staging one entry: split subtables, directories and tree
-     * nodes. */
+    /* Maximum allocations that adding one entry can queue for deferred freeing: split hash
+     * subtables, their directories, and B-tree nodes. */
     RETIRED_PER_STAGE = 2 * KV_INDEX_DEPTH_MAX + KV_ORDER_RETIRED_MAX,
 };
 
@@ -232,8 +232,8 @@ enum pyr_err kv_table_stage(struct kv_table *table,
     kv_epochs_collect(&table->epochs, false);
     struct kv_entry *entry = stage(table, change);
     if (!entry) {
-        kv_epochs_collect(&table->epochs,
-                          true); /* Readers may have released retired memory by now. */
+        /* Retry: readers may have finished with memory that is waiting to be freed. */
+        kv_epochs_collect(&table->epochs, true);
         kv_pages_trim(&table->pages);
         entry = stage(table, change);
     }
@@ -278,8 +278,8 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
     if (MUTANT(kv_shows_confirmed)) {
         kv_table_publish(table, version + 1);
     }
-    bool is_tracked =
-        table->is_ordered && table->pinned > 0; /* Keep all changes for kv_table_prev_change. */
+    /* While a reader holds a snapshot, keep all changes for kv_table_prev_change. */
+    bool is_tracked = table->is_ordered && table->pinned > 0;
     if (entry->is_deleted || entry->has_older || is_tracked) {
         kv_queue_push(&table->prune_queue, entry, version);
     } else {
@@ -339,8 +339,8 @@ static int64_t prune_horizon(const struct kv_table *pruned_table)
     return offset;
 }
 
-/* Retire the version before @entry, which every reader can now see. Also remove @entry itself if it
- * is a tombstone and the newest version of its key. */
+/* Schedule the version before @entry to be freed, now that every reader can see @entry. Also remove
+ * @entry itself if it is a tombstone and the newest version of its key. */
 static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
@@ -359,7 +359,8 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 
 void kv_table_prune(struct kv_table *table)
 {
-    ASSERT(table->staged == 0); /* A rollback would need the older version. */
+    /* Rolling back a staged write would need the version that it replaced. */
+    ASSERT(table->staged == 0);
 
     int64_t offset = prune_horizon(table);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
@@ -423,9 +424,9 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
-            /* The entry was published and pruned concurrently, so this reader is not pinned below
-             * it. But the entry may have been overwritten in the same batch, so restart with the
-             * new limit. */
+            /* The writer has just made this entry visible and dropped its older versions, so this
+             * reader holds no snapshot that needs them. The same batch may have overwritten the
+             * entry, so restart from the key's newest entry with the new visible offset. */
             limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }
@@ -458,9 +459,9 @@ static __attribute__((noinline)) const struct kv_entry *get_slow(const struct kv
     return entry;
 }
 
-/* The fast path handles a reader in the current epoch, a short key in the first matching slot, and
- * a plain value. It makes no calls, so two lookups fit in the CPU's out-of-order window
- * (kv/bucket.h). */
+/* The fast path handles the common case: the reader's reclamation epoch is current, the key is
+ * short and in the first matching slot, and the entry needs no further checks. It makes no calls,
+ * so two lookups fit in the CPU's out-of-order window (kv/bucket.h). */
 const struct kv_entry *kv_table_get(const struct kv_table *table,
                                     struct kv_reader_slot *slot,
                                     struct bytes key)
@@ -476,7 +477,7 @@ const struct kv_entry *kv_table_get(const struct kv_table *table,
     return get_slow(table, slot, key);
 }
 
-/* Uses separate passes for hashes, buckets and entries, so that the group's cache misses
+/* Makes separate passes over @keys for hashes, buckets and entries, so that their CPU cache misses
  * overlap. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_reader_slot *slot,

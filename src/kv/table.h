@@ -63,8 +63,8 @@ struct kv_table_stat {
     uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
     uint64_t bytes_max;
-    uint64_t unpruned;   /* Changes that have not been pruned. */
-    uint64_t retired;    /* Retired allocations that have not been freed. */
+    uint64_t unpruned;   /* Changes for which the replaced version or tombstone is still kept. */
+    uint64_t retired;    /* Unlinked allocations that await epoch-based reclamation. */
     int64_t visible_end; /* Versions below this are visible to readers. */
     /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
      * escaped eviction because it had been read. */
@@ -123,7 +123,7 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
 /** Roll back @entry, which must be the most recently staged entry. */
 void kv_table_rollback(struct kv_table *table, struct kv_entry *entry);
 
-/** Return the offset below which versions are visible. Thread-safe. */
+/** Return the log offset below which writes are visible to readers. Thread-safe. */
 int64_t kv_table_visible_end(const struct kv_table *table);
 
 /** Return whether @table has an ordered index. Thread-safe. */
@@ -152,7 +152,7 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end);
 
 /** Find the first key in [@first, @end) that was written at or after @version, and return its
  * newest entry, or NULL. An empty @end is unbounded. The table must be ordered, and a reader must
- * still be pinned at @version. */
+ * still hold a snapshot at @version. */
 const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
                                            struct bytes first,
                                            struct bytes end,
@@ -204,7 +204,7 @@ void kv_table_pin_same(struct kv_table *table,
                        struct kv_reader_slot *slot,
                        const struct kv_reader_slot *other);
 
-/** Unpin the reader, if it is pinned. */
+/** Release the snapshot that the reader in @slot holds, if any. */
 void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Fill @ret_stat with the table's statistics. */
@@ -227,18 +227,20 @@ size_t kv_table_get_many(const struct kv_table *table,
                          size_t count,
                          const struct kv_entry **ret_entries);
 
-/** Begin a read section for kv_table_get_group, and return the epoch to pass to
- * kv_table_read_end. */
+/** Begin a series of kv_table_get_group calls whose results are protected by epoch-based
+ * reclamation. Return the epoch to pass to kv_table_read_end. */
 uint64_t kv_table_read_begin(const struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Look up at most KV_GROUP keys like kv_table_get_many, inside the caller's read section. */
+/** Look up at most KV_GROUP keys like kv_table_get_many. Call this between kv_table_read_begin and
+ * kv_table_read_end. */
 size_t kv_table_get_group(const struct kv_table *table,
                           struct kv_reader_slot *slot,
                           const struct bytes *keys,
                           size_t count,
                           const struct kv_entry **ret_entries);
 
-/** End a read section. Only the entries returned during that section remain valid. */
+/** End a lock-free read that began in the reclamation epoch @epoch. Entries returned by earlier
+ * reads with @slot may now be freed. */
 void kv_table_read_end(struct kv_reader_slot *slot, uint64_t epoch);
 
 /**

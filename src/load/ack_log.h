@@ -15,8 +15,9 @@
  * appeared.
  *
  * Invariants:
- *   ACK-1  A stream passes only if its records appear once each and in sequence, every acknowledged
- *          record is at its acknowledged offset, and the last acknowledged record appears.
+ *   ACK-1  A load generator's stream of records passes verification only if its records appear once
+ *          each and in sequence, every acknowledged record is at its acknowledged offset, and the
+ *          last acknowledged record appears.
  *
  * Not thread-safe.
  */

@@ -13,7 +13,7 @@
 
 /* Why watch_run() returned. */
 enum watch_end {
-    WATCH_END_DONE, /* The other end of `fd` was closed. */
+    WATCH_END_DONE, /* The workers have finished and closed their pipe. */
     WATCH_END_DEADLINE,
     WATCH_END_SIGNAL,
     WATCH_END_ERROR, /* An invalid line was read from `fd`. */

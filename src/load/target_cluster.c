@@ -25,7 +25,7 @@
 enum {
     CONNECTIONS_PER_NODE_MAX = 64,
     STOP_POLL_MS = 100, /* How often a waiting thread checks for a stop request. */
-    /* Further STOP_POLL_MS intervals that a thread waits after a stop request. */
+    /* How many more STOP_POLL_MS intervals a thread keeps waiting after a stop request. */
     STOP_GRACE_POLLS = 5,
 };
 
@@ -353,7 +353,7 @@ static void cluster_reader_close(struct target_reader *reader)
 
 /* -- Opening and closing -- */
 
-/* Cancel the appends of @lane that are still in flight after a failure. */
+/* Cancel one writer's appends that are still in flight after a failure. */
 static void lane_end(struct cluster_target *cluster, struct lane *lane)
 {
     ASSERT(lane->completed <= lane->started);

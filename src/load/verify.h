@@ -17,13 +17,14 @@ struct verify_report {
     uint64_t records;
     uint64_t bytes;
     uint64_t streams;
-    uint64_t acked;     /* Records that were acknowledged. */
-    uint64_t beyond;    /* Written but not acknowledged before the kill. */
+    uint64_t acked; /* Records that were acknowledged. */
+    /* Records found in the log but not acknowledged before the writer was killed. */
+    uint64_t beyond;
     uint64_t others;    /* Records written by other invocations of pyralog-load. */
     uint64_t missing;   /* Acknowledged but not found. */
     uint64_t gaps;      /* Gaps in the sequence numbers of one writer and partition. */
     uint64_t repeated;  /* Duplicated or out of order. */
-    uint64_t misplaced; /* Not at the acknowledged offset. */
+    uint64_t misplaced; /* Records found at a different offset than was acknowledged. */
     uint64_t damaged;
     uint64_t foreign; /* Not written by pyralog-load. */
     uint64_t duration_ns;

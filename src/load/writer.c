@@ -127,7 +127,7 @@ static bool pending_reap(struct load_worker *worker, int64_t timeout_ns)
         }
         is_ok = append_done(worker, oldest, load_now_ns());
         worker->pending_first++;
-        timeout_ns = 0; /* Do not wait for the others. */
+        timeout_ns = 0; /* Collect any further acknowledgements without waiting. */
     }
     return is_ok;
 }

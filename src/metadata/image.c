@@ -238,7 +238,8 @@ void metadata_image_reset(struct metadata_image *meta, int64_t offset)
     }
     meta->offset_end = offset;
     meta->has_failed = false;
-    /* Overflow the ring, so that every reader does a full scan. */
+    /* Make the ring buffer of recent changes appear to have overflowed, so that every reader
+     * rescans the whole image. */
     meta->changes_end += CLUSTER_CHANGES_MAX + 1;
 }
 

@@ -22,8 +22,10 @@
  * no more records, may be stale, and must be reset.
  *
  * Invariants:
- *   META-1  The same records produce the same image, however they are split across calls.
- *   META-2  The index is always exactly what rebuilding it from the records would produce.
+ *   META-1  The same records produce the same in-memory metadata image, however they are split
+ *           across calls.
+ *   META-2  The metadata image's lookup index is always exactly what rebuilding it from the records
+ *           would produce.
  *
  * Threads: one owner.   Memory: at most CLUSTER_META_BYTES_MAX.
  */
@@ -69,8 +71,8 @@ MUST_CHECK enum pyr_err metadata_image_apply(struct metadata_image *meta,
                                              int64_t time_ms,
                                              struct pyr_error *reterr);
 
-/** Clear the image and continue at @offset, the new log start. Readers of the change ring are
- * forced to do a full scan. */
+/** Clear the image and continue at @offset, the new log start. Callers that follow the list of
+ * recent changes must then rescan the whole image. */
 void metadata_image_reset(struct metadata_image *meta, int64_t offset);
 
 /** Return the allocator of @meta. */
@@ -180,10 +182,10 @@ struct cluster_change {
     int32_t partition;              /* For PARTITION. */
 };
 
-/** Return the number of the oldest change still in the ring. */
+/** Return the sequence number of the oldest entry in the ring buffer of recent metadata changes. */
 uint64_t metadata_image_changes_first(const struct metadata_image *meta);
 
-/** Return the number that the next change will get. */
+/** Return the sequence number that the next metadata change will get. */
 uint64_t metadata_image_changes_end(const struct metadata_image *meta);
 
 /** Return change @number, which must still be in the ring. */

@@ -55,7 +55,7 @@ struct bytes index_key_bytes(const struct index_key *key);
 /** Return the key of the copyset of @partition. */
 struct index_key index_copyset_key(const struct cluster_partition *partition);
 
-/** Add the rows of @record to @index. Fails like kv_map_put. */
+/** Add the index entries for @record to @index. Fails like kv_map_put. */
 MUST_CHECK enum pyr_err index_put(struct kv_map *index,
                                   const struct metadata_record *record,
                                   struct pyr_error *reterr);

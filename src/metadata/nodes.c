@@ -76,8 +76,8 @@ static bool update_replica_storage(struct cluster_partition *partition,
     return is_new;
 }
 
-/* Reassign the next batch of partitions from the old disk of @node to its new one. The result has
- * no batch when none remain. */
+/* Reassign some more partitions from the old disk of @node to its new one. @ret_result has no
+ * records when none remain. */
 static enum pyr_err reassign_to_new_disk(const struct controller_ctx *ctx,
                                          const struct cluster_node *node,
                                          struct controller_result *ret_result,

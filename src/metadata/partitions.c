@@ -49,9 +49,9 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
     return err;
 }
 
-/* If the replication factor of @topic has changed, give @partition an initial configuration with
- * the original factor and a reassignment to the current one. Both use a prefix of the chosen
- * nodes. */
+/* If the replication factor of @topic has changed since its creation, start the new @partition with
+ * the original factor and reassign it to the current one. Each replica set takes the first of the
+ * nodes chosen for @partition. */
 static enum pyr_err apply_initial_replication_factor(const struct controller_ctx *ctx,
                                                      const struct cluster_topic *topic,
                                                      struct cluster_partition *partition,

@@ -123,7 +123,7 @@ static bool are_partners(const struct placement *placement, int32_t left, int32_
     return (placement->partners[left][right / 64] >> (right % 64) & 1) != 0;
 }
 
-/* Record the other nodes of @choice as partners of node @index. */
+/* Record that node @index shares a copyset with the other nodes of @choice. */
 static void make_partners(struct placement *placement, const struct choice *choice, int32_t index)
 {
     for (int32_t position = 0; position < choice->count; position++) {
@@ -189,9 +189,10 @@ void placement_add_copyset(struct placement *placement, const struct cluster_cop
     }
 }
 
-/* Return the cost of adding node @index to @choice, or UINT64_MAX if it is not allowed. In order of
- * priority, the cost prefers a less used rack, a node that needs partners, a node new to the other
- * members, and a lower load. Ties are broken at random. */
+/* Return the cost of adding node @index to the replica set @choice, or UINT64_MAX if it is not
+ * allowed. In order of priority, prefer a less used rack, a node that shares data with too few
+ * others, a node that shares none with the chosen ones, and a lower load. Ties are broken at
+ * random. */
 static uint64_t member_cost(const struct placement *placement,
                             const struct choice *choice,
                             int32_t index,
@@ -234,8 +235,8 @@ static int32_t best_member(const struct placement *placement,
     return best;
 }
 
-/* Return a new copyset that contains node @first, preferring new partners if @wants_partners and
- * otherwise lightly loaded nodes. */
+/* Return a new copyset (replica set) that contains node @first. If @wants_partners, prefer nodes
+ * that share no copyset with its members yet; otherwise prefer lightly loaded nodes. */
 static struct choice make_copyset(const struct placement *placement,
                                   struct prng *prng,
                                   int32_t first,
@@ -250,7 +251,7 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether @choice gives its first node a new partner. */
+/* Return whether @choice includes a node that shares no partition with its first node yet. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;
@@ -311,7 +312,7 @@ static struct choice choose_copyset(struct placement *placement, struct prng *pr
     uint64_t least =
         (uint64_t)placement->nodes[first].load.replicas * (uint64_t)placement->replica_count;
     if (has_old && total_replicas(placement, &old) <= least + SLACK_REPLICAS) {
-        return old; /* No other copyset could be much less loaded. */
+        return old; /* Reuse the existing replica set: no other could be much less loaded. */
     }
     struct choice new = make_copyset(placement, prng, first, false);
     if (has_old &&

@@ -19,8 +19,9 @@
  *
  * Invariants:
  *   PLC-1  The replicas of a partition are on distinct nodes and on as many racks as possible.
- *   PLC-2  A new copyset is created only for a node with fewer partners than the scatter width, or
- *          if it would be clearly less loaded than the node's existing ones.
+ *   PLC-2  A new copyset (set of nodes that share a partition) is created only for a node with
+ *          fewer partners than the scatter width, or if it would be clearly less loaded than the
+ *          node's existing ones.
  *
  * Threads: one owner.   Memory: about 1 MiB.
  * Reference: A. Cidon and others, "Copysets: reducing the frequency of data loss in cloud storage",
@@ -46,8 +47,8 @@ MUST_CHECK enum pyr_err placement_create(struct io *io,
 /** Free @placement, which may be NULL. */
 void placement_destroy(struct placement *placement);
 
-/** Add node @id with its current @load. An empty @rack puts the node in a rack of its own. All
- * nodes must be added before the first copyset. */
+/** Add node @id with its current @load. An empty @rack puts the node in a rack of its own. Add all
+ * nodes before calling placement_add_copyset. */
 void placement_add_node(struct placement *placement,
                         struct node_id id,
                         const char *rack,

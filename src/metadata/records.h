@@ -117,7 +117,8 @@ struct cluster_topic {
     struct quorum_rules initial_rules;
     struct cluster_settings settings;
     enum cluster_topic_state state;
-    int64_t since_ms; /* When the topic entered this state, on the log's clock. */
+    /* When the topic entered this state, by the time recorded in the metadata log. */
+    int64_t since_ms;
     uint64_t
         /* Increases with each change. Derived from the record's offset rather than stored. */
         version;
@@ -135,7 +136,7 @@ struct cluster_partition {
 
     /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
      * no configuration starts with these (partition/replica/replica.h). */
-    int32_t initial_count; /* 0 if the initial replicas are still `replicas`. */
+    int32_t initial_count; /* 0 if `replicas` has never changed. */
     struct replica_id initial[REPLICATION_FACTOR_MAX];
 
     /* Reassignment state; see metadata/reassignment.h. */
@@ -161,7 +162,7 @@ struct cluster_request {
     struct request_id id;
     enum cluster_action action;
     struct topic_id topic; /* The topic that the request created or changed. */
-    int64_t time_ms;       /* When the request completed, on the log's clock. */
+    int64_t time_ms; /* When the request completed, by the time recorded in the metadata log. */
 };
 
 /* A decoded record. */

@@ -21,8 +21,10 @@
  * therefore increase strictly, even while the log's clock is standing still.
  *
  * Invariants:
- *   DCN-1  Every appended result was computed from an image of all records before it.
- *   DCN-2  Every result has a later timestamp than all results before it.
+ *   DCN-1  The controller computes every batch that it appends to the metadata log from a state
+ *          that includes all records before that batch.
+ *   DCN-2  Every batch that the controller appends has a later timestamp than all its earlier
+ *          batches.
  *
  * Threads: the controller's thread.   Memory: the caller's buffer, until the batch is appended.
  */
@@ -39,7 +41,7 @@ struct controller_result {
     /* The batch to append. If it is empty, nothing changes and the caller can respond at once. */
     struct bytes_mut batch;
     int64_t expected_end;       /* Append only if the log's data ends at this offset. */
-    int64_t time_ms;            /* The timestamp of its records; unique among results. */
+    int64_t time_ms;            /* Timestamp of the records in `batch`; no two results share one. */
     struct cluster_topic topic; /* For the response: the topic after the operation. */
 };
 

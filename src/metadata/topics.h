@@ -37,7 +37,7 @@ struct controller_ctx {
     /* The image of the committed metadata; see metadata/result.h. */
     const struct metadata_image *meta;
     struct prng *prng;
-    int64_t now_ms;        /* The current time on the log's clock. */
+    int64_t now_ms; /* Current time by the metadata log's clock, which ignores wall-clock jumps. */
     int32_t scatter_width; /* See metadata/placement.h; 0 selects the default. */
     /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_excluded;

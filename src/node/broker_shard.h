@@ -18,8 +18,8 @@
  *   NOD-2  produce responses for one log are sent in append order
  *   NOD-3  only committed records are acknowledged as committed
  *   NOD-4  a replica is opened only for a log id and storage id that appear in the metadata
- *   NOD-5  a replica keeps the identity it was created with: its disk and its assignment epoch
- *          (metadata/reassignment.h)
+ *   NOD-5  a replica keeps the identity it was created with: its disk and the number of the
+ *          reassignment that added it (metadata/reassignment.h)
  *   NOD-6  a node whose metadata replica has halted reports no topics and serves no log of which it
  *          is the only voter
  *   NOD-7  in a cluster, the only voter of a log serves it only after current metadata has
@@ -46,7 +46,7 @@ struct broker_frame {
 
 /* A buffer for an outgoing frame. */
 struct send_buffer {
-    struct bytes_mut bytes; /* When sending, the part that was filled. */
+    struct bytes_mut bytes; /* When passed to a send callback, only the filled part. */
     void *handle;           /* Opaque; identifies the buffer to the host. */
 };
 
@@ -145,7 +145,7 @@ void broker_stop(struct broker_shard *broker);
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 
-/** Close @broker_shard (NULL does nothing). Blocks. */
+/** Close @broker (NULL does nothing). Blocks. */
 void broker_close(struct broker_shard *broker);
 
 /** Run pending work. Call after every io_loop_dispatch and when broker_deadline_ns is reached. */
@@ -173,7 +173,7 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg);
 /** Free an undelivered inter-shard message. */
 void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg);
 
-/** Return the storage shard, which @broker_shard owns. */
+/** Return the storage shard, which @broker owns. */
 struct shard *broker_storage_shard(struct broker_shard *broker);
 
 /** Add this shard's replicas and peers to the statistics snapshot being built in @slot. */

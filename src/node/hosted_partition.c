@@ -190,7 +190,7 @@ static bool is_metadata(const struct hosted_partition *hosted)
     return manager && manager->log == hosted;
 }
 
-/* Flag the node's metadata as stale if the failed @hosted_partition is a halted metadata replica
+/* Flag the node's metadata as stale if the failed @hosted is a halted metadata replica
  * (NOD-6). */
 static void mark_metadata_stale(const struct hosted_partition *hosted)
 {

@@ -13,7 +13,8 @@
  *
  * Invariants:
  *   NID-1  a node that belongs to a formed cluster never joins another one
- *   NID-2  no two starts on the same storage have the same incarnation
+ *   NID-2  no two starts of a node on the same data directory have the same incarnation (start
+ *          count)
  *
  * Threads: one writer. Other threads may read the atomic fields, and all fields once the cluster is
  * formed. See docs/reference/formats/node.md.

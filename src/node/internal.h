@@ -40,7 +40,8 @@ struct request {
         struct {
             struct wire_produce args;
             struct bytes batch; /* Points into the frame. */
-            /* Set after validation; also used by RAISE_TOKEN and LOG_TRIM. */
+            /* The append's result, set after validation. RAISE_TOKEN and LOG_TRIM requests use it
+             * too. */
             struct replica_response response;
         } produce;
 
@@ -90,7 +91,8 @@ struct hosted_partition {
     struct replica *replica;
     bool is_leaving; /* The topic was deleted, so the replica is to be closed. */
 
-    bool is_confirmed; /* Current metadata has confirmed this assignment since startup. */
+    /* Since startup, up-to-date metadata has confirmed that this node hosts the partition. */
+    bool is_confirmed;
 
     /* Set while the partition is on the active list, which is polled in every step. */
     bool is_active;
@@ -131,7 +133,7 @@ struct hosted_partition {
     struct node_id preferred; /* Preferred leader. */
     enum consensus_role role; /* Last observed role. */
     int32_t led_epoch;        /* Epoch in which this node last led. */
-    uint64_t led_ns;          /* When this node was first seen to lead `led_epoch`. */
+    uint64_t led_ns;          /* When this node was first seen to be the leader in `led_epoch`. */
     uint32_t key;             /* Hash of the log name; see dir_shard_key. */
 };
 
@@ -319,11 +321,11 @@ MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     struct hosted_partition **ret_hosted,
                                     struct pyr_error *reterr);
 
-/** Close @hosted_partition and fail its parked requests. On PYR_ERR_BUSY a read is still in
+/** Close @hosted and fail its parked requests. On PYR_ERR_BUSY a read is still in
  * progress; call again later. */
 MUST_CHECK enum pyr_err hosted_close(struct hosted_partition *hosted);
 
-/** Schedule @hosted_partition to be polled in this step or the next. */
+/** Schedule @hosted to be polled in this step or the next. */
 void hosted_wake(struct hosted_partition *hosted);
 
 typedef void (*hosted_read_fn)(struct hosted_partition *hosted, const struct log_read *read);
@@ -336,7 +338,7 @@ MUST_CHECK enum pyr_err hosted_read(struct hosted_partition *hosted,
                                     hosted_read_fn done,
                                     struct pyr_error *reterr);
 
-/** Set a timer that wakes @hosted_partition at @due_ns. A waiting partition uses no CPU time. */
+/** Set a timer that wakes @hosted at @due_ns. A waiting partition uses no CPU time. */
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns);
 
 /** Wake the partitions whose timers have expired. */
@@ -353,11 +355,11 @@ MUST_CHECK enum pyr_err hosted_append(struct hosted_partition *hosted,
 /** Return the current leader, or node 0 if it is unknown. */
 struct node_id hosted_leader(const struct hosted_partition *hosted);
 
-/** Return whether @hosted_partition is a sole voter still waiting for metadata to confirm its
- * assignment (NOD-7). */
+/** Return whether @hosted is its log's only voter and is still waiting for the cluster metadata to
+ * confirm that this node hosts it (NOD-7). */
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted);
 
-/** Advance the parked work of @hosted_partition. Return whether it must be polled again. */
+/** Advance the parked work of @hosted. Return whether it must be polled again. */
 bool hosted_poll(struct hosted_partition *hosted);
 
 /* -- peer/rpc.c -- */
@@ -387,8 +389,8 @@ bool produce_poll(struct hosted_partition *hosted);
 /** Respond to all appended but uncommitted requests that their outcome is unknown. */
 void produce_abandon(struct hosted_partition *hosted);
 
-/** Start handling a RAISE_TOKEN or LOG_TRIM request. Its timeout and its token or trim offset (in
- * expected_end) are in as.produce.args. */
+/** Start handling a request to raise the fencing token (RAISE_TOKEN) or the log start (LOG_TRIM).
+ * as.produce.args holds the timeout and the token; its expected_end holds the new log start. */
 void control_request_start(struct hosted_partition *hosted, struct request *request);
 
 /* -- service/fetch.c -- */

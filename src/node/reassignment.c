@@ -157,7 +157,8 @@ void reassignment_step(struct broker_shard *broker)
     struct hosted_partition *meta = broker->manager ? broker->manager->log : NULL;
     int32_t epoch = 0;
     if (meta && !replica_leads(meta->replica, &epoch) && !MUTANT(target_outlives_controller)) {
-        reassignment_cancel(meta); /* Only the leader keeps this target up to date. */
+        /* Only the leader keeps the metadata log's target replica set up to date. */
+        reassignment_cancel(meta);
     }
     int changes = 0;
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {

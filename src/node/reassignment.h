@@ -29,7 +29,7 @@ void reassignment_set_target(struct hosted_partition *hosted,
                              const struct quorum_config *wanted,
                              uint32_t move);
 
-/** Cancel the pending reassignment of @hosted_partition, if any. */
+/** Cancel the pending reassignment of @hosted, if any. */
 void reassignment_cancel(struct hosted_partition *hosted);
 
 /** Advance the pending reassignments of the logs that this shard leads. */

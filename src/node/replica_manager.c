@@ -12,7 +12,7 @@ enum {
     /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
     CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
-    /* The check for stray (deleted or reassigned) logs includes a log that has a leader only once
+    /* The periodic search for deleted or reassigned logs checks a log that has a leader only once
      * in this many rounds. */
     STRAY_ROUNDS = 4,
 };
@@ -266,9 +266,9 @@ static void run_ops(struct broker_shard *broker)
     }
 }
 
-/* Return whether this round should ask if @partition was deleted or reassigned. Logs without an
- * open replica or without a leader are checked in every round. The others take turns by log id,
- * because their list position changes. */
+/* Return whether this periodic scan should ask shard 0 if @partition was deleted or reassigned.
+ * Logs without an open replica or a leader are checked in every scan. The others take turns by log
+ * id, because their list position changes. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     const uint8_t *id = partition->id.value;
@@ -367,7 +367,7 @@ void replica_manager_stop(struct broker_shard *broker)
     }
 }
 
-/* Return whether this node still leads @hosted_partition and another voter could take over. */
+/* Return whether this node still leads @hosted and another voter could take over. */
 static bool is_transferring(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
@@ -376,8 +376,8 @@ static bool is_transferring(const struct hosted_partition *hosted)
            replica_consensus(hosted->replica)->set.member_count > 1;
 }
 
-/* Close the replicas that this node no longer leads, or all if @is_late. Return whether reads in
- * progress kept any open. */
+/* During shutdown, close the replicas that have no leadership to hand over, or all if time is up
+ * (@is_late). Return whether reads in progress kept any open. */
 static bool close_replicas(struct broker_shard *broker, bool is_late)
 {
     bool has_busy = false;

@@ -37,12 +37,12 @@ struct shard_msg {
     struct partition_options options;
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
-    bool has_target;             /* The target differs from the initial configuration. */
+    bool has_target;             /* `wanted` differs from the initial replica set in `config`. */
     /* The message is based on up-to-date metadata, so a missing log may be created. */
     bool is_current;
     struct log_load *creation; /* Log creation in progress, or NULL. */
 
-    /* Used only in leader reports. */
+    /* Used only in messages that report a log's leader. */
     int32_t epoch;
     struct node_id leader;
 };

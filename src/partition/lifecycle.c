@@ -218,7 +218,7 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     }
     if (err == PYR_OK && shard->is_checkpoint_requested) {
         err = wal_checkpoint_result(shard->wal, reterr);
-        /* A checkpoint that could not start leaves no result. */
+        /* If the WAL reports no error, the checkpoint lacked the memory to start. */
         err =
             err != PYR_OK ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
     }

@@ -216,7 +216,7 @@ static enum pyr_err options_check(struct partition *partition,
                                   const struct partition_options *options,
                                   struct pyr_error *reterr)
 {
-    /* A crash during creation left the log empty. */
+    /* A crash during creation can leave an empty log not yet marked as replicated; mark it now. */
     partition->is_replicated |=
         options->is_replicated && partition->entry_number == 0 && partition->offset_end == 0;
     if (partition->is_replicated != options->is_replicated) {

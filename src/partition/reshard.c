@@ -207,7 +207,7 @@ static void remove_wal(struct dir *dir, const char *name)
     }
     io_entries_free(dir->io, &entries);
     int error = io_remove(dir->io, path);
-    (void)error; /* The directory contains unknown files. RSH-2 */
+    (void)error; /* This fails if the directory contains unknown files (RSH-2). */
 }
 
 void reshard_remove_old_wals(struct dir *dir)
@@ -381,7 +381,7 @@ static enum pyr_err create_wals(struct reshard *reshard, struct pyr_error *reter
         err = create_wal(reshard, index, reterr);
     }
     if (err != PYR_OK) {
-        reshard_remove_old_wals(reshard->options.dir); /* Remove the partial new generation. */
+        reshard_remove_old_wals(reshard->options.dir); /* Remove the partly created new WALs. */
     }
     return err;
 }
@@ -422,7 +422,8 @@ enum pyr_err reshard_run(struct io_loop *loop,
         tables_free(&reshard);
     }
     if (err == PYR_OK && !is_stored) {
-        /* If this fails, either count may be on disk, so both generations are kept. */
+        /* If this fails, either shard count may be on disk, so both the old and new WALs are
+         * kept. */
         err = dir_set_shards(dir, shards, reshard.wal_generation, reterr); /* RSH-1 */
     }
     if (err != PYR_OK) {

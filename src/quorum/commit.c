@@ -69,7 +69,7 @@ static int64_t durable_of_three(const struct quorum_half *half, const int64_t *d
 }
 
 /* Return the highest offset that is durable on a commit quorum of every configuration. Returns
- * @commit_offset early if too few voters are past it, which is true of most acknowledgements. */
+ * @commit_end early if too few voters are past it, which is true of most acknowledgements. */
 static int64_t durable_above(const struct quorum_set *set,
                              const int64_t *durable_ends,
                              int64_t commit_end)

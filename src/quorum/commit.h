@@ -44,7 +44,8 @@
  *   QUO-9  The commit offset advances only to an offset that is past the first offset of the
  *          leader's epoch and is durable on N - E + 1 (at least W) voters of each configuration.
  *   QUO-10  The commit offset never decreases.
- *   QUO-15  For any E, every election quorum contains a voter that has all committed entries.
+ *   QUO-15  Whatever its size, every election quorum contains a voter that has all committed
+ *           entries.
  *
  * Threads: pure functions. They run on every acknowledgement, so they neither allocate nor sort.
  * Reference: D. Ongaro, J. Ousterhout, "In search of an understandable consensus algorithm", 2014,

@@ -21,7 +21,8 @@
  * could prevent all future elections.
  *
  * Invariants:
- *   QUO-1  Two nodes never use the same epoch, and a node's next epoch is above the given one.
+ *   QUO-1  Two nodes never use the same epoch, and a node's next epoch is above the epoch from
+ *          which it is computed.
  *   QUO-2  A replica never adopts an epoch that is invalid or more than EPOCH_ROUNDS_AHEAD_MAX
  *          rounds above its own.
  *
@@ -81,7 +82,7 @@ MUST_CHECK enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *
  * the receiver's highest epoch. It may be lower than @own. */
 bool epoch_is_plausible(int32_t epoch, int32_t own);
 
-/** Append @epoch to @strbuf as `round.node`, or `none`. An invalid epoch is printed as a plain
+/** Append @epoch to @text as `round.node`, or `none`. An invalid epoch is printed as a plain
  * number. */
 void epoch_put_text(struct strbuf *text, int32_t epoch);
 

@@ -21,9 +21,10 @@
  * nodes with a different storage id have no index, so they cannot be counted by mistake.
  *
  * Invariants:
- *   QUO-7  A decision requires a quorum in every configuration of the set.
- *   QUO-8  Only voters have an index, and each has exactly one. Voters are matched by node id and
- *          storage id together.
+ *   QUO-7  During a membership change, a vote or commit requires a quorum in both the old and the
+ *          new configuration.
+ *   QUO-8  Only voters have an index in the arrays used to count quorums, and each has exactly one.
+ *          Voters are matched by node id and storage id together.
  *
  * Threads: one owner; read-only after initialization.   Memory: a plain value owned by the caller.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.3.

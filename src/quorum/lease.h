@@ -25,8 +25,9 @@
  * The caller applies the margin for clock drift.
  *
  * Invariants:
- *   QUO-14  At least N - E + 1 voters of each configuration (max(W, N - E + 1) for check-quorum)
- *           have confirmed a round sent at or after the returned time.
+ *   QUO-14  A lease starts at a time such that at least N - E + 1 voters of each configuration have
+ *           confirmed a heartbeat sent then or later (N voters, election quorum E). Check-quorum
+ *           needs max(W, N - E + 1) such voters, for write quorum W.
  *
  * Threads: pure functions. They read no clock.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.

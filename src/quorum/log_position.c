@@ -48,7 +48,7 @@ bool quorum_read_target(const struct quorum_set *set,
             target = responses[member];
         }
     }
-    ASSERT(target.epoch != INT32_MIN); /* QUO-13: R is at least 1. */
+    ASSERT(target.epoch != INT32_MIN); /* QUO-13: a read quorum has at least one response. */
     *ret_target = target;
     return true;
 }

@@ -59,7 +59,7 @@ bool quorum_read_target(const struct quorum_set *set,
                         const struct quorum_position *responses,
                         struct quorum_position *ret_target);
 
-/** Append @position to @strbuf as `round.node:offset`. */
+/** Append @position to @text as `round.node:offset`. */
 void quorum_position_put_text(struct strbuf *text, struct quorum_position position);
 
 #endif /* QUORUM_LOG_POSITION_H */

@@ -33,10 +33,11 @@
  * hours after being replaced.
  *
  * Invariants:
- *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless
- *          quorum_may_lose().
+ *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless the topic has
+ *          unclean elections (quorum_may_lose()).
  *   QUO-4  Where quorum reads are allowed, every write quorum intersects every read quorum.
- *   QUO-5  For any E, the lease quorum and the check-quorum each intersect every election quorum.
+ *   QUO-5  Whatever the election quorum's size, it intersects every set of voters that suffices for
+ *          a lease or for check-quorum.
  *
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016; docs/internals/quorum.md.

@@ -30,9 +30,10 @@
  * zeroed array.
  *
  * Invariants:
- *   QUO-11  Only GRANTED is positive in a vote, and only NEVER_HAD_IT in an absence query. A voter
- *           counts once in each configuration.
- *   QUO-12  A result of YES or NO is final, unless a voter contradicts itself.
+ *   QUO-11  In an election, only the response GRANTED counts as yes. When voters are asked whether
+ *           they lack an entry, only NEVER_HAD_IT does. A voter counts once in each configuration.
+ *   QUO-12  Once a tally of voters' responses is YES or NO, it stays so, unless a voter contradicts
+ *           itself.
  *
  * Threads: pure functions.   Memory: arrays owned by the caller, indexed by voter.
  */
@@ -50,9 +51,10 @@ enum quorum_response {
     /* The voter cannot say: its data is damaged or it is still recovering. */
     QUORUM_RESPONSE_UNREADABLE,
     QUORUM_RESPONSE_GRANTED,      /* For votes. */
-    QUORUM_RESPONSE_NEVER_HAD_IT, /* The voter never had the entry in question. */
+    QUORUM_RESPONSE_NEVER_HAD_IT, /* The voter never had the log entry that it was asked about. */
     QUORUM_RESPONSE_REFUSED,      /* For votes. */
-    QUORUM_RESPONSE_MAY_HAVE_HAD, /* The voter has the entry in question, or may have had it. */
+    /* The voter has, or may have had, the log entry that it was asked about. */
+    QUORUM_RESPONSE_MAY_HAVE_HAD,
 };
 
 /* The result of a tally. */

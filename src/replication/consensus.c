@@ -255,7 +255,7 @@ static void on_message(struct consensus *consensus, const struct consensus_event
         quorum_read_on_get_log_end(consensus, event, member);
         return;
     case CONSENSUS_GET_LOG_END_RESPONSE: /* Handled by the quorum read code. */
-    case CONSENSUS_REPAIR:               /* Handled by the repair code. */
+    case CONSENSUS_REPAIR: /* Handled outside this state machine, in partition/replica/repair.c. */
     case CONSENSUS_REPAIR_RESPONSE:
     case CONSENSUS_MESSAGE_NONE:
     case CONSENSUS_MESSAGE_KINDS:
@@ -372,8 +372,8 @@ static void update_deadline(struct consensus *consensus, bool is_time_event, uin
             consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
         }
     } else if (consensus->is_checking_rollback) {
-        ASSERT(consensus->role ==
-               CONSENSUS_FOLLOWER); /* The rollback check sets its own deadline. */
+        /* The startup check for lost disk data (rollback_check.c) sets its own deadline. */
+        ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     } else if (consensus->role == CONSENSUS_FOLLOWER && consensus_is_recovering(consensus)) {
         consensus->deadline_ns =
             consensus->recovering_ns + consensus->timeout_ns / RECOVERING_QUERIES_PER_TIMEOUT;

@@ -41,10 +41,12 @@
  *   RPL-9  Each phase of a membership change starts only after the previous configuration is
  *          committed. A leader that is being removed keeps leading until the final configuration is
  *          committed.
- *   RPL-10  A log is reset only if everything it held below the new start is either committed and
- *           below the leader's log start, or conflicts with committed data.
+ *   RPL-10  A follower's log is reset (emptied, to continue at the leader's log start) only if
+ *           everything it held below the new start is either committed and below the leader's log
+ *           start, or conflicts with committed data.
  *   RPL-11  After a restart, a replica neither votes nor acknowledges until its peers have reported
- *           what it told them earlier, and never again if that exceeds what its disk holds.
+ *           what it told them earlier, and never does either again if it had told them of more than
+ *           its disk now holds.
  *   RPL-12  A record acknowledged before fsync is in the log of every later leader, unless every
  *           replica that held it has lost it.
  *
@@ -91,8 +93,9 @@ struct consensus_start {
     /* The leader epoch cache, whose end offset is the log end. Its rows must outlive the
      * replica. */
     struct epoch_table epochs;
-    int64_t committed;                /* Known commit offset; at least the log start offset. */
-    struct quorum_position log_start; /* The log start; see struct consensus. */
+    int64_t committed; /* Known commit offset; at least the log start offset. */
+    /* The log start offset, and the epoch of the batch before it. */
+    struct quorum_position log_start;
     const struct quorum_config *config;
     /* The target of a membership change in progress, or NULL. */
     const struct quorum_config *config_next;
@@ -112,7 +115,8 @@ struct consensus_start {
     bool is_recovering;
 
     /* Memory that must outlive the replica. */
-    /* CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread may share them. */
+    /* Output array for each step, of CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread
+     * may share it. */
     struct replica_effect *effects;
     struct consensus_progress *progress; /* One element per peer. */
     /* At most CONSENSUS_PEERS_MAX. Use consensus_move_progress to grow the array later. */
@@ -149,7 +153,7 @@ struct consensus_event {
     enum consensus_event_kind kind;
     uint64_t now_ns;
     int32_t member;   /* A peer index; see consensus_find. */
-    uint32_t members; /* SENT: bitmask of the peers that were sent the same batches. */
+    uint32_t members; /* For a SENT event: bitmask of the peers that were sent the same batches. */
     int32_t epoch;
     int64_t offset_end;
     int64_t durable; /* APPENDED only. */
@@ -157,9 +161,12 @@ struct consensus_event {
     uint64_t sent_ns;
     uint64_t received_ns; /* HEARTBEAT: when the heartbeat arrived; 0 means now. */
     uint64_t bytes;       /* SENT: total bytes of the batches. */
-    /* TIME: age of the oldest local WAL flush in progress, or 0 if there is none. */
+    /* For CONSENSUS_EVENT_TIME: age of the oldest local WAL write in progress, or 0 if there is
+     * none. */
     uint64_t flush_age_ns;
-    bool is_disk_full; /* TIME: the local disk has been full for longer than an election timeout. */
+    /* For CONSENSUS_EVENT_TIME: the local disk has been full for longer than an election
+     * timeout. */
+    bool is_disk_full;
     /* MESSAGE: the sender. Must stay valid during the step. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;
@@ -167,12 +174,13 @@ struct consensus_event {
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* CONFIG, during the rollback check: the membership change is complete, but a removed voter may
-     * have been leader since. The voters of both configurations are queried, and only `config_next`
-     * needs a quorum. */
+    /* CONFIG event, during the startup check for a rolled-back disk: the membership change is
+     * complete, but a removed voter may have been leader since. The voters of both configurations
+     * are queried, and only `config_next` needs a quorum. */
     bool includes_removed_voters;
     bool
-        has_node_id_mismatch; /* CONFIG: the log lists this storage id under a different node id. */
+        /* CONFIG: the configuration lists this replica's storage id under another node id. */
+        has_node_id_mismatch;
 };
 
 /* -- Effects -- */
@@ -208,7 +216,8 @@ struct replica_effect {
     enum consensus_effect_kind kind;
     int32_t member; /* A peer index; see consensus_peer. */
     int32_t epoch;
-    uint32_t members; /* SEND_BATCHES: bitmask of the peers that continue at the same offset. */
+    /* SEND_BATCHES: bitmask of the recipients, which all need the same offset next. */
+    uint32_t members;
     int64_t offset;
     struct consensus_message message;
 };
@@ -293,7 +302,8 @@ struct consensus {
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
-        rivals_ahead_of; /* The local log end at the time that `rivals` were recorded. */
+        /* The local log end when the candidates in `rivals` were found to be ahead. */
+        rivals_ahead_of;
 
     /* Rollback check after startup; see rollback_check.c. */
     /* The rollback check is running, so the replica neither votes nor acknowledges yet. */
@@ -307,21 +317,25 @@ struct consensus {
     bool has_peer_response;   /* At least one peer has responded. */
     bool has_stale_config;    /* A peer with a newer configuration has responded. */
     bool has_leader_response; /* A leader has responded. */
-    int32_t append_sender;    /* The voter that sent batches during the rollback check. */
-    /* Removed voters are queried too, but only the second configuration needs a quorum. */
+    /* The voter that sent batches while this replica was checking at startup for lost data. */
+    int32_t append_sender;
+    /* The startup check for lost data also queries voters that were just removed, but needs a
+     * quorum only of the new configuration. */
     bool queries_removed_voters;
 
     /* Recovery after a crash with relaxed acknowledgements; see recovering.c. */
-    /* The log may have reached this position before the crash. Its end is 0 if not recovering. */
+    /* Upper bound on where the log ended before a crash that may have lost unsynced writes. Its
+     * `end` is 0 if the replica is not recovering. */
     struct quorum_position possible_log_end;
     int32_t recovering_epoch;     /* Epoch of the last batch at startup. */
     uint32_t recovering_alive;    /* Bitmask of the peers that have ever responded. */
     uint32_t recovering_excluded; /* Bitmask of the voters that an operator has declared lost. */
-    /* When querying all voters: bitmask of those that responded in this round. */
+    /* Crash recovery: bitmask of the voters that responded to the current round of log end
+     * queries. */
     uint32_t recovering_responded;
     /* Highest log position reported by the voters in `recovering_responded`. */
     struct quorum_position recovering_highest;
-    uint64_t recovering_ns; /* When the last query was sent. */
+    uint64_t recovering_ns; /* When this recovering replica last queried its peers. */
 
     /* Follower state for the promised epoch. */
     int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
@@ -332,10 +346,10 @@ struct consensus {
     int64_t acked;     /* Last durable offset acknowledged to the leader. */
     int64_t acked_buffered; /* Last in-memory offset acknowledged to the leader. */
     bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
-    /* A response that the logs diverge is due once the promised epoch is durable. */
+    /* The leader must be told that the logs diverge, once the promised epoch is durable. */
     bool is_diverged_pending;
-    /* A response that the logs have not been compared yet is due once the promised epoch is
-     * durable. */
+    /* Once the promised epoch is durable, tell the leader that the two logs have not been compared
+     * yet. */
     bool is_unknown_pending;
     int64_t prev_offset; /* Start offset of the last APPEND. */
     int32_t prev_epoch;  /* Epoch of the batch before `prev_offset` in the leader's log. */
@@ -352,7 +366,7 @@ struct consensus {
     bool is_fast_retry;   /* A pre-vote was rejected, and a fast retry is scheduled. */
     uint32_t fast_retries;  /* Number of fast retries since there was last a leader. */
     int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
-    /* Each voter's response to the election or the rollback check. */
+    /* Each voter's response to the election, or to the startup check for a rolled-back disk. */
     enum quorum_response responses[QUORUM_MEMBERS_MAX];
 
     /* Leader state. */
@@ -361,7 +375,8 @@ struct consensus {
     /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
     int32_t successor;
     bool has_sent_timeout_now;
-    bool is_final_config_pending; /* The driver has been asked to append the final configuration. */
+    /* The append of the configuration that ends joint consensus was requested. */
+    bool is_final_config_pending;
     int64_t slow_mark; /* A committed offset that is not yet durable locally; see slow_disk.c. */
     uint64_t slow_ns;  /* When `slow_mark` was recorded. */
     /* For each peer, the offset up to which its log matches and is durable. */
@@ -406,7 +421,7 @@ void consensus_restore_peer_report(struct consensus *consensus,
 struct consensus_force_request {
     const struct node_id *nodes;
     int32_t node_count;
-    /* Bitmask of the voters that still respond. The declaration does not apply to them. */
+    /* Bitmask of the voters that still respond, and so cannot be declared lost. */
     uint32_t alive;
 };
 

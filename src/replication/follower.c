@@ -266,8 +266,8 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
     follow(consensus, event->epoch, event->member,
            event->received_ns > 0 ? event->received_ns : event->now_ns);
     follower_update_commit(consensus, event->committed);
-    /* Ask the leader for a probe if the log is not yet known to match up to the leader's commit
-     * offset. */
+    /* If this log is not known to match the leader's up to its commit offset, ask the leader to
+     * find where they match. */
     consensus->is_unknown_pending =
         consensus->matched == QUORUM_END_UNKNOWN || consensus->matched < consensus->leader_commit;
     follower_send_responses(consensus);

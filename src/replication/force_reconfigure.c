@@ -130,8 +130,8 @@ static enum pyr_err find_lost_voters(const struct consensus *consensus,
     return PYR_OK;
 }
 
-/* Adopt @set, which excludes the voters @lost. Returns the number of records known to be
- * missing. */
+/* Switch to the voter @set, which excludes the voters @lost. Returns the number of records known to
+ * be missing from this log. */
 static int64_t apply_exclusion(struct consensus *consensus,
                                const struct quorum_set *set,
                                uint32_t lost)

@@ -212,9 +212,9 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
 
-/** Return the log position to report to a peer's rollback check; the peer will not vote for a log
- * behind it for a while. This is the log end if this replica can become leader, and otherwise its
- * commit offset, which some voter also has. */
+/** Return the log position to report to a restarted peer that is checking for lost data; for a
+ * while, it will not vote for a log behind that position. This is the log end if this replica can
+ * become leader, and otherwise its commit offset, which some voter also has. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
 /** Return the log position to report to a quorum read: the highest of the log end, the peers' log
@@ -250,7 +250,7 @@ bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost);
 /** Query the voters that recovery is waiting for. */
 void recovering_tick(struct consensus *consensus, uint64_t now_ns);
 
-/** Handle a response from @member, if recovery is waiting for it. */
+/** Handle the log end reported by @member, if this replica needs it to recover from a crash. */
 void recovering_on_response(struct consensus *consensus,
                             const struct consensus_message *message,
                             int32_t member);
@@ -265,7 +265,7 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
 
 /* -- force_reconfigure.c -- */
 
-/** Apply the forced exclusions of @consensus to the newly built @set. */
+/** Exclude from the newly built @set the voters that an operator has declared lost. */
 void force_reconfigure_apply(const struct consensus *consensus, struct quorum_set *set);
 
 /** Record that @member is campaigning with a log that ends at @log. */
@@ -401,7 +401,7 @@ void follower_send_responses(struct consensus *consensus);
 /** Start a latency measurement for the batches sent up to @offset_end, unless one is running. */
 void slow_disk_on_sent(struct consensus_progress *progress, int64_t offset_end, uint64_t now_ns);
 
-/** Complete the latency measurement if the follower's @durable offset covers it. */
+/** Finish timing the follower's disk if its @durable offset covers the batches being timed. */
 void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint64_t now_ns);
 
 /** Return the voter that should take over because the leader's disk is full or much slower than the

@@ -154,8 +154,8 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
     ASSERT(consensus->buffered <= consensus->epochs.offset_end);
     ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
-    /* Relaxed acknowledgement needs a stable, durable configuration: after a crash, the leader and
-     * its followers must know whom to query (recovering.c). */
+    /* Acknowledging before fsync needs a stable, durable configuration: after a crash, the leader
+     * and its followers must know whom to query (recovering.c). */
     bool is_stable =
         consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
         consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
@@ -278,8 +278,9 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
         step_down_after_removal(consensus, now_ns);
         return;
     }
-    consensus->is_final_config_pending =
-        false; /* Ask for the final configuration again, in case the driver could not append it. */
+    /* Request the configuration that ends joint consensus again, in case the caller could not
+     * append it. */
+    consensus->is_final_config_pending = false;
     advance_reconfiguration(consensus);
     int32_t better = slow_disk_choose_successor(consensus, event);
     if (consensus->successor != QUORUM_NO_MEMBER) {

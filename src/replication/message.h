@@ -82,7 +82,8 @@ enum consensus_outcome {
     CONSENSUS_OUTCOME_MATCHED,     /* The follower has the position that precedes the batches. */
     /* The follower does not have the position that precedes the batches. */
     CONSENSUS_OUTCOME_DIVERGED,
-    /* The follower has not matched its log up to the commit offset and needs a probe. */
+    /* The follower does not know whether its log matches up to the commit offset; the leader must
+     * probe it with an empty APPEND. */
     CONSENSUS_OUTCOME_UNKNOWN,
 };
 
@@ -91,7 +92,7 @@ struct consensus_append_response {
     enum consensus_outcome outcome;
     int64_t position; /* The start offset of the APPEND being responded to. */
     int64_t durable;  /* If matched: the offset up to which the log matches and is durable. */
-    /* If matched: a higher offset that is only in memory (relaxed acknowledgement), or 0. */
+    /* If the logs match: a higher offset, acknowledged from memory before fsync; or 0. */
     int64_t buffered;
     /* If diverged: the follower's highest epoch at or below the requested one, and its end
      * offset. */
@@ -103,8 +104,10 @@ struct consensus_append_response {
 
 /* The body of GET_LOG_END and GET_LOG_END_RESPONSE. */
 struct consensus_log_end {
-    uint64_t boot_id; /* The requester's nonce; see quorum_read_is_own_response. */
-    uint64_t number;  /* The request number. */
+    /* Random id of the requester's current start, so that it can ignore responses meant for an
+     * earlier one. */
+    uint64_t boot_id;
+    uint64_t number; /* The request number. */
     /* The sender's log end. Set in responses and in rollback check requests. */
     struct quorum_position log;
     /* The highest durable state that the requester ever reported to the responder: a promised

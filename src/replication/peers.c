@@ -62,7 +62,8 @@ int32_t consensus_find(const struct consensus *consensus, const struct replica_i
     ASSERT(consensus->peer_count <= CONSENSUS_PEERS_MAX);
 
     if (!epoch_node_is_valid(member->node)) {
-        /* The id is untrusted input, and must not match an empty non-member slot. */
+        /* Reject an invalid id from the network, which could match an unused entry of
+         * `non_members`. */
         return QUORUM_NO_MEMBER;
     }
     int32_t voters = consensus->set.member_count;
@@ -116,8 +117,8 @@ static bool has_replaced_disk(const struct consensus *consensus, const struct re
     return is_known;
 }
 
-/* Assign a temporary index to a sender that is in no known configuration. Returns QUORUM_NO_MEMBER
- * if its message must be ignored. */
+/* Assign a temporary peer index to a sender that is in no known configuration. Returns
+ * QUORUM_NO_MEMBER if its message must be ignored. */
 static int32_t admit_non_member(struct consensus *consensus, const struct consensus_event *event)
 {
     const struct replica_id *from = &event->from->from;

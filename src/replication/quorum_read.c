@@ -75,7 +75,8 @@ void quorum_read_on_response(struct quorum_read *read,
     }
 }
 
-/* Find the highest reported position. Returns false if too few voters have responded. */
+/* Find the highest log position that the voters reported. Returns false if too few have
+ * responded. */
 static bool find_target(const struct quorum_read *read,
                         const struct consensus *consensus,
                         struct quorum_position *ret_target)
@@ -122,7 +123,8 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     struct quorum_position log = rollback_check_read_position(consensus);
-    /* The rollback check needs a position that some replica can actually supply. */
+    /* A peer that is checking its disk for lost data needs a log position that some replica can
+     * actually supply. */
     if (event->message->as.log_end.number == ROLLBACK_CHECK_REQUEST) {
         log = rollback_check_advertised_position(consensus);
         rollback_check_record_peer_log(consensus, member, event->message->as.log_end.log);

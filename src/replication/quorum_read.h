@@ -27,9 +27,9 @@
  * read began says nothing about later commits.
  *
  * Invariants:
- *   QRD-1  Only responses to this very request count, and only one from each voter.
- *   QRD-2  A read completes only when the local commit position has reached the highest of R
- *          responses.
+ *   QRD-1  A quorum read counts only responses to its own request, and only one from each voter.
+ *   QRD-2  A quorum read completes only when the local commit position has reached the highest log
+ *          position that a read quorum of replicas reported.
  *   QRD-3  A read never completes under a configuration older than one reported in a response.
  *
  * Threads: the replica's owner.   Memory: the caller provides one struct per read in progress.

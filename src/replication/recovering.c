@@ -29,7 +29,8 @@
  */
 #include "replication/internal.h"
 
-/* "No upper bound known": reported by a replica whose rollback check is still running. */
+/* The log position that means "no upper bound known". A replica reports it while still checking
+ * whether its own disk was rolled back. */
 static const struct quorum_position unbounded = {INT32_MAX, RECOVERING_END_UNKNOWN};
 
 void recovering_start(struct consensus *consensus)
@@ -45,9 +46,9 @@ void recovering_start(struct consensus *consensus)
     }
 }
 
-/* Return a bitmask of the voters on the node that led the epoch being recovered. It is 0 if that
- * node has been removed; this log then has the removing configuration, and so every record that the
- * node acknowledged before fsync. */
+/* Return a bitmask of the voters on the node that led recovering_epoch, or 0 if that node has been
+ * removed. In that case this log holds the configuration that removed it, and therefore also every
+ * record that it acknowledged before fsync. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));
@@ -98,8 +99,8 @@ static uint32_t skipped_voters(const struct consensus *consensus)
     return peers_voters_of(consensus, consensus->self.from.node) | consensus->recovering_excluded;
 }
 
-/* Return whether all voters must be queried, because the epoch's leader is this node or was
- * declared lost. */
+/* Return whether crash recovery must query all voters, because the leader of this replica's last
+ * epoch is this node or was declared lost. */
 static bool must_query_all(const struct consensus *consensus)
 {
     uint32_t former_leader = former_leader_mask(consensus);
@@ -136,7 +137,7 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus)
     return consensus_awaited_voters(consensus) & ~consensus->recovering_alive;
 }
 
-/* Lower the upper bound on the log's former end to @bound. */
+/* Tighten the upper bound on where the log ended before the crash to @bound. */
 static void lower_bound_to(struct consensus *consensus, struct quorum_position bound)
 {
     if (quorum_position_compare(bound, consensus->possible_log_end) < 0) { /* RPL-12 */

@@ -63,9 +63,12 @@
 #include "replication/internal.h"
 
 enum {
-    QUERIES_PER_TIMEOUT = 8,  /* Queries are resent this many times per election timeout. */
-    QUORUM_WAIT_TIMEOUTS = 4, /* Election timeouts after which a quorum of responses is enough. */
-    ANY_PEER_WAIT_TIMEOUTS = 12, /* Election timeouts after which a single response is enough. */
+    QUERIES_PER_TIMEOUT = 8, /* Queries are resent this many times per election timeout. */
+    /* After this many election timeouts, stop waiting for all voters and accept a quorum. */
+    QUORUM_WAIT_TIMEOUTS = 4,
+    /* Election timeouts after which one peer's response is enough to end the disk rollback
+     * check. */
+    ANY_PEER_WAIT_TIMEOUTS = 12,
     /* Election timeouts after startup during which votes are reserved for the longest log. */
     LONGEST_LOG_WAIT_TIMEOUTS = 16,
 };
@@ -79,7 +82,8 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
      * configuration may be stale. */
     consensus->is_checking_rollback = true;
     int64_t end = consensus->epochs.offset_end;
-    /* A tail dropped as damaged is a known loss, not a rollback. */
+    /* Count records that recovery dropped as corrupt: that loss is already known, and must not look
+     * like a disk restored to an older state. */
     end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -104,14 +108,15 @@ void rollback_check_restart(struct consensus *consensus)
     consensus->append_sender = QUORUM_NO_MEMBER;
 }
 
-/* Return whether max(E, W) voters have responded. */
+/* Return whether enough voters have responded for both an election and a write quorum. */
 static bool has_quorum(const struct consensus *consensus)
 {
     struct quorum_set set = consensus->set;
     ASSERT(set.half_count >= 1);
     ASSERT(!consensus->queries_removed_voters || set.half_count == 2);
 
-    if (consensus->queries_removed_voters) { /* Removed voters may never respond. */
+    /* Require a quorum of the new configuration only: removed voters may never respond. */
+    if (consensus->queries_removed_voters) {
         set.halves[0] = set.halves[1];
         set.half_count = 1;
     }
@@ -188,8 +193,8 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
     return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
 
-/* Return whether this replica will be able to campaign after the check. During the check its set
- * includes removed voters, and it may be one of them. */
+/* Return whether this replica may campaign after the startup check for lost data. During the check
+ * its voter set includes removed voters, and it may be one of them. */
 static bool will_campaign(const struct consensus *consensus)
 {
     const struct quorum_half *last = &consensus->set.halves[consensus->set.half_count - 1];
@@ -252,7 +257,9 @@ void rollback_check_record_report(struct consensus *consensus,
     bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
                       message->promised_epoch == consensus->promised_epoch;
     if (member >= consensus->peer_count || is_matched) {
-        return; /* Non-members are not tracked, and acknowledgements are recorded in `matches`. */
+        /* Non-members are not tracked, and APPEND responses of this epoch are already recorded in
+         * `matches`. */
+        return;
     }
     ASSERT(member >= 0);
     ASSERT(member < consensus->progress_max);
@@ -262,7 +269,9 @@ void rollback_check_record_report(struct consensus *consensus,
         *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
     if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        return; /* The message is not about the sender's promised epoch. */
+        /* The message's offsets do not belong to the sender's promised epoch, so do not record
+         * them. */
+        return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
     reported->end = durable > reported->end ? durable : reported->end;
@@ -309,14 +318,15 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        return EPOCH_NONE; /* This log may differ from that leader's. */
+        /* The local log has no batch of the reported epoch, so it may differ from that leader's. */
+        return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;
     return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
-/* Return whether the disk holds less than the state @reported that it once reported, whose last
- * batch had the epoch @batch_epoch. */
+/* Return whether the local disk has lost data: it holds less than the position @reported, which
+ * this replica once reported as durable and whose last batch had the epoch @batch_epoch. */
 static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)
@@ -332,7 +342,8 @@ static bool has_less(const struct consensus *consensus,
            !MUTANT(rollback_check_ignores_epoch);
 }
 
-/* Stop the replica permanently, because peer @member knows that it once had more. */
+/* Stop the replica permanently, because peer @member shows that its disk has lost acknowledged
+ * data. */
 static void stop_rolled_back(struct consensus *consensus,
                              int32_t member,
                              struct quorum_position reported)
@@ -360,7 +371,8 @@ void rollback_check_on_message(struct consensus *consensus,
     ASSERT(consensus->is_checking_rollback);
     ASSERT(member != consensus->peer);
 
-    if (!is_rollback_check) { /* Drop the message; the sender will retry. */
+    /* Ignore other messages until the disk rollback check ends; the sender will retry. */
+    if (!is_rollback_check) {
         bool leads = message->kind == CONSENSUS_APPEND;
         bool would_lead =
             message->kind == CONSENSUS_PREVOTE && message->config_end > consensus->config_end;
@@ -394,7 +406,7 @@ void rollback_check_on_message(struct consensus *consensus,
     consensus->has_peer_response = true;
     consensus->has_stale_config |= message->config_end > consensus->config_end;
     consensus->has_leader_response |= member == consensus->append_sender;
-    /* Otherwise the sender is not a voter in the local configuration. */
+    /* Count the response only if the sender is a voter in the local configuration. */
     if (member < consensus->set.member_count) {
         consensus->responses[member] = QUORUM_RESPONSE_GRANTED;
     }

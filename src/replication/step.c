@@ -79,7 +79,8 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
            try_fast_append(consensus, event);
 }
 
-/* Return whether a DURABLE event can only advance offsets, because no vote is waiting for it. */
+/* Return whether a DURABLE event only needs to advance offsets, because no vote is waiting to be
+ * persisted. */
 static bool can_fast_path_durable(const struct consensus *consensus)
 {
     return consensus->role == CONSENSUS_LEADER ||

@@ -87,7 +87,7 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
 
     if (message->epoch == consensus->promised_epoch && consensus->candidate == member) {
         consensus->is_vote_pending =
-            true; /* A repeated request: the response may have been lost. */
+            true; /* Grant the vote again: the first response may have been lost. */
         voter_on_durable(consensus);
         return;
     }

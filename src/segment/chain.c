@@ -46,7 +46,7 @@ const char *segment_batch_peek(const uint8_t *header,
     return NULL;
 }
 
-/* Return why @batch does not continue from @entry, or NULL if it does (SEG-4). */
+/* Return why @batch does not follow the log state in @point, or NULL if it does (SEG-4). */
 static const char *check_continuity(const struct segment_info *shape,
                                     const struct digest_entry *point,
                                     const struct segment_batch *batch)
@@ -204,7 +204,8 @@ struct digest_entry segment_info_end_entry(const struct segment_info *info)
         point.kind |= DIGEST_ENTRY_STRIDE;
     }
     point.batch_epoch = point.epoch;
-    /* The END entry has no batch, so this field holds the index count. */
+    /* The final entry of a .digest file describes no batch, so this field is reused for the number
+     * of .index entries. */
     point.batch_delta = info->index_count;
     ASSERT(point.offset >= info->identity.offset_base);
     return point;

@@ -64,7 +64,7 @@ MUST_CHECK enum pyr_err segment_info_add_batch(struct segment_info *info,
  * .timeindex entry. */
 bool segment_info_count_entry(struct segment_info *info, const struct digest_entry *entry);
 
-/** Return the END digest entry for @info. */
+/** Return the END entry, which closes the .digest file of the segment that @info describes. */
 struct digest_entry segment_info_end_entry(const struct segment_info *info);
 
 #endif /* SEGMENT_CHAIN_H */

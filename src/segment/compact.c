@@ -41,10 +41,11 @@ struct group {
     uint32_t input;  /* Index of the input being read. */
     int64_t offset;  /* Next offset to read. */
     struct segment_cursor cursor;
-    uint64_t dropped_before; /* Dropped record count when the group started. */
-    bool is_done;            /* Finished: swapped in or left unchanged. */
-    bool is_unchanged;       /* Left unchanged. */
-    bool is_swapping;        /* Renames are in progress or failed partway. */
+    /* Number of records that compaction had dropped before this group of segments. */
+    uint64_t dropped_before;
+    bool is_done;      /* The output replaced these segments, or they were left unchanged. */
+    bool is_unchanged; /* Left unchanged. */
+    bool is_swapping;  /* Renames are in progress or failed partway. */
 };
 
 struct segment_compact {
@@ -58,9 +59,10 @@ struct segment_compact {
     struct segment_view view; /* Used while building the offset map. */
     bool has_view;
     struct segment_cursor cursor;
-    int64_t mapped_end; /* The map holds all keys from offset_clean up to this offset. */
+    /* The key-to-offset map holds all keys from offset_clean up to this offset. */
+    int64_t mapped_end;
     bool is_full;       /* The offset map is full. */
-    int64_t group_next; /* Base offset of the next group. */
+    int64_t group_next; /* Base offset of the next group of segments to merge. */
     struct group group;
     struct digest_entry *history;
     uint32_t history_count;
@@ -204,7 +206,8 @@ static enum pyr_err add_history_entry(struct segment_compact *compact,
     return PYR_OK;
 }
 
-/* Collects the digest entries that replicas compare. */
+/* Collects the original digests that a compacted segment keeps, so that replicas can still compare
+ * their logs. */
 struct history_visit {
     struct digest_visitor visit;
     struct segment_compact *compact;
@@ -222,8 +225,8 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect the digest entries that replicas compare from a segment that was never compacted. The
- * output keeps them as its pre-compaction history. */
+/* Collect the digests that replicas use to compare their logs, from a segment that was never
+ * compacted. The compacted output keeps them. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
@@ -250,8 +253,8 @@ static enum pyr_err collect_history(struct segment_compact *compact,
     return history.err;
 }
 
-/* Copy the pre-compaction digest entries that a compacted segment preserves, except the END
- * entry. */
+/* Copy the original digests that an already compacted segment keeps for comparing replicas, except
+ * the one for its end. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
     ASSERT(view->info.is_cleaned);
@@ -538,7 +541,7 @@ static void release_group(struct segment_compact *compact)
     group->count = 0;
 }
 
-/* Choose and claim the next group. Returns false if there is none. */
+/* Choose and claim the next group of segments to merge. Returns false if there is none. */
 static bool claim_group(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_GROUP);
@@ -597,7 +600,8 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
         struct segment *segment = group->inputs[index];
         const struct segment_view *view = &group->views[index];
         if (!view->handle) {
-            return SEGMENT_COMPACT_RUN; /* The open step has not run yet. */
+            /* The input segment's files are not open yet; the next job opens them. */
+            return SEGMENT_COMPACT_RUN;
         }
         if (!segment->pinned) {
             segment_handle_acquire(view->handle);

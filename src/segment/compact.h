@@ -30,7 +30,7 @@ struct segment_compact_options {
     /* Compact only segments that end at or below this. Must not exceed the recovery point or the
      * high watermark. */
     int64_t offset_limit;
-    /* Drop tombstones below this offset if the offset map covers them; 0 drops none. */
+    /* Drop tombstones below this offset, within the range scanned for keys; 0 drops none. */
     int64_t purge_horizon;
     int64_t keyless_end; /* Drop records without a key below this; 0: none. */
     uint64_t map_bytes;  /* Memory for the offset map. */
@@ -38,7 +38,7 @@ struct segment_compact_options {
 };
 
 struct segment_compact_report {
-    int64_t offset_end; /* The offset map covered all keys below this. */
+    int64_t offset_end; /* Compaction scanned all keys below this offset. */
     uint64_t segments_read;
     uint64_t segments_made;
     uint64_t bytes_before; /* Size of the input segments. */
@@ -50,10 +50,12 @@ struct segment_compact_report {
 
 /* The caller's next action. */
 enum segment_compact_step {
-    SEGMENT_COMPACT_RUN,    /* Call segment_compact_run. */
-    SEGMENT_COMPACT_WAIT,   /* A reader has not opened its files yet; try again later. */
-    SEGMENT_COMPACT_DONE,   /* The report is final. */
-    SEGMENT_COMPACT_FAILED, /* See segment_compact_error. Completed swaps remain. */
+    SEGMENT_COMPACT_RUN, /* Call segment_compact_run. */
+    /* A reader has yet to open the segment files to be replaced; try again later. */
+    SEGMENT_COMPACT_WAIT,
+    SEGMENT_COMPACT_DONE, /* The report is final. */
+    /* See segment_compact_error. Segments that were already replaced stay compacted. */
+    SEGMENT_COMPACT_FAILED,
 };
 
 /** Start a compaction; free it with segment_compact_destroy. *@ret_compact is NULL if there is

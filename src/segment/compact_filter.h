@@ -9,9 +9,11 @@
  * number.
  *
  * Invariants:
- *   SEG-11  The latest record of a key is kept, unless it is a tombstone below the purge horizon.
- *   SEG-13  A tombstone is dropped only if no older record of its key can remain: never beyond the
- *           offset map's range, and never after an unfiltered batch.
+ *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
+ *           horizon (the offset below which tombstones may be removed).
+ *   SEG-13  Compaction drops a tombstone only if no older record of its key can remain: never
+ *           beyond the offsets whose keys it has indexed, and never after a batch that it kept
+ *           unfiltered.
  */
 #ifndef SEGMENT_COMPACT_FILTER_H
 #define SEGMENT_COMPACT_FILTER_H

@@ -37,7 +37,8 @@ static enum pyr_err read_block(const struct digest_index *points,
                                struct pyr_error *reterr)
 {
     ASSERT(count <= BLOCK_ENTRIES);
-    ASSERT(first > 0); /* Slot 0 is stored separately, after the header. */
+    /* The first entry is stored apart from the others, right after the file header. */
+    ASSERT(first > 0);
     size_t bytes = 0;
     int number = read_bytes(
         points,
@@ -87,10 +88,12 @@ struct search {
     int64_t value;
     uint32_t low;
     uint32_t high;
-    struct digest_entry point; /* Last valid entry at or below `low`. */
-    uint32_t slot;             /* Slot of that entry. */
+    /* Last uncorrupted index entry at or below the search's lower bound, `low`. */
+    struct digest_entry point;
+    uint32_t slot; /* Slot of that entry. */
     struct digest_entry
-        after; /* First valid entry seen at or above `high`, or the segment's end. */
+        /* First valid entry seen at or above slot `high`, or the entry for the segment's end. */
+        after;
     uint32_t after_slot;
     uint32_t bad_count;
 };
@@ -105,7 +108,7 @@ static void narrow_search(struct search *search,
 
     if (!is_good) {
         search->bad_count++;
-        search->low = slot; /* Skip the corrupt entry, keeping the last valid one. */
+        search->low = slot; /* Skip the corrupt entry; search->point stays at the last valid one. */
     } else if (is_before(point, search->key, search->value)) {
         search->low = slot;
         search->slot = slot;
@@ -207,7 +210,7 @@ enum pyr_err digest_index_floor(const struct digest_index *points,
     *ret_range = (struct digest_range){
         .before = search.point,
         .slot = search.slot,
-        /* After skipping corrupt entries, the following one may be too far away to use. */
+        /* If many corrupt entries were skipped, the next valid one is too far away to use. */
         .has_after = search.after_slot - search.slot <= BAD_ENTRIES_MAX,
         .after = search.after,
     };
@@ -281,16 +284,17 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
     err = scan_block_from(points, position, slot, ret_point, &is_found, reterr);
     if (err == PYR_OK && !is_found) {
         *slot = shape->entry_count;
-        *ret_point = shape->end; /* The segment's end is always a valid, if distant, result. */
+        *ret_point = shape->end; /* No entry was found, so use the segment's end. */
     }
     return err;
 }
 
 /* -- Restoring segment metadata -- */
 
-/* State of a sequential scan. */
+/* State of a sequential scan of a .digest file. */
 struct pass {
-    struct segment_info shape; /* Counts all entries except `last`. */
+    /* Segment metadata from all digest entries read so far except `last`. */
+    struct segment_info shape;
     struct digest_entry last;
     bool has_last;
     bool is_done;

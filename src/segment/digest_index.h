@@ -28,10 +28,11 @@ enum segment_key {
 
 /* The digest entries on either side of a search target. */
 struct digest_range {
-    struct digest_entry before; /* Last entry before the target, or START. */
-    uint32_t slot;              /* Slot of that entry. */
-    bool has_after;             /* The search also found the following entry. */
-    struct digest_entry after;  /* The following entry, or the segment's end. */
+    /* Last index entry before the search target, or the segment's START entry. */
+    struct digest_entry before;
+    uint32_t slot;             /* Slot of that entry. */
+    bool has_after;            /* The search also found the following entry. */
+    struct digest_entry after; /* The index entry that follows `before`, or the segment's end. */
 };
 
 /** Find the entries around @value by @key. Returns PYR_ERR_CORRUPT if too many entries are
@@ -52,7 +53,8 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* Metadata as of the last valid entry before the limit. Its counts exclude that entry. */
+    /* The segment's metadata as of the last valid index entry before the offset limit. Its counts
+     * exclude that entry. */
     struct segment_info shape;
     uint32_t slots;          /* Slots in the file. */
     bool is_valid;           /* All entries read were valid and in order. */

@@ -9,7 +9,8 @@
  * miss the reader or job opens the handle on its own thread and adds it to the cache afterward.
  *
  * Invariants:
- *   SEG-5  The cache never exceeds its capacity and holds no handle of a DELETED segment.
+ *   SEG-5  The cache of open segment files never exceeds its capacity and holds no handle of a
+ *          DELETED segment.
  */
 #ifndef SEGMENT_FILE_CACHE_H
 #define SEGMENT_FILE_CACHE_H

@@ -59,7 +59,9 @@ enum {
     SEGMENT_TIME_ENTRY_BYTES = 12,
     SEGMENT_DIGEST_HEADER_BYTES = 64,
     DIGEST_ENTRY_BYTES = 60,
-    SEGMENT_TAIL_AT = 4096,    /* Position of the two tail block copies. */
+    /* Position in the .digest file of two copies of the .log's partial last block, which repair a
+     * torn write. */
+    SEGMENT_TAIL_AT = 4096,
     SEGMENT_TAIL_BYTES = 8192, /* Size of each tail block copy. */
     DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */
     SEGMENT_METADATA_BYTES_MAX = 256,
@@ -118,10 +120,12 @@ struct digest_entry {
     uint32_t position;         /* Byte position in the .log. */
     int32_t epoch;             /* Epoch of the previous batch; -1 if none. */
     uint32_t timestamp_offset; /* Relative last offset of the batch with timestamp_max. */
-    /* Last offset of the next batch, minus `offset`. For END, the number of .index entries. */
+    /* Last offset of the next batch, minus `offset`. In a segment's END entry, the number of .index
+     * entries instead. */
     uint32_t batch_delta;
-    int32_t batch_epoch; /* Epoch of the next batch. For START and END, equal to `epoch`. */
-    uint16_t kind;       /* Bits of enum digest_entry_kind. */
+    /* Epoch of the next batch. In a segment's first and last entries, equal to `epoch`. */
+    int32_t batch_epoch;
+    uint16_t kind; /* Bits of enum digest_entry_kind. */
 };
 
 /* Identifies a segment; included in its checksums. */

@@ -21,11 +21,13 @@ struct segment_log {
     struct segment **rows; /* Segments in offset order (SEG-7). */
     size_t count;
     size_t capacity;
-    uint64_t serial_last;      /* Last serial number given to a segment. */
-    struct digest_entry first; /* The log's end state when it has no segments. */
+    uint64_t serial_last; /* Last serial number given to a segment. */
+    /* The log's end offset, epoch and digest while it has no segments. */
+    struct digest_entry first;
     int64_t offset_start;
     struct segment_end synced;
-    uint32_t tail_sequence; /* Sequence number of the last tail block copy. */
+    /* Sequence number of the newest backup of the partly filled last block. */
+    uint32_t tail_sequence;
 
     struct segment_epoch *epochs;
     size_t epoch_count;
@@ -36,7 +38,8 @@ struct segment_log {
     int64_t retired[SEGMENT_REMOVE_MAX];
     uint32_t retired_count;
 
-    /* Segments from before a reset, deleted once the log start offset reaches pre_reset_end. */
+    /* Segments left over from before the log was emptied to continue at a later offset. They are
+     * deleted once the log start offset reaches pre_reset_end. */
     int64_t *pre_reset;
     size_t pre_reset_count;
     size_t pre_reset_capacity;
@@ -73,8 +76,8 @@ MUST_CHECK enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size
 /** Append @segment to the list, which takes ownership. Capacity must be reserved. */
 void segment_log_push(struct segment_log *log, struct segment *segment);
 
-/** Remove the segments at indexes [@first, @end), mark them deleted and free those without
- * views. */
+/** Remove the segments at indexes [@first, @end), mark them deleted and free those that no reader
+ * holds. */
 void segment_log_drop(struct segment_log *log, size_t first, size_t end);
 
 /** Replace the segments [@first, @end) with @segment, which covers the same offsets. Takes
@@ -86,15 +89,16 @@ void segment_log_replace(struct segment_log *log,
 
 struct segment_removal;
 
-/** Plan the removal of segments from before a reset, if the log start offset has passed them. */
+/** Plan the removal of the segments left over from before a log reset, if the log start offset has
+ * passed them. */
 bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_removal *job);
 
-/** Take a view of @segment. */
+/** Fill @ret_view with a snapshot of @segment that another thread can read. */
 void segment_log_take_view(struct segment_log *log,
                            struct segment *segment,
                            struct segment_view *ret_view);
 
-/** Free the deleted @segment if it has no views left. */
+/** Free the deleted @segment if no reader still holds it. */
 void segment_log_reap(struct segment_log *log, struct segment *segment);
 
 /** Drop the epochs that start at or past @offset. */
@@ -103,8 +107,8 @@ void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
-/** Return the end of the segment that @shape describes, using the digest from before any
- * compaction. */
+/** Return the end of the segment that @shape describes. Its digest is that of the original batches,
+ * even after compaction. */
 struct segment_end segment_end_of(const struct segment_info *shape);
 
 /** Free @log and its segments, which must have no views. */

@@ -9,8 +9,8 @@
  * collected record was overwritten. Not thread-safe.
  *
  * Invariants:
- *   SEG-14  Unless a batch is marked stale, none of its keys has a newer record below
- *           `scanned_end`.
+ *   SEG-14  Unless a batch of live records collected for compaction is marked stale, none of its
+ *           keys has a newer record in the part of the log scanned so far (below `scanned_end`).
  */
 #ifndef SEGMENT_LIVE_RECORDS_H
 #define SEGMENT_LIVE_RECORDS_H
@@ -21,13 +21,14 @@
 enum { GATHER_BATCH_BYTES = 256 * 1024 }; /* Maximum batch size, unless one record is larger. */
 
 struct segment_gather {
-    struct segment_rewrite rewrite; /* Provides the offset map and decompression. */
-    int64_t scanned_end;            /* End of the scanned range. */
-    int64_t end;                    /* The map has the keys of all records below this. */
-    bool is_closed;                 /* The map accepts no new keys, so `end` is fixed. */
-    bool has_unfiltered_batch;      /* A batch could not be examined, so the map is incomplete. */
-    uint64_t records;               /* Records below `end`. */
-    uint64_t unkeyed;               /* Records below `end` that have no key. */
+    /* Provides the map from key to newest offset, and decompression. */
+    struct segment_rewrite rewrite;
+    int64_t scanned_end; /* End of the scanned range. */
+    int64_t end;         /* The key map covers all records below this offset. */
+    bool is_closed; /* The key-to-offset map accepts no new keys, so `end` no longer advances. */
+    bool has_unfiltered_batch; /* A batch could not be examined, so the map is incomplete. */
+    uint64_t records;          /* Records below `end`. */
+    uint64_t unkeyed;          /* Records below `end` that have no key. */
 
     /* The batch being built. */
     int64_t from; /* The output batch holds the live records in [from, offset). */
@@ -63,7 +64,7 @@ uint64_t segment_gather_live_count(const struct segment_gather *gather);
 /** Return whether at most half of the records below `end` are live. */
 bool segment_gather_is_worth_it(const struct segment_gather *gather);
 
-/** Start a new output batch at @offset. This freezes `end`. */
+/** Start a new output batch at @offset. From then on gather->end no longer advances. */
 void segment_gather_start_batch(struct segment_gather *gather, int64_t offset);
 
 /** Collect live records below `end` from the verified @batches, which continue from `offset`. Sets

@@ -495,7 +495,7 @@ bool segment_view_is_stale(const struct segment_view *view)
     return view->segment->state == SEGMENT_STATE_DELETED;
 }
 
-/* Return whether to cache the handle of a view that is being released. */
+/* Return whether to cache the open files of @view, a reader's reference that is being released. */
 static bool should_cache_handle(const struct segment *segment, const struct segment_view *view)
 {
     if (!view->handle) {

@@ -23,7 +23,8 @@
  *   SEG-6  After a failed write or sync, the log rejects all appends, syncs and truncations. Reads
  *          continue.
  *   SEG-7  Each segment starts at the offset and digest where the previous one ends.
- *   SEG-8  The synced end never passes the log end or a FULL (unsealed) segment.
+ *   SEG-8  The offset up to which segments count as synced never passes the log end, or a segment
+ *          that is full but not yet sealed.
  */
 #ifndef SEGMENT_LOG_H
 #define SEGMENT_LOG_H
@@ -61,7 +62,7 @@ struct recovery_point {
     int64_t offset_end;   /* All data from the start up to this offset must exist and verify. */
     /* The log was reset at offset_end, so existing files are obsolete. See segment_log_reset. */
     bool is_reset;
-    bool has_end_digest; /* `digest` and `epoch` are set and must match. */
+    bool has_end_digest; /* `digest` and `epoch` are set and must match the log at offset_end. */
     uint64_t digest;
     int32_t epoch;
     /* Extend a short or missing sealed .log to its expected size, so that it can be repaired from a
@@ -83,7 +84,8 @@ struct segment_report {
     uint64_t bytes_scanned;   /* Bytes of .log files read. */
     uint64_t bytes_truncated; /* Truncated after the last valid batch. */
     uint64_t indexes_rebuilt;
-    uint64_t files_removed;    /* Below the start, past the end, or left by interrupted jobs. */
+    /* Files deleted for being below the log start, past its end, or left by interrupted jobs. */
+    uint64_t files_removed;
     uint64_t quarantined;      /* Unrecognized files moved to quarantine/. */
     char quarantined_name[64]; /* Name of the first quarantined file. */
     uint64_t quarantine_total; /* Total files in quarantine/. */
@@ -96,7 +98,7 @@ struct segment_end {
     int64_t segment; /* Base offset of the segment. */
     uint32_t bytes;  /* Size of that segment's .log. */
     int64_t offset;  /* One past the last record. */
-    uint64_t digest; /* Covers every batch ever appended. */
+    uint64_t digest; /* Running hash of every batch ever appended. */
     int32_t epoch;   /* Epoch of the last batch; -1 if none. */
 };
 
@@ -155,7 +157,8 @@ int64_t segment_log_start(const struct segment_log *log);
  * planning a removal. */
 void segment_log_set_start(struct segment_log *log, int64_t offset);
 
-/** Return the log's clock at the end of the last segment, or 0 if there is none. */
+/** Return the log's time (the clock passed to appends) at the end of the last segment, or 0 if
+ * there is none. */
 int64_t segment_log_clock(const struct segment_log *log);
 
 /** Return the end of the batches written to segment files. */
@@ -211,9 +214,9 @@ struct segment_append {
     size_t part_count;
     int64_t clock_ms;
     int64_t bytes_max;
-    struct bytes_mut buffer;                                /* For direct I/O; NULL if unused. */
-    bool has_prepared;                                      /* A preallocated file is available. */
-    bool is_full;                                           /* The next append must roll. */
+    struct bytes_mut buffer; /* For direct I/O; NULL if unused. */
+    bool has_prepared;       /* A preallocated file is available. */
+    bool is_full;            /* The segment is full; the next append must start a new one. */
     struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
     uint32_t epoch_count;
     enum pyr_err err;
@@ -276,8 +279,10 @@ struct segment_sync {
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
     bool syncs_dir;
-    uint32_t tail_sequence;       /* Selects the slot for the tail block copy. */
-    struct segment_epoch *epochs; /* NULL if the epoch file is up to date. */
+    /* Selects which of the two saved copies of the last log block to overwrite. */
+    uint32_t tail_sequence;
+    /* Leader epochs to write; NULL if leader-epoch-checkpoint is up to date. */
+    struct segment_epoch *epochs;
     size_t epoch_count;
     enum pyr_err err;
     struct pyr_error error;
@@ -293,8 +298,9 @@ MUST_CHECK enum pyr_err segment_sync_plan(struct segment_log *log,
 /** Sync the files. Blocks; any thread. */
 void segment_sync_run(struct segment_sync *job);
 
-/** Advance the synced end. If many segments were FULL, another sync is needed to reach the log end.
- * PYR_ERR_DISK_FULL and PYR_ERR_NO_MEMORY are retryable; other errors are permanent (SEG-6). */
+/** Advance the log's synced end after the sync @job. One job syncs a limited number of segments, so
+ * another may be needed to reach the log end. PYR_ERR_DISK_FULL and PYR_ERR_NO_MEMORY are
+ * retryable; other errors are permanent (SEG-6). */
 MUST_CHECK enum pyr_err segment_sync_apply(struct segment_log *log,
                                            struct segment_sync *job,
                                            struct pyr_error *reterr);
@@ -307,8 +313,9 @@ struct segment_truncate {
     const char *dir; /* Owned by the log. */
     int64_t offset;
     struct segment_info info; /* Metadata of the partially truncated segment. */
-    uint32_t tail_sequence;   /* Selects the slot for the tail block copy. */
-    bool has_partial_segment; /* False if only whole segments are deleted. */
+    /* Selects which of the two saved copies of the last log block to overwrite. */
+    uint32_t tail_sequence;
+    bool has_partial_segment; /* A segment is cut short; false if only whole ones are deleted. */
     int64_t *bases;           /* Base offsets of segments to delete, newest first. */
     size_t base_count;
     struct segment_epoch *epochs;
@@ -318,8 +325,8 @@ struct segment_truncate {
 };
 
 /** Plan to truncate the log to @offset, which must be a batch boundary, not below the log start and
- * not in a compacted segment. Returns PYR_ERR_BUSY during any other job, or while a view has not
- * yet opened an affected segment. */
+ * not in a compacted segment. Returns PYR_ERR_BUSY during any other job, or while a reader
+ * references an affected segment but has not opened its files yet. */
 MUST_CHECK enum pyr_err segment_truncate_plan(struct segment_log *log,
                                               struct segment_truncate *job,
                                               int64_t offset,
@@ -336,9 +343,9 @@ MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
 
 /* -- Reader views -- */
 
-/* A snapshot of a segment that another thread can read. Release it promptly: a view taken without
- * open files blocks truncation and compaction of its segment. To keep data longer, hold the handle
- * reference of the read result. */
+/* A snapshot of a segment that another thread can read. Release it promptly: if the segment's files
+ * were not open when the view was created, the view blocks truncation and compaction of the
+ * segment. To keep data longer, hold the read result's reference to the file handle instead. */
 struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
@@ -360,29 +367,30 @@ MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
                                          struct segment_view *ret_view,
                                          struct pyr_error *reterr);
 
-/** Take a view like segment_log_view, but allow offsets below the log start within the first
- * segment. Used for replication. */
+/** Take a read reference to a segment like segment_log_view, but allow offsets below the log start
+ * within the first segment. Used for replication. */
 MUST_CHECK enum pyr_err segment_log_view_retained(struct segment_log *log,
                                                   int64_t offset,
                                                   struct segment_view *ret_view,
                                                   struct pyr_error *reterr);
 
-/** Take a view of the first segment that has a timestamp at or after @timestamp_ms, as
- * segment_log_view. PYR_ERR_NOT_FOUND if none has. */
+/** Create a read view, like segment_log_view, of the first segment that has a timestamp at or after
+ * @timestamp_ms. PYR_ERR_NOT_FOUND if none has. */
 MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
                                               int64_t timestamp_ms,
                                               struct segment_view *ret_view,
                                               struct pyr_error *reterr);
 
-/** Take a view of the first segment that overlaps [@offset, @offset_end) and is not claimed by a
- * job. The view has no open files or mapping, which pins the file names until it is released
- * (SEG-3). Returns false if there is none. */
+/** Take a read reference (view) to the first segment that overlaps [@offset, @offset_end) and is
+ * not claimed by a job. Its files are left unopened, so they cannot be renamed until the view is
+ * released (SEG-3). Returns false if there is none. */
 bool segment_log_view_unopened(struct segment_log *log,
                                int64_t offset,
                                int64_t offset_end,
                                struct segment_view *ret_view);
 
-/** Return whether @view is of a segment that was removed or swapped since it was taken. */
+/** Return whether the segment of @view was removed, or replaced by compaction, since the view was
+ * taken. */
 bool segment_view_is_stale(const struct segment_view *view);
 
 /** Release @view and cache any files that it opened. Read results keep their own handle

@@ -35,11 +35,14 @@ struct reader {
     struct segment_run *run;
     struct pyr_error *reterr;
     enum pyr_err err;
-    struct digest_entry point;      /* Current position in the hash chain. */
-    struct digest_entry next_entry; /* The next stored entry, if the seek found it. */
+    /* The reader's position, and the running hash of the batches before it. */
+    struct digest_entry point;
+    struct digest_entry next_entry; /* The next entry of the .digest file, if the seek found it. */
     bool has_next_entry;
-    uint32_t slot;        /* Approximate slot of the last entry passed. */
-    uint32_t slot_before; /* Position in the .log of the last digest entry passed. */
+    /* Approximate index, in the .digest file, of the last entry that the reader has passed. */
+    uint32_t slot;
+    /* Byte position in the .log of the last indexed batch that the reader has passed. */
+    uint32_t slot_before;
     bool is_seeking;
     struct window data_window;
     struct window header_window;
@@ -165,7 +168,7 @@ static enum pyr_err step_over(struct reader *reader,
         return report_corruption(reader, why); /* SEG-4 */
     }
     if ((int64_t)position - reader->slot_before > SEGMENT_INDEX_INTERVAL_BYTES) {
-        reader->slot++; /* The writer stored an index entry here; see segment/chain. */
+        reader->slot++; /* The writer added an index entry at this batch; see segment/chain. */
         reader->slot_before = position;
     }
     return PYR_OK;
@@ -173,7 +176,8 @@ static enum pyr_err step_over(struct reader *reader,
 
 /* -- Seek -- */
 
-/* Start from the cursor if no digest entry lies between it and the offset. */
+/* Resume where the previous read stopped (the cursor), unless an entry of the .digest file is
+ * closer to the wanted offset. */
 static bool start_at_cursor(struct reader *reader)
 {
     const struct segment_view *view = reader->view;
@@ -195,7 +199,7 @@ static bool start_at_cursor(struct reader *reader)
     return true;
 }
 
-/* Start from the cursor or the nearest digest entry. */
+/* Start where the previous read ended, or else at the nearest .digest entry before the offset. */
 static enum pyr_err choose_start(struct reader *reader)
 {
     ASSERT(!reader->has_next_entry);
@@ -336,8 +340,8 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
     return err;
 }
 
-/* Verify a batch that appears to be past the offset limit, since its header may be corrupt.
- * Advancing past it makes verify_chain() cover it. */
+/* Verify a batch that appears to be past the offset limit, since its header may be corrupt. It is
+ * not returned, but is included in the running hash that verify_chain() checks. */
 static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(reader->run->batches == 0);
@@ -388,7 +392,8 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
 
 /* -- Verify the chain -- */
 
-/* Follow the chain to the next stored digest entry and check that it matches. */
+/* Continue the hash chain to the next entry in the .digest file, and check that the digests
+ * match. */
 static enum pyr_err verify_chain(struct reader *reader)
 {
     ASSERT(reader->point.position <= reader->view->info.end.position);

@@ -21,9 +21,9 @@
 /* Position of a sequential reader. Zero-initialize before first use. */
 struct segment_cursor {
     uint64_t serial;           /* Identifies the segment; 0 if unset. */
-    struct digest_entry entry; /* State after the last batch read. */
+    struct digest_entry entry; /* Offset, file position and digest after the last batch read. */
     struct digest_entry
-        next_entry; /* The stored entry, at or after `entry`, that verified the last read. */
+        next_entry; /* The .digest entry, at or after `entry`, that verified the last read. */
     uint32_t slot;  /* Approximate slot of `next_entry`. */
 };
 

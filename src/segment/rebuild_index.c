@@ -433,8 +433,8 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
            on_disk.offset == point->offset;
 }
 
-/* Advance @clock_ms if the batch is a clock record. Ignoring these would make the segment look
- * older and expire too soon. */
+/* Advance @clock_ms if the batch is a clock record, a timestamp stored in the log for retention.
+ * Ignoring these would make the segment look older and expire too soon. */
 static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;
@@ -515,8 +515,8 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
 
 /* -- Rebuilding -- */
 
-/* Restore metadata from the .digest up to the trusted offset. Sets *@ret_is_new if the file is
- * unusable. */
+/* Restore the segment's metadata from its .digest file, up to rebuild->offset_trusted. Sets
+ * *@ret_is_new if the file is unusable. */
 static enum pyr_err restore(struct segment_rebuild *rebuild,
                             struct io_file *digest,
                             bool *ret_is_new,

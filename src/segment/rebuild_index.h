@@ -17,7 +17,7 @@ struct segment_rebuild {
     struct io *io;
     const char *dir;
     struct segment_info info; /* In: identity and start. Out: complete metadata. */
-    int64_t offset_trusted;   /* Entries below this offset may be kept. */
+    int64_t offset_trusted;   /* Existing digest entries below this offset may be kept. */
     int64_t offset_end;       /* Valid batches must reach this offset. */
     bool may_scan_past_end;   /* Continue past offset_end while batches are valid. */
     bool is_sealed;           /* Also write the END entry, trim and sync. */
@@ -42,8 +42,9 @@ MUST_CHECK enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct 
 enum segment_status {
     SEGMENT_STATUS_GOOD,      /* All four files agree. */
     SEGMENT_STATUS_INDEX_BAD, /* The .index or .timeindex is missing or wrong. */
-    SEGMENT_STATUS_UNSEALED,  /* No END entry matches the end of the .log. */
-    SEGMENT_STATUS_BAD,       /* The .digest is missing or damaged. */
+    /* The .digest file has no END entry that matches the end of the .log. */
+    SEGMENT_STATUS_UNSEALED,
+    SEGMENT_STATUS_BAD, /* The .digest is missing or damaged. */
 };
 
 /**

@@ -8,8 +8,8 @@
  * point cannot be reached, recovery returns PYR_ERR_CORRUPT. See docs/internals/segment.md.
  *
  * Invariants:
- *   SEG-10  No batch below the recovery point is truncated, and none beyond it is kept unless
- *           may_scan is set.
+ *   SEG-10  Recovery truncates no batch below the recovery point (the checkpointed end of the
+ *           synced segments), and keeps none beyond it unless the caller sets may_scan.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -329,7 +329,8 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     return PYR_OK;
 }
 
-/* Get a segment's start state from the previous segment or from its START entry. */
+/* Get the digest and epoch at a segment's start, from the previous segment or from the START entry
+ * of its .digest file. */
 static enum pyr_err start_of(struct recovery *recovery,
                              int64_t offset_base,
                              const struct segment_info *seen,
@@ -664,8 +665,8 @@ static enum pyr_err visit_history(struct segment_log *log,
     return PYR_OK;
 }
 
-/* Collect epochs from an uncompacted segment. Clears *@ret_is_whole if a corrupt entry stopped the
- * scan. */
+/* Collect leader epochs from the digest index of an uncompacted segment. Clears *@ret_is_whole if a
+ * corrupt entry stopped the scan. */
 static enum pyr_err visit_entries(struct segment_log *log,
                                   const struct segment_info *shape,
                                   struct io_file *digest,

@@ -256,7 +256,8 @@ static enum pyr_err swap_end(struct io *io,
     if (err != PYR_OK) {
         return err;
     }
-    /* The .log is still the old file, so ignore the status and trust only the .digest. */
+    /* The compacted .log has not been renamed into place yet, so ignore `status` and check only the
+     * new .digest. */
     if (!shape.is_cleaned || shape.end.offset <= shape.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64

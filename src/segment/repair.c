@@ -123,7 +123,7 @@ enum pyr_err segment_repair_write(struct segment_view *view,
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "repair '%s'", path);
 }
 
-/* Find the last valid digest entry at or before @position. */
+/* Find the last valid entry of the .digest file at or before byte @position of the .log. */
 static bool find_entry_before(struct io *io,
                               struct io_file *digest,
                               const struct segment_identity *identity,

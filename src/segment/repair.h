@@ -10,8 +10,8 @@
  * the active segment is verified but not rewritten. All calls block and may run on any thread.
  *
  * Invariants:
- *   SEG-15  Segment bytes are overwritten only with data that the digest entries prove identical to
- *           the original.
+ *   SEG-15  Segment bytes are overwritten only with data that the hashes in the .digest file prove
+ *           identical to the original.
  */
 #ifndef SEGMENT_REPAIR_H
 #define SEGMENT_REPAIR_H
@@ -41,8 +41,9 @@ MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              struct bytes batches,
                                              struct pyr_error *reterr);
 
-/** Return whether the last block before @end, in a segment that is not open, matches its digest. If
- * so, a saved copy must not replace it: the copy may predate a repair. */
+/** Return whether the last disk block before @end, in a segment that is not open, matches its
+ * digest. If so, the copy saved against torn writes must not replace it: that copy may predate a
+ * repair. */
 bool segment_tail_is_intact(struct io *io,
                             const char *dir,
                             const struct segment_identity *identity,

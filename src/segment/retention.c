@@ -169,7 +169,7 @@ enum pyr_err segment_removal_apply(struct segment_log *log,
     ASSERT(job->is_unlink_phase);
     log->is_removing = false;
     if (job->err != PYR_OK) {
-        /* The segments are already out of the list; recovery deletes their files. */
+        /* The segments are already out of the log; the next startup deletes any files left. */
         segment_copy_error(reterr, &job->error);
     }
     return job->err;

@@ -48,7 +48,8 @@ void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *
     scrub->offset = offset;
     scrub->offset_target = segment_log_synced(log).offset;
     scrub->cursor = (struct segment_cursor){0};
-    scrub->direct_reader.serial = 0; /* Serial numbers are unique only within a log. */
+    /* Drop buffered data: segment serials are unique only within a log. */
+    scrub->direct_reader.serial = 0;
 }
 
 bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, uint64_t bytes_max)

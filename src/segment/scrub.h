@@ -17,13 +17,13 @@
 /* Scrubber state, for one log at a time. */
 struct segment_scrub {
     int64_t offset;        /* Next offset to check. */
-    int64_t offset_target; /* The synced end when the scrub started. */
+    int64_t offset_target; /* End of the synced data when the scrub started. */
     struct segment_cursor cursor;
 
     /* The current step. */
     struct segment_view view;
-    int64_t offset_end;      /* Offset at which to stop in this segment. */
-    uint64_t bytes_max;      /* Approximate size of this step. */
+    int64_t offset_end;      /* Offset at which to stop checking this segment. */
+    uint64_t bytes_max;      /* Approximate number of bytes to verify in this step. */
     bool checks_index;       /* The segment is sealed, so check its indexes too. */
     struct bytes_mut buffer; /* Read buffer; grows to the largest batch. */
     struct direct_reader direct_reader;

@@ -16,7 +16,8 @@
  *
  * Invariants:
  *   SEG-2  A segment makes only the state transitions listed above.
- *   SEG-3  A segment's files are not replaced or truncated while a view has yet to open them.
+ *   SEG-3  A segment's files are not replaced or truncated while a read that is in progress (a
+ *          view) has yet to open them.
  */
 #ifndef SEGMENT_SEGMENT_H
 #define SEGMENT_SEGMENT_H
@@ -39,14 +40,15 @@ enum segment_state {
 struct segment_info {
     struct segment_identity identity;
     bool is_cleaned;
-    struct digest_entry start; /* State before the first batch. */
-    struct digest_entry end;   /* State after the last batch; `position` is the valid size. */
+    struct digest_entry start; /* Offset, epoch and digest before the first batch. */
+    /* Offset and digest after the last batch; `position` is the valid size of the .log. */
+    struct digest_entry end;
     /* End digest of the original batches; equals end.digest unless compacted. */
     uint64_t history_digest;
     /* The last batch crossed a multiple of SEGMENT_STRIDE_OFFSETS offsets, so a digest entry is
      * due. */
     bool is_stride_due;
-    /* Pre-compaction entries preserved in the .digest; compacted segments only. */
+    /* Number of .digest entries kept from before compaction; compacted segments only. */
     uint32_t history_count;
     uint32_t entry_count;    /* Slots of the .digest in use, including pre-compaction entries. */
     uint32_t index_count;    /* Entries of the .index. */
@@ -62,9 +64,10 @@ struct segment {
     enum segment_state state;
     uint64_t serial;         /* Unique within the log; used to validate cursors. */
     uint32_t views;          /* Outstanding views. */
-    uint32_t views_unopened; /* Views taken without a handle (SEG-3). */
+    uint32_t views_unopened; /* Readers that must still open the segment's files by name (SEG-3). */
     bool is_claimed;         /* A job is compacting or removing the segment. */
-    /* The handle that new views get while is_claimed is set, because the files may be renamed. */
+    /* The open files that new readers get while a job compacts or removes the segment, because it
+     * may rename them. */
     struct segment_handle *pinned;
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct segment *lru_prev;      /* Links in the handle cache's LRU list. */

@@ -85,7 +85,7 @@ struct slot {
     uint8_t data[BLOCK_BYTES];
     uint32_t position;
     uint32_t sequence;
-    size_t count; /* 0 if the slot is invalid. */
+    size_t count; /* Bytes in `data`; 0 if this copy is invalid. */
 };
 
 static int read_slot(struct io *io,

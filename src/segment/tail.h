@@ -16,7 +16,8 @@
 #include "io/io.h"
 #include "segment/segment.h"
 
-/** Copy the last partial block of @shape into slot @sequence % 2, without syncing. Blocks. */
+/** Copy the partly filled last block of the segment @shape into its .digest file, as protection
+ * against torn writes. Uses slot @sequence % 2 and does not sync. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           struct segment_handle *handle,
                                           const struct segment_info *shape,

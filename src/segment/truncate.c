@@ -141,7 +141,7 @@ static enum pyr_err truncate_indexes(struct segment_truncate *job)
     return err;
 }
 
-/* Save the new tail block, which the next append will rewrite. */
+/* Save a copy of the segment's partial last block, which the next append will overwrite. */
 static enum pyr_err save_tail(struct segment_truncate *job)
 {
     ASSERT(job->has_partial_segment);

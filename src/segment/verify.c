@@ -27,7 +27,8 @@ static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, co
 
     struct segment_verify_result *result = pass->result;
     if (pass->offset_end >= 0 && segment >= pass->offset_end) {
-        return; /* Past the recovery point: recovery truncates it and replays the WAL. */
+        /* Not a problem: recovery discards segments past the recovery point and replays the WAL. */
+        return;
     }
     if (result->finding_count < SEGMENT_FINDINGS_MAX) {
         struct segment_finding *finding = &result->findings[result->finding_count];
@@ -184,7 +185,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
     }
     if (start.offset != offset_base) {
         pass->has_end = false;
-        return PYR_OK; /* The gap was already reported. */
+        return PYR_OK; /* The offset gap was already reported. */
     }
     struct segment_rebuild rebuild = {
         .io = pass->io,

@@ -37,7 +37,8 @@ void write_buffer_set_direct(struct write_buffer *stream,
     stream->lead = (size_t)(stream->position % BLOCK_BYTES);
 }
 
-/* Advance past @count written bytes, and write back each chunk that they complete. */
+/* Advance past @count written bytes, and start page cache writeback of each
+ * SEGMENT_WRITE_BACK_BYTES range that they complete. */
 static int advance(struct write_buffer *stream, size_t count)
 {
     const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;

@@ -21,7 +21,7 @@ struct segment_writer {
     uint8_t *memory;            /* Backs the three entry buffers below. */
     struct write_buffer stream; /* Buffer for the .log. */
     uint8_t *entries;
-    uint32_t entry_first; /* Slot of the first buffered entry. */
+    uint32_t entry_first; /* Index in the .digest file of the first entry buffered in `entries`. */
     uint32_t entry_count;
     uint8_t *index;
     uint32_t index_first;

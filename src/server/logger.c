@@ -92,7 +92,7 @@ static void put_time(int64_t time_ms, struct strbuf *text)
     }
 }
 
-/* Return whether @string needs no quoting. */
+/* Return whether @words needs no quoting. */
 static bool is_plain(const char *words)
 {
     const char *at = words;
@@ -116,7 +116,7 @@ static void put_value(const struct logger_field *field, bool is_json, struct str
     }
 }
 
-/* Append @field. If it does not fit, leave @strbuf unchanged and return false. */
+/* Append @field. If it does not fit, leave @text unchanged and return false. */
 static bool put_field(const struct logger_field *field, bool is_json, struct strbuf *text)
 {
     struct strbuf rest = strbuf_of(text->data + text->count, text->capacity - text->count);
@@ -213,7 +213,7 @@ static struct logger_line *line_acquire(struct logger *logger)
     return NULL;
 }
 
-/* Flag dropped lines, and wake the thread the first time. */
+/* Note that log lines were dropped, and wake the logger thread unless that was already noted. */
 static void flag_drops(struct logger *logger)
 {
     if (!atomic_exchange(&logger->has_drops, true)) {

@@ -20,7 +20,7 @@ struct shard_metric {
     const char *name;
     const char *type;
     const char *help;
-    size_t offset; /* Offset of its value in struct stats_counters. */
+    size_t offset; /* Offset of the metric's value in struct stats_counters. */
 };
 
 #define WAL(field)     offsetof(struct stats_counters, wal.field)

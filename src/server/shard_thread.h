@@ -53,7 +53,8 @@ struct worker_options {
     /** Called to move socket reads to the shard thread. Returns a descriptor whose readiness
      * triggers `receive`, or -1 to leave the reads to the transport. */
     int (*receive_begin)(void *ctx);
-    /** Read and post incoming frames. Return false if the transport has taken the reads back. */
+    /** Read the sockets and post the frames to their shard. Return false if the transport's own
+     * thread has resumed reading them. */
     bool (*receive)(void *ctx);
     /** Called once after a fatal @error. */
     void (*failed)(void *ctx, uint32_t index, const struct pyr_error *error);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `ready` holds the index of the buffer between writer and reader, plus a bit that marks it as new.
- * The writer always swaps its buffer for it, and the reader does so only if it is new, so each
- * buffer has exactly one owner.
+ * Snapshots are triple-buffered. `ready` holds the index of the buffer in transit, plus a bit that
+ * marks it as new. The writer always swaps its buffer for that one, and the reader does so only if
+ * it is new, so each buffer has exactly one owner.
  *
  * Histograms are large (37 KiB each) and mostly idle, so only changed ones are copied.
  */
@@ -240,7 +240,8 @@ void stats_publish(struct stats_slot *slot)
     slot->due_ns = view->time_ns + shares * STATS_INTERVAL_MS * NS_PER_MS;
     uint32_t old = atomic_exchange(&slot->ready, slot->draft | VIEW_IS_NEW);
     slot->draft = old & VIEW_NUMBER;
-    ASSERT(slot->draft < VIEW_COUNT); /* BRD-1: the reader cannot hold this buffer. */
+    /* BRD-1: the reader is not using the buffer that is written next. */
+    ASSERT(slot->draft < VIEW_COUNT); /* BRD-1 */
 }
 
 const struct stats_snapshot *stats_read(struct stats *stats, size_t index)

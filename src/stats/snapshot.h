@@ -18,7 +18,7 @@
  * Invariants:
  *   BRD-1  A snapshot does not change while it is being read, and a later read never returns an
  *          older one.
- *   BRD-2  A partition whose row could not be allocated is counted as hidden.
+ *   BRD-2  A partition omitted for lack of memory is counted in `partitions_hidden`.
  *
  * Threads: only the shard's thread writes to its slot; one reader at a time calls stats_read.
  */
@@ -176,8 +176,8 @@ bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns);
 /** Start a new, empty snapshot. */
 void stats_begin(struct stats_slot *slot, uint64_t now_ns);
 
-/** Add a zeroed partition row, valid until the next call. If out of memory, return NULL and count
- * the partition as hidden (BRD-2). */
+/** Add a zeroed partition row, valid until the next call. If out of memory, return NULL and
+ * increment partitions_hidden (BRD-2). */
 struct stats_partition *stats_add_partition(struct stats_slot *slot);
 
 /** Add a zeroed peer row, or return NULL if out of memory. */

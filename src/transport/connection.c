@@ -45,8 +45,8 @@ static void connection_shut(struct connection *connection, const char *reason)
     stream_close(&connection->stream);
 }
 
-/* Return whether @connection is closed and idle, under the lock. If so, the caller must finalize it
- * or wake the housekeeper. */
+/* Return whether @connection is closed and idle. Called under the lock. If so, the caller must
+ * release its resources or wake the background thread to do that. */
 static bool connection_can_finish(const struct connection *connection)
 {
     return connection->state == CONNECTION_CLOSED && !connection->is_reading &&
@@ -108,7 +108,7 @@ static void connection_end_activity(struct connection *connection, bool *activit
     }
 }
 
-/* Close the stream for @reason, and clear *@activity. */
+/* Close the stream for @reason, and clear *@activity (is_reading or is_writing). */
 static void connection_fail(struct connection *connection,
                             const char *reason,
                             bool *activity,
@@ -155,7 +155,7 @@ static void connection_count_sent(struct connection *connection)
     }
 }
 
-/* Refill the batch from the send queue. If the queue is empty, clear is_writing and return
+/* Take the next frames to write from the send queue. If it is empty, clear is_writing and return
  * false. */
 static bool connection_refill(struct connection *connection, bool may_call)
 {
@@ -191,8 +191,8 @@ static void connection_wrote(struct connection *connection, size_t bytes)
     (void)batch_written(&connection->batch, bytes);
 }
 
-/* Ensure that the batch has spans to write. If nothing is queued, clear is_writing and return
- * false. */
+/* Ensure that connection->batch has bytes to write, refilling it from the send queue. If nothing is
+ * queued, clear is_writing and return false. */
 static bool connection_prepare(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
@@ -529,7 +529,7 @@ void connection_open(struct connection *connection,
     connection_unlock(connection);
 
     if (options->handshake) {
-        /* No other thread knows the ID yet, so this frame goes first. */
+        /* No other thread knows the connection ID yet, so the handshake is the first frame sent. */
         enum pyr_err err =
             connection_send(connection, id, TRANSPORT_URGENT, options->handshake, false);
         if (err != PYR_OK) {

@@ -51,7 +51,7 @@ struct connection {
     struct transport *transport;
     uint32_t index; /* Slot in the connection table. */
 
-    /* Set on open. For PEER_IN, `node` is set by the handshake. */
+    /* Set on open. For an inbound peer connection, the handshake sets `node`. */
     enum transport_kind kind;
     struct node_id node;
     struct link *link; /* The peer's link, for PEER_OUT. */
@@ -72,7 +72,7 @@ struct connection {
     bool is_reading;
     bool is_writing;
     bool is_starved;          /* Reading is waiting for memory; the housekeeper resumes it. */
-    bool is_finishing;        /* A thread is finalizing the connection. */
+    bool is_finishing;        /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
@@ -85,7 +85,7 @@ struct connection {
     /* Owned by the writing thread. */
     struct batch batch;
 
-    /* The housekeeper's record of activity, for timeouts. */
+    /* Activity last seen by the housekeeper thread, for timeouts. */
     uint64_t reads_seen;
     uint64_t writes_seen;
     uint64_t opened_ns;

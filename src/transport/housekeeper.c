@@ -88,7 +88,8 @@ void *transport_housekeeper_run(void *arg)
     struct transport *transport = arg;
     uint64_t round_ns = transport->limits.idle_ms * NS_PER_MS / ROUNDS_PER_IDLE;
     uint64_t before_ns = io_now_mono_ns(transport->io);
-    uint64_t timeout_clock_ns = before_ns; /* The clock used for timeouts. */
+    /* The clock for connection timeouts. It skips long stalls of this thread. */
+    uint64_t timeout_clock_ns = before_ns;
     ASSERT(round_ns > 0);
 
     while (!transport->is_stopping) {

@@ -10,7 +10,7 @@
  * held. The only lock taken under it is that of a connection being freed.
  *
  * Invariants:
- *   KEEP-1  only the housekeeper starts and ends attempts to connect to a peer
+ *   KEEP-1  only the transport's housekeeper thread starts and ends attempts to connect to a peer
  */
 #ifndef TRANSPORT_INTERNAL_H
 #define TRANSPORT_INTERNAL_H
@@ -47,13 +47,14 @@ struct link {
     _Atomic bool
         has_peer_connected; /* The peer has connected to us since this link was last open. */
 
-    /* Desired state. Written under the transport's lock. */
+    /* The desired state of the connection to the peer. Written under the transport's lock. */
     _Atomic bool is_wanted;
     uint32_t generation; /* Incremented on each change of the desired state. */
     struct address address_wanted;
     struct transport_buffer *handshake;
 
-    /* Actual state, owned by the housekeeper. */
+    /* The link's actual state, as opposed to the desired one. Only the housekeeper thread uses
+     * it. */
     uint32_t generation_used;
     struct address address;
     struct transport_buffer *handshake_used;
@@ -108,7 +109,7 @@ struct transport {
 
     pthread_mutex_t lock;
     pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
-    bool has_work;         /* The housekeeper has work to do. */
+    bool has_work;         /* The background housekeeper thread has work to do. */
     _Atomic bool is_stopping;
     _Atomic bool
         is_starved;      /* A connection needs memory, so a buffer release wakes the housekeeper. */

@@ -177,7 +177,8 @@ static void link_dialed(struct transport *transport, struct link *link, uint64_t
     }
 }
 
-/* Adopt the desired address and handshake. No attempt may be in progress. */
+/* Switch @link to the most recently configured address and handshake. No connection attempt may be
+ * in progress. */
 static void link_refresh(struct transport *transport, struct link *link)
 {
     struct transport_buffer *before = link->handshake_used;

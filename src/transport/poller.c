@@ -19,7 +19,8 @@
 #define WANT_SHIFT 2
 #define HUNG_UP    UINT32_C(0x10) /* The peer hung up; a read will report it. */
 #define BUSY       UINT32_C(0x20)
-#define STOPPED    UINT32_C(0x40) /* `ready` must no longer be called. */
+/* The watch is stopped; its `ready` callback must no longer be called. */
+#define STOPPED UINT32_C(0x40)
 
 /* Consecutive callbacks for one watch before the others get a turn. */
 #define TURNS_MAX 16
@@ -69,8 +70,8 @@ static void watch_kick(struct watch *watch)
 
 /* -- Readiness -- */
 
-/* Return the directions that are both wanted and ready. If there are none, clear BUSY and return
- * 0. */
+/* Return the operations (read, write) that are requested on @watch and for which its socket is
+ * ready. If there are none, clear the BUSY flag and return 0. */
 static uint32_t watch_next(struct watch *watch)
 {
     uint32_t state = atomic_load(&watch->state);
@@ -85,11 +86,12 @@ static uint32_t watch_next(struct watch *watch)
     return 0;
 }
 
-/* Add @edges to the ready bits, and run the operations that are wanted and ready. */
+/* Mark the socket as readable or writable according to @edges, and call `ready` for each direction
+ * that is both requested and possible. */
 static void watch_dispatch(struct watch *watch, uint32_t edges)
 {
     if ((atomic_fetch_or(&watch->state, edges | BUSY) & BUSY) != 0) {
-        /* POLL-1: another thread is serving this watch and will see the new events before it
+        /* POLL-1: another thread is handling this socket and will see the new events before it
          * finishes. */
         return;
     }
@@ -146,7 +148,7 @@ int watch_open(struct watch *watch, int fd)
     };
     ASSERT(fd >= 0);
 
-    /* Keep BUSY: a thread may still be serving the old descriptor. */
+    /* Clear all flags but BUSY: a thread may still be in the callback for the old descriptor. */
     (void)atomic_fetch_and(&watch->state, BUSY);
     watch->fd = fd;
     return epoll_ctl(watch->poller->epoll, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : errno;
@@ -191,7 +193,7 @@ static uint32_t edges_of(uint32_t events)
     return edges;
 }
 
-/* Serve the watches queued so far. */
+/* Run the callbacks of the watched sockets that were queued for the polling thread. */
 static void poller_serve_kicks(struct poller *poller)
 {
     struct watch *watch = atomic_exchange(&poller->kicked, NULL);

@@ -19,7 +19,8 @@
  *
  * Invariants:
  *   POLL-1  a watch's `ready` callback never runs on two threads at once
- *   POLL-2  an operation that is wanted and ready always runs: no edge is lost
+ *   POLL-2  an operation that is wanted and ready always runs: no edge-triggered epoll event is
+ *           lost
  *
  * Thread-safe. A watch must stay allocated until the poller has stopped, because a stale event can
  * still point to it. It may be reopened in the meantime.
@@ -89,12 +90,12 @@ void watch_stop(struct watch *watch);
 /** Request one call of `ready` when @direction is possible. Thread-safe; does not block. */
 void watch_want(struct watch *watch, enum watch_direction direction);
 
-/** Clear the ready bit before attempting @direction, so that a new edge is not lost. Return the
- * previous state for watch_tried. */
+/** Clear the ready bit for @direction before a read or write, so that an edge-triggered event
+ * during it is not lost. Return the previous state for watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
-/** Restore the ready bit after an attempt that did not block, if it transferred everything
- * (@is_all) or @previous_state shows a hangup. */
+/** Mark the socket as ready again after a read or write that did not block, if that transferred
+ * everything (@is_all) or @previous_state shows a hangup. */
 void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,

@@ -182,7 +182,7 @@ void transport_defer_flush(struct transport *transport, struct connection *conne
     } while (!atomic_compare_exchange_weak(&transport->listed, &next, connection));
 }
 
-/* Detach the flush list and return it, oldest first. */
+/* Detach and return the list of connections with frames to flush, oldest first. */
 static struct connection *listed_take(struct transport *transport)
 {
     struct connection *first = NULL;
@@ -436,8 +436,8 @@ void transport_destroy(struct transport *transport)
 
 int transport_enable_inline_poll(struct transport *transport)
 {
-    /* Hold the lock, so that a concurrent transport_stop either runs first or undoes the
-     * handover. */
+    /* Hold the lock, so that a concurrent transport_stop either runs first or takes polling back
+     * from the caller. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
     (void)pthread_mutex_unlock(&transport->lock);

@@ -64,8 +64,8 @@ void wal_buffered_advance(struct wal *wal)
     ASSERT(wal->written_position >= wal->durable_position);
 }
 
-/* Write the new bytes of the open flush. A page that is touched for the first time is written
- * whole. */
+/* Write the bytes newly added to @flush to the page cache. The first write to a page covers all of
+ * it, so that the kernel need not read the page first. */
 static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struct pyr_error *reterr)
 {
     uint32_t from = flush->written;
@@ -106,8 +106,8 @@ void wal_buffered_close(struct wal *wal)
     };
     wal->tail_end = flush->header.position + flush->used;
     wal->is_last_empty = false;
-    /* A flush filled by buffered appends never holds state entries, so the next flush has none to
-     * repeat. */
+    /* Buffered appends never include truncate, promise or restart entries, so the next flush has
+     * none to repeat. */
     wal->repeat_count = 0;
     wal->repeat_list = 1 - wal->repeat_list;
     flush->state = WAL_FLUSH_STATE_WRITTEN;

@@ -323,8 +323,9 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Try to append the checkpoint's mark; the next poll retries. If the disk is full during shutdown,
- * give up: the checkpoint is valid, but no files are freed. */
+/* Try to append the WAL entry that records the checkpoint; on failure, the next poll retries. If
+ * the disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are
+ * freed. */
 static void mark_append(struct wal *wal)
 {
     ASSERT(wal->checkpoint.state == WAL_CHECKPOINT_MARKING);
@@ -346,7 +347,8 @@ static void mark_append(struct wal *wal)
     }
 }
 
-/* Free the WAL files that the checkpoint covers, now that its mark entry is durable (WAL-5). */
+/* Free the WAL files that the checkpoint covers, now that the WAL entry recording the checkpoint is
+ * durable (WAL-5). */
 static void files_free(struct wal *wal)
 {
     ASSERT(wal->durable_position >= wal->checkpoint.mark_end);
@@ -357,7 +359,8 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            /* WAL-5: the file precedes the durable checkpoint mark, so it has been synced. */
+            /* WAL-5: the file precedes the checkpoint's WAL entry, which is durable, so it has been
+             * synced. */
             ASSERT(!file->is_unsynced); /* WAL-5 */
             file->state = WAL_FILE_FREE;
         }

@@ -23,8 +23,9 @@
  * are kept in memory, and a checkpoint uses the last one at or below its caller's position.
  *
  * Invariants:
- *   CHK-1  A checkpoint never resumes above the position that its caller gave.
- *   CHK-2  A new checkpoint has a higher number than the previous one and resumes no earlier.
+ *   CHK-1  A checkpoint never makes replay start above the WAL position that its caller gave.
+ *   CHK-2  A new checkpoint has a higher number than the previous one and does not make replay
+ *          start earlier.
  *
  * Threads: the WAL's owner; the job touches only its own struct.
  */
@@ -47,7 +48,8 @@ struct wal_checkpoint {
 
 struct wal_run {
     uint64_t run;
-    /* Drawn at each start, to detect a rolled-back disk that reaches the same start count again. */
+    /* A random number chosen at each start. It exposes a rolled-back disk even if the start count
+     * (`run`) reaches the same value again. */
     uint64_t random;
     uint64_t files; /* Finding fewer files at startup means that some are missing. */
 };
@@ -57,7 +59,7 @@ struct wal_checkpoint_work {
     int state;       /* enum wal_checkpoint_state. */
     uint64_t number; /* Number of the last checkpoint written. */
     struct wal_link resume;
-    uint64_t mark_end; /* WAL position of the end of the checkpoint's mark entry. */
+    uint64_t mark_end; /* End position of the WAL entry that records this checkpoint. */
     struct io_job job;
     struct io *io;
     const char *dir;

@@ -598,7 +598,8 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     prepare->err = err_set_errno(&prepare->reason, error, "grow '%s' to %llu bytes", path,
                                  (unsigned long long)prepare->header.bytes);
     if (is_extended) {
-        /* A header may promise the new length, so a retry must never truncate the file. */
+        /* The file's header may already record the new length, so return an error that is not
+         * retried: a retry could truncate the file. */
         prepare->err = prepare->reason.code = PYR_ERR_IO;
     }
 }

@@ -33,14 +33,15 @@
 #include "io/io.h"
 #include "wal/format.h"
 
-/* Zeros are written in chunks of this size, since each write delays appends on the same device. */
+/* A new WAL file is filled with zeros in writes of this size. They are small because each one
+ * delays appends on the same device. */
 #define WAL_ZERO_BYTES (1 << 17)
 
 enum wal_file_state {
     WAL_FILE_FREE,      /* Holds nothing that is still needed. */
     WAL_FILE_PREPARING, /* Being recycled by a job. */
     WAL_FILE_READY,     /* Preallocated and ready for use. */
-    WAL_FILE_USED,      /* Active, or holds flushes that replay needs. */
+    WAL_FILE_USED,      /* Being written, or holds data that replay needs. */
     WAL_FILE_DAMAGED,   /* Bad headers or length; only during inspection. */
 };
 
@@ -67,7 +68,7 @@ struct wal_files {
     bool is_low_space; /* Recycle files, but do not create or grow any. */
     struct wal_file *rows;
     uint32_t count;
-    uint32_t short_count; /* Files that are not fully grown. */
+    uint32_t short_count; /* Number of WAL files not yet extended to their full length. */
     uint32_t rows_max;
     uint64_t generation_next;
 };
@@ -119,7 +120,7 @@ static inline uint64_t wal_files_left(const struct wal_files *files,
     return left > missing ? left - missing : 0;
 }
 
-/** Return how many zeros are written at a time. */
+/** Return the size of each write when zero-filling a WAL file. */
 static inline size_t wal_zero_bytes(const struct wal_identity *identity)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -140,7 +141,7 @@ struct wal_prepare {
     const char *dir;
     uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
-    int64_t zeros_end;       /* Fill the file up to here in this job. */
+    int64_t zeros_end;       /* This job fills the file with zeros up to here. */
     int64_t zeros_done;      /* Result: bytes filled so far. */
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
@@ -158,8 +159,9 @@ static inline bool wal_prepare_is_partial(const struct wal_prepare *prepare)
 /** Close and remove the partly created file of @prepare. Blocks. */
 void wal_prepare_abort(struct wal_prepare *prepare);
 
-/** Take a FREE file, or the next slot, for @prepare, and give it the next generation. Return false
- * if there is neither. A new file gets the length @new_bytes; a recycled one keeps its length. */
+/** Choose a FREE WAL file to recycle, or else an unused file slot, for the job @prepare, and give
+ * it the next generation number. Return false if there is neither. A new file gets the length
+ * @new_bytes; a recycled one keeps its length. */
 bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_prepare *prepare);
 
 /** Create or recycle the file. Touches nothing but @prepare. Blocks; any thread. */

@@ -87,7 +87,8 @@ static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool i
     return false;
 }
 
-/* Return how many bytes a flush of @class may take in @file from the WAL position @position on. */
+/* Return how many bytes of @file, from the WAL @position on, are available to entries of @class
+ * (data, state or checkpoint mark). */
 static uint64_t space_left(const struct wal *wal,
                            const struct wal_file *file,
                            uint64_t position,
@@ -141,8 +142,8 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* A data append waits for a file that is not full size to grow. On a full disk it moves on to
-     * the next file instead, so that a checkpoint can recycle this one. */
+    /* If the active file is not yet full size, a data append waits for it to grow. On a full disk
+     * the append moves on to the next file instead, so that a checkpoint can recycle this one. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
@@ -176,7 +177,7 @@ static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
     return wal->repeats + (size_t)list * WAL_STATE_ENTRIES_MAX;
 }
 
-/* Return the size of a flush header plus the repeated state entries. */
+/* Return the size of a flush header plus the entries that are repeated from the previous flush. */
 static uint64_t repeats_bytes(struct wal *wal)
 {
     ASSERT(wal->repeat_count <= WAL_STATE_ENTRIES_MAX);
@@ -190,7 +191,8 @@ static uint64_t repeats_bytes(struct wal *wal)
     return bytes;
 }
 
-/* Place @flush at the end of the WAL, and repeat the previous flush's state entries in it. */
+/* Assign @flush the position at the end of the WAL, and repeat in it the previous flush's truncate,
+ * promise and restart entries. */
 static void flush_place(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(!wal->gathering);
@@ -333,8 +335,8 @@ static enum pyr_err gathering_open(struct wal *wal,
     return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
 
-/* Keep a copy of the state entry @entry. The next flush repeats it, so that a repair can recover
- * it. */
+/* Keep a copy of @entry, which is not an append. The next flush repeats it, so that a repair can
+ * recover it if this flush is damaged. */
 static void repeat_add(struct wal *wal, const struct wal_entry *entry)
 {
     struct wal_flush *flush = wal->gathering;
@@ -520,8 +522,8 @@ static bool gathering_is_due(struct wal *wal)
     return false;
 }
 
-/* Return the next queued flush after @flush, or NULL. Open flushes bypass the queue and are
- * skipped. */
+/* Return the next queued flush after @flush, or NULL. Flushes written through the page cache are
+ * never queued, and are skipped. */
 static struct wal_flush *next_queued(const struct wal_flush *flush)
 {
     struct wal_flush *next = flush->next;

@@ -73,15 +73,19 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    /* No new entries; only records durable_upto and repeats the previous flush's state entries. */
+    /* No new entries; only records the durable position and repeats the previous flush's truncate,
+     * promised-epoch and reset entries. */
     WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last flush of a clean shutdown. */
-    WAL_FLUSH_OPEN = 1 << 2,  /* Filled by buffered appends; the next header records its end. */
-    WAL_FLUSH_CUT = 1 << 3,   /* Written by a repair, which discarded everything after it. */
+    /* Filled entry by entry through the page cache; the next flush's header records where the
+     * entries end. */
+    WAL_FLUSH_OPEN = 1 << 2,
+    WAL_FLUSH_CUT = 1 << 3, /* Written by a WAL repair, which discarded everything after it. */
 };
 
 enum wal_entry_flag {
-    WAL_ENTRY_REPEAT = 1 << 0, /* A copy of a state entry in the previous flush. */
+    /* A redundant copy of a truncate, promised-epoch or reset entry of the previous flush. */
+    WAL_ENTRY_REPEAT = 1 << 0,
 };
 
 /* Identifies a WAL; the source of its checksum seeds. */
@@ -112,14 +116,15 @@ struct wal_flush_header {
     uint64_t checksum;      /* Checksum of this header. */
 };
 
-/* The location of a flush, which its entries' checksums cover. */
+/* The location of a flush (one WAL write), which is included in its entries' checksums. */
 struct wal_flush_location {
     uint64_t position; /* WAL position of the flush. */
     uint64_t run;
     uint64_t sequence;
 };
 
-/* The end of a chain of flushes: what the next flush must follow (WAL-3). */
+/* Where the WAL ends. The next flush must continue from this position and name the last flush as
+ * its predecessor (WAL-3). */
 struct wal_link {
     uint64_t position; /* Where the next flush goes, if it fits in the file. */
     uint64_t sequence; /* This and the following fields describe the last flush. */
@@ -128,7 +133,7 @@ struct wal_link {
     uint32_t used;
 };
 
-/* The payload of a checkpoint mark. */
+/* The payload of the WAL entry that records that a checkpoint was written. */
 struct wal_mark {
     uint64_t number;
     uint64_t resume_position;
@@ -180,7 +185,7 @@ enum wal_header_status {
 enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
                                               struct wal_file_header *ret_header);
 
-/** Return the seed of the flush headers of @generation. */
+/** Return the checksum seed for the flush headers in the WAL file of @generation. */
 uint64_t wal_flush_seed(const struct wal_identity *identity, uint64_t generation);
 
 /** Write @header at @data, and set header->checksum. */
@@ -195,7 +200,7 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
                              const uint8_t data[WAL_FLUSH_HEADER_BYTES],
                              struct wal_flush_header *ret_header);
 
-/** Return the seed of the entries of the flush at @place. */
+/** Return the checksum seed for the entries of the flush at @place. */
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
 
@@ -215,7 +220,7 @@ void wal_entry_encode(const struct wal_entry *entry,
 
 /* A decoded entry with its on-disk flags and size. */
 struct wal_entry_view {
-    struct wal_entry entry; /* parts[0] points into the flush. */
+    struct wal_entry entry; /* Its payload, parts[0], points into the buffer that was decoded. */
     uint8_t flags;
     uint32_t bytes; /* Distance to the next entry. */
 };
@@ -231,7 +236,7 @@ bool wal_entry_decode(struct bytes flush,
 /** Write @mark as a payload. */
 void wal_mark_encode(const struct wal_mark *mark, uint8_t data[WAL_MARK_BYTES]);
 
-/** Read a mark from @payload; return whether it has the right length. */
+/** Decode the @payload of a WAL checkpoint entry; return whether it has the right length. */
 bool wal_mark_decode(struct bytes payload, struct wal_mark *ret_mark);
 
 #endif /* WAL_FORMAT_H */

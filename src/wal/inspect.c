@@ -215,7 +215,7 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* Replay has no error of its own to report. If it has, that one is more precise. */
+    /* True if replay gave no specific error. Otherwise its message is more precise and is kept. */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
@@ -356,8 +356,8 @@ static const struct wal_file *find_repair_position(const struct wal_inspect *ins
     return file;
 }
 
-/* Lower the checkpoint's durable position to the end of the chain, and move its resume position if
- * that file is missing. */
+/* Lower the checkpoint's durable position to the end of the last valid flush, and move its replay
+ * start position if that WAL file is missing. */
 static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -382,8 +382,8 @@ static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_err
     return wal_checkpoint_write(inspect->io, inspect->dir, identity, checkpoint, reterr);
 }
 
-/* Write the empty flush that ends the chain. Its higher run number makes replay ignore all later
- * flushes. */
+/* Write an empty flush that becomes the end of the repaired WAL. Its higher run number (count of
+ * WAL starts) makes replay ignore all later flushes. */
 static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
                                        uint64_t run,
                                        struct pyr_error *reterr)

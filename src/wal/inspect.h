@@ -23,7 +23,7 @@
  *
  * Invariants:
  *   INSP-1  Only wal_inspect_repair() writes.
- *   INSP-2  A repair discards only what follows the end of the chain.
+ *   INSP-2  A repair discards only what follows the unbroken chain of valid WAL flushes.
  *
  * Threads: one; blocks.
  */
@@ -63,10 +63,10 @@ struct wal_inspect_entry {
     uint64_t position;
 };
 
-/* Where the chain of flushes ends, and whether startup would accept the WAL. */
+/* Where the WAL's valid data ends, and whether startup would accept the WAL. */
 struct wal_inspect_end {
     bool is_corrupt;       /* Startup would fail. */
-    uint64_t position;     /* WAL position of the end. */
+    uint64_t position;     /* WAL position at which replay would stop. */
     uint32_t slot;         /* The file that holds the end position. */
     int64_t in_file;       /* The offset in that file. */
     uint64_t durable_upto; /* Highest position known to have been durable. */

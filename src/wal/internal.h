@@ -20,7 +20,8 @@
 #include "wal/files.h"
 #include "wal/replay.h"
 
-/* Maximum payload of a state entry, which is copied so that the next flush can repeat it. */
+/* Maximum payload of a state entry (any entry but an append). It is copied, because the next flush
+ * repeats it for redundancy. */
 #define WAL_STATE_PAYLOAD_BYTES_MAX 128
 
 enum wal_flush_state {
@@ -41,11 +42,14 @@ struct wal_flush {
     struct wal_flush *next; /* In the ordered list or the free list. */
     struct wal_file *file;
     struct wal_flush_header header;
-    uint64_t seed;        /* Checksum seed of its entries. */
-    uint32_t used;        /* Bytes of the header, the repeated state entries and the new entries. */
+    uint64_t seed; /* Seed for the checksums of this flush's entries. */
+    /* Bytes of the header, the entries repeated from the previous flush, and the new entries. */
+    uint32_t used;
     uint32_t entry_count; /* Repeats included. */
-    uint32_t state_count; /* State entries, which the next flush repeats. */
-    uint32_t written;     /* Open flush only: bytes already in the page cache. */
+    /* Number of truncate, promise and restart entries, which the next flush repeats for
+     * redundancy. */
+    uint32_t state_count;
+    uint32_t written;     /* For buffered appends: bytes already in the page cache. */
     bool needs_durable;   /* Some entry needs stable storage. */
     bool is_due;          /* Submit as soon as possible. */
     uint64_t deadline_ns; /* Submit by this time. */
@@ -53,7 +57,8 @@ struct wal_flush {
     struct io_transfer transfer;
 };
 
-/* A copy of a state entry, to be repeated in the next flush. */
+/* A copy of a truncate, promised-epoch or reset entry. The next flush repeats it, so that a repair
+ * can recover it. */
 struct wal_repeat {
     struct wal_entry entry;
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
@@ -63,31 +68,33 @@ struct wal_repeat {
 enum wal_class {
     WAL_CLASS_DATA,  /* Leaves two. */
     WAL_CLASS_STATE, /* Leaves one. */
-    WAL_CLASS_MARK,  /* Checkpoint marks may use the last reserved file, since they free files. */
+    WAL_CLASS_MARK,  /* A checkpoint's entry may use the last file, since it frees files. */
 };
 
 /* A sync round: syncs, one by one, the files that have non-durable writes. */
 struct wal_sync {
     bool is_running;
     struct io_op op;
-    uint64_t upto; /* Everything written below this position is durable when the round ends. */
+    uint64_t upto; /* Everything written below this position is durable once these syncs finish. */
     struct wal_file *file; /* The file being synced. */
 };
 
-/* Growth of files that are not yet full size (grow.c). Shares the prepare job with prealloc.c. */
+/* State for extending WAL files that are not yet full size (grow.c). It uses the same background
+ * job as file creation (prealloc.c). */
 struct wal_growth {
     struct wal_prepare step;
-    struct wal_file *file;       /* The file that the running step extends. */
-    uint64_t entry_bytes_max;    /* Largest flush that had to wait for growth. */
-    bool is_disk_full;           /* The last step failed for lack of space. */
+    struct wal_file *file;       /* The WAL file that is being extended. */
+    uint64_t entry_bytes_max;    /* Largest flush that had to wait for a file to be extended. */
+    bool is_disk_full;           /* The last attempt to extend a file failed for lack of space. */
     struct io_timer retry_timer; /* Delays the next growth step after a failure. */
 };
 
 enum wal_checkpoint_state {
     WAL_CHECKPOINT_NONE,
     WAL_CHECKPOINT_WRITING, /* A job is writing the checkpoint file. */
-    WAL_CHECKPOINT_MARKING, /* The file is durable; its mark is not appended yet. */
-    WAL_CHECKPOINT_MARKED,  /* The mark is appended but not yet durable. */
+    /* The checkpoint file is durable, but the WAL entry that records it is not appended yet. */
+    WAL_CHECKPOINT_MARKING,
+    WAL_CHECKPOINT_MARKED, /* The checkpoint's WAL entry is appended but not yet durable. */
 };
 
 struct wal {
@@ -105,22 +112,25 @@ struct wal {
 
     /* Files. */
     struct wal_files files;
-    struct wal_file *active; /* Where the next flush goes, if it fits. */
+    struct wal_file *active; /* The file that the next flush goes to, if it fits. */
     uint64_t run;
-    bool is_reserve_taken; /* A reserved file was used; data appends wait until it is replaced. */
-    bool is_prepare_due;   /* Fewer files may be ready than wanted. */
-    bool is_disk_full;     /* The last file creation failed for lack of space. */
+    /* A WAL file reserved for state entries was used; appends wait until it is replaced. */
+    bool is_reserve_taken;
+    bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
+    bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
-    uint64_t waits_spare_before; /* counters.waits_spare when the current file was started. */
+    /* How many appends had waited for a spare file when the current file was started. */
+    uint64_t waits_spare_before;
     struct io_job prepare_job;
     struct wal_prepare prepare;
-    uint8_t *zeros; /* wal_zero_bytes() of zeros, then a block for headers. */
+    /* wal_zero_bytes() of zeros for filling new files, then one block for file headers. */
+    uint8_t *zeros;
     struct wal_growth growth;
 
     /* Opening. */
     struct wal_dual_file checkpoint_file; /* The loaded checkpoint file. */
     struct bytes body;                    /* The caller's part of the checkpoint file. */
-    uint64_t replay_durable_upto;         /* The durable position that the checkpoint records. */
+    uint64_t replay_durable_upto; /* How far the WAL was durable, according to the checkpoint. */
     struct wal_replay replay;
 
     /* Flushes. */
@@ -129,22 +139,26 @@ struct wal {
     struct wal_flush *flushes;
     /* Number of flush buffers: gather_count, plus one for oversized entries. */
     uint32_t flush_count;
-    uint8_t *gather_memory; /* Backs all buffers but the large one. */
+    uint8_t *gather_memory; /* Memory of all flush buffers except the one for oversized entries. */
     uint8_t *large_memory;
     struct wal_flush *free_first;
-    struct wal_flush *large; /* For oversized entries; NULL while in use. */
+    struct wal_flush *large; /* The flush buffer for oversized entries; NULL while in use. */
     struct wal_flush *order_first;
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
     struct wal_flush *open; /* The flush that buffered appends are filling, or NULL. */
-    uint32_t extent_bytes;  /* Size of the open flush; the next one doubles it. */
-    uint64_t tail_end;      /* End of the last closed flush, as reported to callers. */
+    uint32_t extent_bytes; /* Space reserved for the current buffered appends; doubles each time. */
+    uint64_t tail_end;     /* End of the last closed flush, as reported to callers. */
     uint32_t in_flight;
-    bool is_last_empty;         /* The last flush closed is an empty one. */
-    struct wal_repeat *repeats; /* Two alternating lists of WAL_STATE_ENTRIES_MAX. */
-    uint32_t repeat_list;       /* Index of the list in `repeats` that the gathering flush fills. */
-    uint32_t repeat_count;      /* State entries in the previous flush. */
+    bool is_last_empty; /* The last flush closed is an empty one. */
+    /* Copies of non-append entries for the next flush to repeat: two alternating lists of
+     * WAL_STATE_ENTRIES_MAX. */
+    struct wal_repeat *repeats;
+    /* Which list in `repeats` collects entries for the flush that is being filled. */
+    uint32_t repeat_list;
+    /* Non-append entries of the previous flush, which the next one repeats. */
+    uint32_t repeat_count;
 
     /* Positions. */
     uint64_t written_position;
@@ -157,7 +171,7 @@ struct wal {
     struct io_timer gather_timer;
     struct io_timer idle_timer;
     struct io_timer retry_timer;
-    /* Deadline of the gather timer, or IO_TIME_NEVER if it is not running. */
+    /* When gather_timer submits the buffered entries, or IO_TIME_NEVER if it is not running. */
     uint64_t gather_timer_ns;
     bool is_idle_timed;
     uint64_t idle_position; /* The durable position when the WAL became idle. */
@@ -188,21 +202,22 @@ void wal_timers_init(struct wal *wal);
 
 /* -- flush.c -- */
 
-/** Copy @entry into the gathering flush, opening one if need be; errors as wal_append(). */
+/** Copy @entry into the flush that is collecting entries, starting one if needed. Errors are those
+ * of wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
                                          const struct wal_entry *entry,
                                          enum wal_class class,
                                          uint64_t *ret_position,
                                          struct pyr_error *reterr);
 
-/** Close the gathering flush: write its header and queue it. */
+/** Close the flush that is accepting entries: write its header and queue it. */
 void wal_flush_close(struct wal *wal);
 
 /** Queue an empty flush with @flags. Return false if there is no space or buffer for it. */
 bool wal_flush_empty(struct wal *wal, uint16_t flags);
 
 /** Close any current flush and start a new one with space for an entry of @entry_bytes. A nonzero
- * @extent_bytes sets header.bytes, as far as that fits. Errors as for wal_append(). */
+ * @extent_bytes fixes its size on disk, as far as that fits. Errors as for wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
                                         uint64_t entry_bytes,
                                         uint32_t extent_bytes,
@@ -213,7 +228,8 @@ MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
 /** Retire completed flushes from the front of the list, and advance the positions. */
 void wal_flush_retire(struct wal *wal);
 
-/** Submit queued flushes, and the gathering one if it is due, while `depth` allows. */
+/** Submit the queued flushes, and the one still collecting entries if it is due, up to `depth` in
+ * flight. */
 void wal_flush_submit(struct wal *wal);
 
 /** Fail the WAL because the operation @what on @file returned the errno value @error. */
@@ -221,7 +237,7 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
 
 /* -- sync.c -- */
 
-/** Start a sync round if one is needed and none is running. */
+/** Start syncing the WAL files that have unsynced writes, if needed and not already under way. */
 void wal_flush_sync(struct wal *wal);
 
 /* -- buffered_append.c -- */
@@ -233,10 +249,11 @@ MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
                                             uint64_t *ret_position,
                                             struct pyr_error *reterr);
 
-/** Close the flush that buffered appends are filling. */
+/** Close the open flush, to which appends are being written through the page cache. */
 void wal_buffered_close(struct wal *wal);
 
-/** Advance the written position over the open flush, if all earlier flushes are complete. */
+/** Advance the written position past the flush that buffered appends are still filling, if all
+ * earlier flushes are complete. */
 void wal_buffered_advance(struct wal *wal);
 
 /* -- checkpoint.c -- */
@@ -257,14 +274,15 @@ void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */
 
-/* Space that data appends leave free in a file that is still growing, for state entries, checkpoint
- * marks and empty flushes. */
+/* Space that data appends leave free in a WAL file that is still growing, for control entries (such
+ * as truncations and checkpoint marks) and empty flushes. */
 #define WAL_GROWTH_HEADROOM_BYTES (32 * KIB)
 
 /** Return the length for a file that is created now. */
 uint64_t wal_new_file_bytes(const struct wal *wal);
 
-/** Start a growth step if too little space lies ahead of the write position and no job runs. */
+/** Start extending the WAL file if too little space lies ahead of the write position and no other
+ * file job is running. */
 void wal_growth_start(struct wal *wal);
 
 /** Callback of growth.retry_timer. */

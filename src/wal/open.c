@@ -19,7 +19,8 @@
 #include "wal/internal.h"
 #include "wal/read_exact.h"
 
-/* Resume points per file: 64 steps, plus one at the start and one for rounding. */
+/* Points per file at which replay can start: one per 64th, plus one at the start and one for
+ * rounding. */
 enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 
 /* Buffer space needed in addition to the first entry's payload. */
@@ -463,8 +464,8 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* A resume point needs a bound on the run number (count of WAL starts). The previous flush's is
-     * not available, and this flush's works as well. */
+    /* A replay start point needs a bound on the run number (count of WAL starts). The previous
+     * flush's number is not available, so use this flush's. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -502,7 +503,8 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        /* Repair unused files too, since the next replay may look for the chain in them. */
+        /* Also repair the headers of files past the end of the WAL, since the next replay may look
+         * for flushes in them. */
         bool needs_repair =
             file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->has_stale_header);
         enum pyr_err err =

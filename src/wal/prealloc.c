@@ -9,8 +9,8 @@
  *      active   |#########.....................|      written
  *      spare    |0000000000000.................|      zero-filled
  *
- * When the spare is ahead of that target, one chunk is written per pause. Reserved files (WAL-8),
- * and a file that an append is waiting for, are filled at once.
+ * When the spare is ahead of that target, filling slows to one chunk every PREPARE_PAUSE_NS. Files
+ * reserved for state entries (WAL-8), and a file that an append is waiting for, are filled at once.
  *
  * Lack of space or memory is retried; any other error fails the WAL.
  *
@@ -24,13 +24,14 @@
 /* Delay before retrying a failed file creation. */
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)
 
-/* Pause between chunks when ahead of the target; fills 64 MiB in two seconds. */
+/* Pause between the writes that zero-fill a new WAL file, when ahead of schedule; fills 64 MiB in
+ * two seconds. */
 #define PREPARE_PAUSE_NS (4 * NS_PER_MS)
 
-/* One spare plus the reserved files. */
+/* Empty WAL files to keep ready: one spare, plus those reserved for state entries. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
 
-/* Return how far the new file should be filled by now. */
+/* Return how many bytes of the new WAL file should be zero-filled by now. */
 static int64_t fill_target(const struct wal *wal)
 {
     ASSERT(!wal->is_preparing);
@@ -58,7 +59,8 @@ static void prepare_done(struct io_job *job)
 
     wal->is_preparing = false;
     if (wal_prepare_is_partial(prepare)) {
-        /* Alternate with file growth, which shares the job slot and would otherwise starve. */
+        /* Between chunks of the new file, let the active file grow. Both use the same background
+         * job, so growth would otherwise starve. */
         wal_growth_start(wal);
         if (wal->state == WAL_STATE_OPEN) {
             io_timer_start(wal->loop, &wal->retry_timer,
@@ -88,7 +90,8 @@ static void prepare_done(struct io_job *job)
     wal_poll(wal);
 }
 
-/* Return whether a job should run now, to continue the current file or to start the next. */
+/* Return whether a job should run now, to continue zero-filling a new WAL file or to start
+ * preparing the next one. */
 static bool prepare_choose(struct wal *wal)
 {
     ASSERT(!wal->is_preparing);

@@ -11,8 +11,8 @@
 /* What was found at the expected position of the next flush. */
 enum flush_status {
     FLUSH_GOOD,
-    FLUSH_ABSENT, /* No flush that continues the chain. */
-    FLUSH_BAD,    /* The header continues the chain, but an entry is bad. */
+    FLUSH_ABSENT, /* No valid successor to the previous flush. */
+    FLUSH_BAD,    /* The header follows from the previous flush, but an entry is invalid. */
 };
 
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options)
@@ -157,8 +157,8 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Like validate_flush(), but reread a bad or open flush from the device if it came from the page
- * cache. */
+/* Like validate_flush(), but reread an invalid or unfinished flush from the device if it came from
+ * the page cache. */
 static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
                                              const struct wal_file *file,
                                              int64_t position,
@@ -188,11 +188,16 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
 /* Results of the scan past the last good flush. */
 struct scan {
     uint64_t bad_position; /* Where the next flush should have been. */
-    uint64_t good_end;     /* Durable data past this position has been lost. */
-    uint64_t proof_upto;   /* The highest durable_upto found; 0: none. */
-    uint64_t proof_where;  /* Position of the flush that recorded it; 0: the checkpoint. */
-    uint64_t cut_bytes; /* Size of the discarded flushes, excluding leftovers of earlier starts. */
-    uint64_t leftovers; /* Flushes left over from earlier starts of the WAL. */
+    uint64_t good_end;     /* End of the last good flush. Anything durable past it has been lost. */
+    /* Highest WAL position that any scanned flush header records as durable; 0: none. */
+    uint64_t proof_upto;
+    /* Position of the flush that recorded proof_upto; 0: the checkpoint did. */
+    uint64_t proof_where;
+    /* Size of the discarded flushes, excluding stale ones from before the WAL was last
+     * restarted. */
+    uint64_t cut_bytes;
+    /* Number of stale flushes found, written before the WAL was last restarted. */
+    uint64_t leftovers;
 };
 
 static void scan_record(struct scan *scan,
@@ -344,8 +349,8 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Return whether the scan can be skipped: the WAL was last shut down cleanly, or was never
- * started. */
+/* Return whether the search for flushes past the last valid one can be skipped: the WAL was last
+ * shut down cleanly, or was never started. */
 static bool nothing_follows(const struct wal_replay *replay)
 {
     ASSERT(!replay->is_ended);
@@ -357,7 +362,7 @@ static bool nothing_follows(const struct wal_replay *replay)
     return is_last || replay->options.run == 0; /* WAL-7 */
 }
 
-/* The chain has ended: decide between torn and corrupt (REPL-2). */
+/* No valid flush follows: decide whether that is a torn write or corruption (REPL-2). */
 static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *reterr)
 {
     ASSERT(!replay->is_ended);
@@ -393,7 +398,7 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
 
 /* -- Iteration -- */
 
-/* Extend the chain with the current, verified flush. */
+/* Accept the current, verified flush as the one that the next must follow. */
 static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
@@ -466,8 +471,8 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
     return true;
 }
 
-/* A mark newer than the checkpoint file means that the file was rolled back, and the WAL files that
- * it needs may have been recycled. */
+/* Fail if the WAL records a newer checkpoint than the checkpoint file holds. That file was then
+ * rolled back, and the WAL files that it needs may have been recycled. */
 static enum pyr_err mark_check(const struct wal_replay *replay,
                                const struct wal_entry_view *view,
                                struct pyr_error *reterr)
@@ -501,8 +506,9 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* Repeated state entries exist only for repair. The original was in the previous flush,
-         * which was replayed or is covered by the checkpoint. */
+        /* Skip the backup copies of state entries (such as truncations), which exist only for
+         * repair. The original was in the previous flush, which was replayed or is covered by the
+         * checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
         *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
     }

@@ -28,10 +28,11 @@
  *
  * Invariants:
  *   REPL-1  Replay returns a prefix of the appended entries, in order and without gaps.
- *   REPL-2  Replay discards nothing that a durable_upto of the chain or of the checkpoint covers.
+ *   REPL-2  Replay discards nothing that a valid flush header or the checkpoint records as durable
+ *           (durable_upto).
  *   REPL-3  Replay writes nothing.
- *   REPL-4  The end of the chain and the length of an open flush are read from the device, never
- *           from the page cache.
+ *   REPL-4  Replay reads from the device, never from the page cache, to find the last valid flush
+ *           and the length of a flush that was still being appended to.
  *
  * Threads: the caller's; blocks.
  */
@@ -54,12 +55,13 @@ struct wal_replay_options {
 
 struct wal_replay {
     struct wal_replay_options options;
-    struct wal_link link; /* The end of the chain, as of the last good flush. */
-    uint64_t good_end;    /* End of the last good flush, or of its valid entries if it is open. */
+    struct wal_link link; /* What the next flush must follow, given the last valid one. */
+    /* End of the last valid flush, or of its valid entries if it was still being appended to. */
+    uint64_t good_end;
     bool is_ended;
-    bool is_last_empty; /* The last good flush is an empty one. */
+    bool is_last_empty; /* The last valid flush has no new entries. */
     struct wal_window window;
-    /* The current flush, inside the window. */
+    /* The flush being replayed, whose bytes are in the read buffer `window`. */
     struct wal_flush_header header;
     const uint8_t *flush;
     uint64_t seed;
@@ -67,7 +69,7 @@ struct wal_replay {
     uint32_t end; /* Where the entries end. */
     struct wal_replay_entry entry;
     struct wal_replay_report report;
-    /* State of the scan past the end of the chain. */
+    /* State of the search for intact flushes past the point where replay stopped. */
     const struct wal_file *scan_file; /* NULL: done. */
     int64_t scan_position;
     /* The highest position known to have been durable, once replay has ended. */
@@ -96,13 +98,13 @@ MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                               const struct wal_replay_entry **ret_entry,
                                               struct pyr_error *reterr);
 
-/* -- Scanning past the end of the chain -- */
+/* -- Scanning past the last good flush -- */
 
-/** Start scanning after the last good flush. The chain must have ended. */
+/** Start scanning the WAL past the last good flush. Normal replay must have reached its end. */
 void wal_replay_scan_start(struct wal_replay *replay);
 
-/** Return the next valid flush header, or NULL after the last file. It belongs to the lost part of
- * the chain or to an older run. Blocks. */
+/** Return the next valid flush header past the point where replay ended, or NULL after the last
+ * file. The flush was either cut off by damage or written before an earlier restart. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);

@@ -37,8 +37,8 @@ static void view_close(struct wal_window *window)
     window->view_file = NULL;
 }
 
-/* Open and map @file without O_DIRECT. On failure the view stays NULL and reads go to the
- * device. */
+/* Open and map @file without O_DIRECT, to read it from the page cache. On failure window->view
+ * stays NULL and reads go to the device. */
 static void view_open(struct wal_window *window, const struct wal_file *file)
 {
     ASSERT(file->file);
@@ -129,7 +129,7 @@ static struct wal_piece piece_of(struct wal_window *window,
 
 /* -- The buffers -- */
 
-/* Enlarge buffer @turn to at least @bytes, keeping its contents. */
+/* Enlarge the read buffer with index @turn to at least @bytes, keeping its contents. */
 static enum pyr_err buffer_grow(struct wal_window *window,
                                 uint32_t turn,
                                 size_t bytes,
@@ -181,7 +181,7 @@ static void ahead_drop(struct wal_window *window)
     window->has_ahead = false;
 }
 
-/* Start reading the next piece of the file, if memory allows. */
+/* Start reading ahead in the file, if memory allows. */
 static void ahead_start(struct wal_window *window)
 {
     ASSERT(!window->has_ahead);

@@ -22,7 +22,8 @@
  * Otherwise it calls wal_window_bypass_cache() and rereads from the device (REPL-4).
  *
  * Invariants:
- *   WIN-1  While a read-ahead job runs, nothing else touches its piece, buffer or descriptor.
+ *   WIN-1  While a read-ahead job runs, nothing else touches the WAL range that it reads, its
+ *          buffer or its file descriptor.
  *
  * Threads: the caller's; blocks. Memory: two buffers, enlarged for a long flush.
  */
@@ -44,7 +45,7 @@ struct wal_piece {
     int64_t position;
     struct bytes_mut span;
     int error;      /* Result: 0 or an errno value. */
-    bool is_cached; /* Result: read from the page cache. */
+    bool is_cached; /* Result: the data came from the page cache. */
     struct io_job job;
     bool is_running;
 };
@@ -53,7 +54,8 @@ struct wal_window {
     const struct wal_files *files; /* Borrowed. */
     struct io_loop *loop;          /* Runs read-ahead jobs; NULL disables read-ahead. */
     size_t piece_bytes;            /* Size of one read. */
-    size_t headroom_bytes;         /* Headroom for the unconsumed end of the previous piece. */
+    /* Space at a buffer's start for the unconsumed end of the previous read. */
+    size_t headroom_bytes;
     uint8_t *buffers[2];
     size_t bytes_max[2];
     uint32_t turn; /* Index of the current buffer. */
@@ -65,10 +67,10 @@ struct wal_window {
     bool is_cached;      /* Some of the buffered data came from the page cache. */
     bool bypasses_cache; /* All bytes come from the device. */
     uint64_t bytes_read;
-    /* The next piece, in the other buffer. */
+    /* Read-ahead: the next piece of the file, in the second buffer. */
     bool has_ahead;
     struct wal_piece ahead;
-    /* Buffered access to the current file. */
+    /* The file that `view` has open without O_DIRECT. */
     const struct wal_file *view_file;
     struct io_file *view; /* NULL if unavailable. */
     const uint8_t *map;   /* Used only for mincore, never read. */

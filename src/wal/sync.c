@@ -19,7 +19,7 @@
 #include "base/mutant.h"
 #include "wal/internal.h"
 
-/* Return the file with the lowest generation that this round has still to sync, or NULL. */
+/* Return the oldest WAL file that the running sync has yet to fsync, or NULL. */
 static struct wal_file *sync_next(struct wal *wal)
 {
     ASSERT(!wal->open || wal->open->written <= wal->open->used);
@@ -33,7 +33,7 @@ static struct wal_file *sync_next(struct wal *wal)
     return found;
 }
 
-/* Finish the round: everything written below its `upto` is durable. */
+/* Finish a round of file syncs: everything written below wal->sync.upto is now durable. */
 static void sync_end(struct wal *wal)
 {
     ASSERT(wal->sync.is_running);
@@ -43,7 +43,7 @@ static void sync_end(struct wal *wal)
     uint64_t position = wal->sync.upto;
     if (wal->unsynced_end == wal->sync.upto) {
         wal->unsynced_end = 0;
-        /* Everything after the synced range was written durably. */
+        /* Any writes since the sync began were durable writes, which need no sync. */
         position = wal->written_position;
     }
     wal->durable_position =

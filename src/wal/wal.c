@@ -101,7 +101,7 @@ static void idle_fire(struct io_timer *timer)
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
         return;
     }
-    (void)wal_flush_empty(wal, 0); /* Best effort: skipped if there is no space. */
+    (void)wal_flush_empty(wal, 0); /* Best effort: skipped if the WAL has no space. */
     wal_poll(wal);
 }
 
@@ -225,7 +225,8 @@ static void need_apply(struct wal_flush *flush, struct wal_need need)
         flush->is_due = flush->is_due || flush->used >= WAL_WRITTEN_BYTES_MAX;
         break;
     case WAL_NEED_WRITTEN_NOW:
-        flush->is_due = true; /* Reached only for state entries, which are durable at once. */
+        /* Reached only for state entries (such as truncations), which are flushed at once. */
+        flush->is_due = true;
         break;
     }
 }

@@ -46,13 +46,15 @@
  *   WAL-3  Flushes form a chain: each has the next sequence number, directly follows its
  *          predecessor or starts the next file, and holds the checksum of its predecessor's header.
  *   WAL-4  After the first failed write or sync, nothing is acknowledged or retried.
- *   WAL-5  A file is reused only after the mark of a checkpoint that covers all its entries is
- *          durable.
+ *   WAL-5  A file is reused only after a checkpoint covers all its entries and the WAL entry that
+ *          records this checkpoint is durable.
  *   WAL-6  An empty flush is never followed by another empty flush.
- *   WAL-7  A run's number is durable before any flush of that run is written.
- *   WAL-8  Two files stay reserved for state entries; data appends never use them.
+ *   WAL-7  The run number, which each start of the process increments, is durable before any flush
+ *          with that number is written.
+ *   WAL-8  Two files stay reserved for truncations, epoch changes and checkpoint markers; data
+ *          appends never use them.
  *   WAL-9  Replay returns a gapless prefix of the appended entries, and discards nothing that a
- *          durable_upto covers.
+ *          flush header or the checkpoint records as durable (durable_upto).
  *
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
@@ -111,8 +113,8 @@ struct wal_entry {
     enum wal_entry_kind kind;
     struct log_id log;
     int64_t offset; /* Append: base offset. Truncate, restart: the log's new end. */
-    /* Append: the batch's epoch. Promise: the promised epoch. Restart: the epoch of the batch
-     * before `offset`. */
+    /* By entry kind: APPEND, the batch's epoch; PROMISE, the promised epoch; RESTART, the epoch of
+     * the batch before `offset`. */
     int32_t epoch;
     uint64_t number; /* Per-log entry sequence number. */
     /* 0 if the log is not replicated, else 1 + (`offset` - high watermark) at append time. See
@@ -125,8 +127,8 @@ struct wal_entry {
     struct wal_segment_ref segment; /* Indirect appends only. */
 };
 
-/** Return the commit lag of an entry at @offset of a replicated log that is committed up to
- * @committed. */
+/** Return the commit_lag field for an entry at @offset: one plus its distance from the high
+ * watermark @committed, capped at UINT32_MAX. */
 static inline uint32_t wal_commit_lag(int64_t offset, int64_t committed)
 {
     ASSERT(committed <= offset);
@@ -147,14 +149,14 @@ enum wal_need_kind {
     WAL_NEED_DURABLE_NOW, /* Sync policy `always`. */
     WAL_NEED_DURABLE_BY,  /* Sync policy `batch`: the durable write starts by the deadline. */
     WAL_NEED_WRITTEN_BY,  /* Sync policy `os`: a non-durable write starts by the deadline. */
-    /* Sync policy `os`, unbuffered: in the page cache when the call returns. It survives a process
-     * crash once the written position reaches it. */
+    /* Sync policy `os`, written at once: the entry is in the page cache when the call returns. It
+     * survives a process crash once wal_written_position() reaches it. */
     WAL_NEED_WRITTEN_NOW,
 };
 
 struct wal_need {
     enum wal_need_kind kind;
-    uint64_t deadline_ns; /* Monotonic time; used by the two _BY kinds. */
+    uint64_t deadline_ns; /* Monotonic time; for WAL_NEED_DURABLE_BY and WAL_NEED_WRITTEN_BY. */
 };
 
 /* A replayed entry. It is valid until the next wal_replay_next(). */
@@ -204,7 +206,7 @@ struct wal_options {
 enum wal_cut {
     WAL_CUT_NONE,     /* Nothing follows the last flush. */
     WAL_CUT_TORN,     /* A torn flush, not known to be durable, was discarded. */
-    WAL_CUT_LEFTOVER, /* Only flushes from before an earlier crash follow. */
+    WAL_CUT_LEFTOVER, /* Only stale flushes, left by an earlier crash, follow the last good one. */
 };
 
 struct wal_replay_report {
@@ -237,7 +239,7 @@ struct wal_counters {
     uint64_t bytes_written; /* Flushes with headers and padding. */
     uint64_t syncs;
     uint64_t short_writes;
-    uint64_t waits_spare;  /* Appends refused because no spare file was ready. */
+    uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
     uint64_t waits_gather; /* Appends refused because all flush buffers were in use. */
     uint64_t waits_growth; /* Appends refused because a file had not grown far enough. */
     uint64_t disk_full;    /* Times a file could not be created or grown on a full disk. */
@@ -292,13 +294,13 @@ void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_repo
 MUST_CHECK enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr);
 
 /**
- * Copy @entry into the gathering flush.
+ * Copy @entry into the buffer for the next WAL write (flush).
  *
- * The entry meets @need once the written or durable position reaches *@ret_position. Nothing is
- * submitted before wal_kick(), unless a flush fills up.
+ * The entry is as durable as @need requires once the written or durable position reaches
+ * *@ret_position. Nothing is submitted before wal_kick(), unless a buffer fills up.
  *
- * After an error nothing was appended. PYR_ERR_BUSY means that no space or buffer is ready:
- * dispatch and retry. Other errors: PYR_ERR_DISK_FULL, PYR_ERR_TOO_LARGE, PYR_ERR_FAILED,
+ * After an error nothing was appended. PYR_ERR_BUSY means that no space or buffer is ready: run the
+ * event loop and retry. Other errors: PYR_ERR_DISK_FULL, PYR_ERR_TOO_LARGE, PYR_ERR_FAILED,
  * PYR_ERR_CLOSED.
  */
 MUST_CHECK enum pyr_err wal_append(struct wal *wal,

@@ -8,7 +8,8 @@
  * wire_walk_enter.
  *
  * Invariants:
- *   WIR-2  Rows nest at most WIRE_DEPTH_MAX deep, so a walk has a fixed size
+ *   WIR-2  Lists in a message nest at most WIRE_DEPTH_MAX deep, so traversing one needs fixed
+ *          memory
  */
 #ifndef WIRE_SCHEMA_H
 #define WIRE_SCHEMA_H
@@ -45,9 +46,9 @@ struct wire_field {
     const char *name;
     const char *help;
     const struct wire_body *body; /* PART, ROWS: the row type. */
-    uint32_t limit;               /* TEXT: maximum bytes; ROWS: maximum rows. */
-    uint16_t at;                  /* Offset in the struct. */
-    uint16_t count_at;            /* ROWS: offset of the count in the struct. */
+    uint32_t limit;    /* Maximum bytes of a TEXT field, or maximum rows of a ROWS field. */
+    uint16_t at;       /* Offset in the struct. */
+    uint16_t count_at; /* ROWS: offset of the count in the struct. */
     uint8_t type;
     uint8_t bytes; /* Size of the value, or of the count for TEXT and ROWS. */
     uint8_t since; /* Protocol version that introduced the field. */
@@ -113,8 +114,8 @@ void wire_walk_begin(struct wire_walk *walk,
  * wire_walk_next. */
 const struct wire_field *wire_walk_next_slow(struct wire_walk *walk, const char **ret_value);
 
-/** Return the next field and store its address in @ret_value, or return NULL at the end. A PART is
- * entered automatically and never returned. */
+/** Return the next field and store its address in @ret_value, or return NULL at the end. For an
+ * embedded struct (WIRE_TYPE_PART), its fields are returned instead. */
 static inline const struct wire_field *wire_walk_next(struct wire_walk *walk,
                                                       const char **ret_value)
 {

@@ -51,7 +51,7 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
 
 /* -- Text -- */
 
-/* Print the partitions whose outcome is @stop_impact, if there are any. */
+/* Print the partitions on which stopping the node has the impact @parting, if any. */
 static void reason_print(const struct stop_check *stop_check,
                          enum stop_impact parting,
                          const char *what)

@@ -144,7 +144,9 @@ struct group {
 static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
-    bool has_begun = false; /* If false, a missing replica is still being created. */
+    /* Some replica has records. Until then, a missing replica is assumed to be still being
+     * created. */
+    bool has_begun = false;
     ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         has_begun |= partition->replicas[index].end > 0;
@@ -202,7 +204,8 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_response && !its->is_joining && is_available(view, its)) {
-            /* The awaited node may itself be waiting for another node. */
+            /* This node is available, so return it only if no replica waits for an unavailable
+             * one. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;
@@ -251,7 +254,8 @@ static void put_group(const struct group *group, struct strbuf *text)
     }
 }
 
-/* Return whether @node hosts a replica of @partition whose availability equals @serves. */
+/* Return whether @node hosts a replica of @partition that is available (if @serves) or unavailable
+ * (if not). */
 static bool hosts_replica(const struct view *view,
                           const struct view_partition *partition,
                           const struct view_node *node,

@@ -133,7 +133,8 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
-        /* In a large cluster, learners of the metadata log are not reported as joining. */
+        /* A large cluster does not report metadata log learners as joining, so treat an empty
+         * replica of that log as a non-voter. */
         votes = votes && (partition != view->meta || replica->end > 0);
         if (votes && is_named(options, replica->node) &&
             !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {

@@ -94,8 +94,8 @@ static void print_quarantine_line(struct node_id node,
     }
 }
 
-/* List the quarantined files of @partition after @lines earlier lines. Return the new line
- * count. */
+/* Print a line for each replica of @partition that has files in quarantine/. @lines counts the
+ * lines so far; return the new count. */
 static uint32_t print_partition_quarantine(const struct view_partition *partition, uint32_t lines)
 {
     for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {

@@ -14,7 +14,8 @@ struct node_load {
     uint32_t load;
 };
 
-/* Planner state. The load counts replicas in the first pass and leaders in the second. */
+/* Planner state. A node's load is its replica count in the first pass, and its preferred-leader
+ * count in the second. */
 struct planner {
     const struct view *view;
     struct plan_row *rows; /* One for each partition. */
@@ -122,7 +123,7 @@ static void loads_count(const struct planner *planner, bool is_led)
     }
 }
 
-/* Drop the rows that change nothing. */
+/* Omit from @plan the partitions whose replica list is unchanged. */
 static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
 {
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {
@@ -132,7 +133,7 @@ static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
         for (uint32_t place = 0; place < row->count; place++) {
             struct node_id before = now->replicas[place].node;
             is_same &= node_id_equal(row->nodes[place], before);
-            /* A removed replica implies an added one. */
+            /* If a current replica is missing from the plan, a new one replaces it. */
             row->has_new_replica |= index_of(row, before) == row->count;
         }
         if (!is_same) {

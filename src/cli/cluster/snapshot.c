@@ -182,7 +182,8 @@ uint32_t view_merge_status(struct view *view,
 {
     cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
     uint32_t shards = (uint32_t)number_of(shard, "shards");
-    bool is_later = *ret_next != '\0'; /* Later pages add only replicas. */
+    /* A shard's status is paginated; pages after the first only list more replicas. */
+    bool is_later = *ret_next != '\0';
     ASSERT(node->row != NULL);
     if (shards > 0 && shards <= DIR_SHARDS_MAX) {
         copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
@@ -401,7 +402,7 @@ static void handle_response(struct view *view,
     }
 }
 
-/* Send one round of requests, and add follow-up requests to @next. */
+/* Send the status @requests in parallel, and add follow-up requests to @next. */
 static void send_round(struct cli_session *reach,
                        struct view *view,
                        struct requests *requests,

@@ -52,7 +52,7 @@ struct view_node {
     uint64_t cache_bytes;         /* Usage of the fullest shard cache. */
     uint64_t cache_bytes_max;     /* Capacity of the fullest shard cache. */
     uint64_t waiting;             /* Pending requests. */
-    uint64_t quarantined;         /* Entries in its quarantine/ directory. */
+    uint64_t quarantined;         /* Number of entries in the node's quarantine/ directory. */
     struct view_peer peers[CONFIG_NODES_MAX];
     uint32_t peer_count;
     struct view_counters work;
@@ -71,12 +71,13 @@ enum view_role {
 struct view_replica {
     const struct view_partition *partition;
     struct node_id node;
-    bool is_up;          /* Its node responded. */
-    bool has_response;   /* The response listed this replica; false while it is being created. */
-    bool is_joining;     /* Catching up as a learner; not yet a voter. */
-    bool is_recovering;  /* May have lost unsynced acknowledged writes; cannot vote yet. */
-    bool is_changing;    /* In a joint configuration. */
-    bool is_unconfirmed; /* A sole replica waiting for the metadata to confirm its assignment. */
+    bool is_up;         /* Its node responded. */
+    bool has_response;  /* The response listed this replica; false while it is being created. */
+    bool is_joining;    /* Catching up as a learner; not yet a voter. */
+    bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
+    bool is_changing;   /* In a joint configuration. */
+    /* The only voter, waiting for the cluster metadata to confirm that this node still hosts it. */
+    bool is_unconfirmed;
     enum view_role role;
     struct node_id leader;  /* Its leader; 0 if none. */
     struct node_id awaited; /* The node that a recovering replica waits for; 0 if none. */

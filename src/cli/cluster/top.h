@@ -20,7 +20,7 @@ struct top {
     const struct view *now;
 };
 
-/** Render one frame of at most @extent into @strbuf, with newlines between the lines. */
+/** Render one frame of at most @extent into @text, with newlines between the lines. */
 void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text);
 
 /** Print the same data as one line of JSON. */

@@ -96,7 +96,8 @@ static void move_add(const struct view *view,
         (void)err_set(&move->error, PYR_ERR_CONDITION, "node %" PRId32 " is not responding",
                       move->to.value);
     } else if (node) {
-        node->leads++; /* Spread the following transfers over other nodes. */
+        /* Count the planned leadership, so that later transfers prefer other nodes. */
+        node->leads++;
     }
 }
 

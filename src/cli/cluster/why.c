@@ -21,7 +21,7 @@ enum { STATUS_PROBLEMS = 4 };
 /* Append statistics between the two snapshots, on the leaders of the selected partitions. */
 struct stats {
     uint64_t appends;
-    uint64_t p50_ns;  /* Append p50 of the slowest node. */
+    uint64_t p50_ns;  /* Median append latency of the slowest node. */
     uint64_t p99_ns;  /* Append p99 of the slowest node. */
     uint64_t disk_ns; /* Fsync p50 of the slowest node. */
 };

@@ -35,7 +35,7 @@ static enum pyr_err probe_cluster(struct cli_session *reach,
 {
     uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
     struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
-    struct pyr_error pending = {.code = PYR_OK}; /* The latest "not formed" response. */
+    struct pyr_error pending = {.code = PYR_OK}; /* The latest "cluster is not formed yet" error. */
     for (uint32_t tries = 1;; tries++) {
         uint64_t probe_ns = client_deadline_ns(reach->client, tries * CONNECT_PROBE_MS);
         bool is_last = probe_ns >= deadline_ns;
@@ -109,7 +109,7 @@ int connect_fail(const struct args_command *command,
         size_t used = strlen(error->message);
         (void)snprintf(error->message + used, sizeof error->message - used,
                        "; start a cluster with pyralog dev, or name one with --server");
-    } else { /* Say where the addresses came from. */
+    } else { /* Name the option or environment variable that supplied the addresses. */
         err_wrap(error,
                  options->addresses == getenv(CONNECT_VARIABLE) ? CONNECT_VARIABLE : "--server");
     }

@@ -56,7 +56,7 @@ struct connect_options {
         .field = (offset) + offsetof(struct connect_options, is_json), .help = (json_help) \
     }
 
-/* The --internal row, for commands that list topics or partitions. */
+/* The option table entry for --internal, for commands that list topics or partitions. */
 #define INTERNAL_ROW(offset)                                                  \
     {                                                                         \
         .name = "internal", .short_name = 'i', .kind = ARGS_FLAG,             \

@@ -148,7 +148,7 @@ static enum pyr_err source_skip(struct consume_state *consumption,
     enum pyr_err err =
         client_find_offset(client, source->partition, CLIENT_POSITION_START, 0, &start, &error);
     if (err != PYR_OK || start <= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* Past the end; @reterr is already set. */
+        return PYR_ERR_OUT_OF_RANGE; /* Keep the error message from the failed read. */
     }
     gap_print(consumption, source->number, offset, start);
     const struct client_reader_options options = {

@@ -21,9 +21,10 @@
 struct group_consumer {
     struct consume_state *consumption;
     struct client_group *group;
-    const struct client_assignment *shares; /* Assigned partitions, parallel to the sources. */
-    int64_t *committed;                     /* Committed offset of each source. */
-    uint64_t commit_ns;                     /* Time of the next commit. */
+    /* Assigned partitions, in the same order as their readers. */
+    const struct client_assignment *shares;
+    int64_t *committed; /* Committed offset of each source. */
+    uint64_t commit_ns; /* Time of the next commit. */
     bool has_assignment;
     bool is_start_committed; /* The start positions have been committed. */
     struct pyr_error error;  /* Error raised in a rebalance callback. */

@@ -26,7 +26,7 @@ struct trimming {
     const struct trim_options *options;
     const struct view *view;
     struct client_topic *topic;
-    uint32_t first; /* Index into the view's partitions. */
+    uint32_t first; /* Index in view->partitions of the first partition to trim. */
     uint32_t count;
     int64_t *offsets; /* New log start offset of each partition. */
 };

@@ -104,7 +104,7 @@ static void digest_load(struct cursor *cursor, int64_t base)
     } else if (exists && !is_valid && base < cursor->segments_end) {
         FAULT(cursor, "'%s': the header is damaged", file.path);
     }
-    /* A missing file is not a fault, because recovery rebuilds it. */
+    /* A missing .digest file is not an error, because recovery rebuilds it. */
     cursor->is_cleaned = is_valid && header.is_cleaned;
     cursor->has_digest = is_valid && !header.is_cleaned;
     cursor->digest = is_valid ? first.digest : 0;
@@ -197,7 +197,8 @@ static void wal_map(struct cursor *cursor, const struct offline_wal *wal, uint64
     char path[PATH_BYTES_MAX + 16];
     for (uint32_t index = 0; file.generation != position / wal->info.file_bytes; index++) {
         bool exists = wal_inspect_file(wal->inspect, index, &file);
-        ASSERT(exists); /* The entry was read from one of these files. */
+        /* Some WAL file must contain the position, because the entry was read from it. */
+        ASSERT(exists);
     }
     (void)snprintf(path, sizeof path, "%s/%08" PRIu32 ".wal", wal->dir, file.slot);
     if (strcmp(path, cursor->file.path) != 0 &&

@@ -115,7 +115,7 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
     struct segment_metadata metadata;
     dir_path(&offline->dir, name, path);
     if (segment_log_identify(offline->io, path, &metadata, NULL) != PYR_OK) {
-        return PYR_OK; /* Left for `pyralog log verify` to report. */
+        return PYR_OK; /* Skip an unidentifiable directory; `pyralog log verify` reports it. */
     }
     char name_before[LOG_NAME_BYTES_MAX];
     struct log_id id;

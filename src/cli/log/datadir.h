@@ -49,9 +49,10 @@ struct offline_log {
     uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t wal_records;
     uint64_t wal_bytes;
-    uint64_t entry_number;       /* Sequence number of its last WAL entry. */
-    uint64_t entry_checkpointed; /* The checkpoint row covers entries up to this number. */
-    bool has_gap;                /* Its WAL entries have a gap. */
+    uint64_t entry_number; /* Sequence number of its last WAL entry. */
+    /* The checkpoint covers this log's WAL entries up to this sequence number. */
+    uint64_t entry_checkpointed;
+    bool has_gap; /* Some of the log's WAL entries are missing. */
     bool is_replicated;
     /* A replica's leader epochs and their start offsets, since the checkpoint. */
     struct segment_epoch *epochs;

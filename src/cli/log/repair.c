@@ -51,7 +51,7 @@ struct loss {
     uint64_t records;
     uint64_t unreadable; /* Missing entries, inferred from gaps in the entry numbers. */
     uint64_t number;     /* Number of the last entry seen after the corruption. */
-    uint64_t truncates;  /* Truncate entries that are lost. */
+    uint64_t truncates;  /* Number of lost WAL entries that recorded a truncation. */
 };
 
 /* Account for one entry after the corruption. */

@@ -105,7 +105,7 @@ static enum pyr_err apply_replicated_append(struct offline_log *log,
     ASSERT(log->is_replicated);
 
     if (offset < log->offset_end || header->epoch < log->epoch || header->epoch < 0) {
-        return PYR_OK; /* Already truncated, or already present. */
+        return PYR_OK; /* The batch is already in the log, or was removed by a truncation. */
     }
     if (offset > log->offset_end) {
         log->has_gap = true;

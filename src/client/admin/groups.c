@@ -170,7 +170,8 @@ enum pyr_err client_groups_read(struct client *client,
         err =
             pages_fetch_all(client, client_topic_partition(client, topic, number), &pages, reterr);
     }
-    bool has_no_groups = err == PYR_ERR_NOT_FOUND && !topic; /* No group was ever created. */
+    /* The offsets topic does not exist until the first group is created. */
+    bool has_no_groups = err == PYR_ERR_NOT_FOUND && !topic;
     if (err == PYR_OK || has_no_groups) {
         struct pyr_groups *groups = groups_of(pages);
         err = groups ? PYR_OK
@@ -239,7 +240,7 @@ enum pyr_err client_group_reset(struct client *client,
     return err;
 }
 
-/* Reset @group to @position in @partition of @topic, or in all its partitions. */
+/* Reset @group to @place in @partition of @topic, or in all its partitions. */
 static enum pyr_err topic_reset(struct client *client,
                                 const char *group,
                                 struct client_topic *topic,
@@ -364,7 +365,7 @@ struct row {
     const struct wire_group_member *member; /* NULL: unassigned. */
 };
 
-/* The three responses, and the rows built from them. */
+/* A group's describe, offsets and metadata responses, and the partition rows built from them. */
 struct description {
     const struct wire_group_describe_response *group;
     const struct wire_offsets_response *offsets;
@@ -381,7 +382,7 @@ static bool are_consumers(const struct wire_group_describe_response *group)
     return bytes_equal(group->type, bytes_of_text("consumer"));
 }
 
-/* Return an upper bound on the number of rows. */
+/* Return an upper bound on the number of partitions in the group's description. */
 static size_t rows_max(const struct description *description)
 {
     const struct wire_group_describe_response *group = description->group;

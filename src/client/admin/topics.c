@@ -55,7 +55,7 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
                                       .version = topic->version};
 }
 
-/* Copy the partitions of @topic into @result_arena. Their node IDs go to *@replicas, which is
+/* Copy the partitions of @topic into @arena. Their node IDs go to *@replicas, which is
  * advanced. */
 static const struct pyr_partition *partitions_copy(struct result_arena *arena,
                                                    const struct wire_topic *topic,

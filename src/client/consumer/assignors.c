@@ -104,8 +104,8 @@ static uint32_t least_loaded(const struct assign *assign, uint32_t topic)
     return least;
 }
 
-/* Drop owners that no longer subscribe to @topic, and add its partitions to the load of the
- * others. */
+/* Unassign the partitions of @topic whose owner no longer subscribes to it, and count the rest
+ * toward their owners' load. */
 static void topic_keep_owners(struct assign *assign, uint32_t topic)
 {
     const struct assign_topic *one = &assign->topics[topic];

@@ -85,7 +85,7 @@ static bool source_matches(const struct source *source, const char *name, int32_
            strcmp(client_topic_name(source->topic), name) == 0;
 }
 
-/* Return the kind of lookup needed for @position, which is not an explicit offset. */
+/* Return the kind of lookup needed for @place, which is not an explicit offset. */
 static enum client_position place_kind(const struct position *place)
 {
     ASSERT(place->is_time || place->offset < 0);
@@ -109,7 +109,7 @@ enum pyr_err position_resolve_offset(struct client *client,
     enum pyr_err err = client_find_offset(client, partition, place_kind(position),
                                           position->timestamp_ms, ret_offset, reterr);
     return err != PYR_ERR_NOT_FOUND || !position->is_time
-               ? err /* If all records are older, use the log end. */
+               ? err /* If all records are older than the requested timestamp, use the log end. */
                : client_find_offset(client, partition, CLIENT_POSITION_END, 0, ret_offset, reterr);
 }
 
@@ -168,7 +168,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Move the already assigned @source to @position. */
+/* Move the already assigned @source to @place. */
 static enum pyr_err source_seek(struct pyr_consumer *consumer,
                                 struct source *source,
                                 const struct position *place,
@@ -195,7 +195,7 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Assign partition @number of topic @name at @position, or seek if it is already assigned. */
+/* Assign partition @number of topic @name at @place, or seek if it is already assigned. */
 static enum pyr_err source_assign(struct pyr_consumer *consumer,
                                   const char *name,
                                   uint32_t number,

@@ -22,7 +22,7 @@ struct membership {
     struct pyr_consumer *consumer;
     struct client_group *group;
     struct pyr_group_options options; /* A shallow copy; its string pointers must not be used. */
-    uint32_t added;                   /* Assigned partitions added as sources so far. */
+    uint32_t added; /* Number of assigned partitions that the consumer has started reading. */
     bool is_assignment_pending;  /* The application has not been notified of the new assignment. */
     uint64_t commit_ns;          /* Time of the next auto-commit. */
     struct client_commit commit; /* The background commit, while `is_committing`. */
@@ -159,7 +159,8 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
     source->offset_processed = offset;
     source->offset_to_commit = offset;
     if (atomic_load(&membership->is_committing)) {
-        return PYR_ERR_TIMEOUT; /* The next commit will include the start offset. */
+        /* A commit is in flight; the next one will include this partition's starting offset. */
+        return PYR_ERR_TIMEOUT;
     }
     if (source->offset_last_commit == offset && !atomic_load(&membership->has_failed)) {
         return PYR_OK;

@@ -491,7 +491,7 @@ bool client_reader_rewind(struct client_reader *reader)
     int64_t committed = reader->committed;
     bool goes_back = reader->diverged_at < reader->offset;
     client_reader_seek(reader, reader->diverged_at);
-    if (goes_back) { /* The real divergence point may be earlier still. */
+    if (goes_back) { /* Keep the epoch history: the logs may have diverged even earlier. */
         reader->history = history;
     }
     reader->committed = committed;

@@ -10,7 +10,7 @@
 
 enum { TOPIC_WAIT_MS = 1000 };
 
-/* Points to a member in the join response. */
+/* One group member; points into the coordinator's join response. */
 struct row {
     const struct wire_group_member *member;
 };
@@ -211,7 +211,7 @@ static void table_free(struct table *table)
     io_free(table->io, table->assign.members);
 }
 
-/* Collect the partitions of @member in @parts, and return their count. */
+/* Collect the partitions assigned to @member in @parts, and return their count. */
 static uint32_t parts_of(const struct table *table,
                          uint32_t member,
                          struct subscription_part *parts)

@@ -127,7 +127,7 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
             ? group_assignments_compute(group->client, response, &group->computed, reterr)
             : PYR_OK;
     if (err != PYR_OK) {
-        /* Syncing now would give every member an empty assignment. */
+        /* Rejoin: sending GROUP_SYNC now would give every member an empty assignment. */
         group->phase = GROUP_PHASE_JOINING;
     }
     return err;
@@ -173,7 +173,7 @@ static enum pyr_err join_send(struct client_group *group,
     return err;
 }
 
-/* Fall back to an earlier phase, or fail, as @verdict requires. */
+/* Handle the coordinator's status code @verdict: continue, rejoin the group, or fail. */
 static enum pyr_err on_rejected(struct client_group *group,
                                 enum wire_verdict verdict,
                                 struct pyr_error *reterr)

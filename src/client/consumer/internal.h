@@ -45,7 +45,8 @@ struct pyr_consumer {
     uint32_t source_capacity;
     uint32_t next_source;          /* The source that the next poll tries first. */
     struct membership *membership; /* NULL: not in a group. */
-    bool is_end_reported;          /* The last batch had is_end set. */
+    /* The last poll result had is_end set (all partitions were read to the end). */
+    bool is_end_reported;
 
     /* Storage for the last poll's result. */
     struct pyr_record *records; /* Allocated by the first poll. */

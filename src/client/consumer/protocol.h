@@ -33,7 +33,7 @@ struct subscription {
     uint32_t topic_count;
     const struct subscription_part *parts; /* Owned partitions, grouped by topic. */
     uint32_t part_count;
-    int32_t generation; /* The generation in which they were assigned. */
+    int32_t generation; /* The generation in which the owned partitions were assigned. */
 };
 
 /** Encode @subscription into @data and return its size. If @data is NULL, only compute the size. */
@@ -58,7 +58,8 @@ void subscription_begin(struct subscription_walk *walk, struct bytes data);
 /** Read the next topic. Return false at the end. */
 bool subscription_topic(struct subscription_walk *walk, struct bytes *ret_topic);
 
-/** Advance to the owned partitions. All topics must have been read. */
+/** Advance to the subscription's list of partitions that the member already owns. All topics must
+ * have been read. */
 void subscription_parts(struct subscription_walk *walk);
 
 /** Return the generation, or -1 if absent. All partitions must have been read. */

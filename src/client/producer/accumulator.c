@@ -42,7 +42,7 @@ static uint64_t now_ns_of(const struct pyr_producer *producer)
 
 /* -- Completion -- */
 
-/* Run the delivery callbacks of @producer_batch. Call without the lock. */
+/* Run the delivery callbacks of @pending. Call without the lock. */
 static void batch_run_callbacks(struct producer_batch *pending)
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
@@ -68,7 +68,7 @@ static void batch_run_callbacks(struct producer_batch *pending)
     api_callback_exit(producer->client, &self);
 }
 
-/* Unlink and free the completed @producer_batch, under the lock. */
+/* Unlink and free the completed @pending, under the lock. */
 static void batch_free(struct producer_batch *pending)
 {
     struct pyr_producer *producer = pending->partition_queue->producer;
@@ -86,7 +86,7 @@ static void batch_free(struct producer_batch *pending)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Add the partition to the error of @producer_batch and run its callbacks. Call without the
+/* Add the partition to the error of @pending and run its callbacks. Call without the
  * lock. */
 static void batch_report(struct producer_batch *pending)
 {
@@ -102,7 +102,7 @@ static void batch_report(struct producer_batch *pending)
 
 /* -- Sending -- */
 
-/* Compress and send @producer_batch. Called without the lock, by the queue's sending thread. */
+/* Compress and send @pending. Called without the lock, by the queue's sending thread. */
 static void batch_send(struct producer_batch *pending)
 {
     struct partition_queue *queue = pending->partition_queue;
@@ -171,18 +171,18 @@ static struct producer_batch *queue_pop_ready(struct partition_queue *queue)
     if (is_sticky && producer->next_partition == queue->number) {
         producer->next_partition = (producer->next_partition + 1) % producer->partition_count;
     }
-    (void)accumulator_grow(producer); /* On failure, keep the old count. */
+    (void)accumulator_grow(producer); /* On failure, keep the old partition count. */
     return pending;
 }
 
-/* Send the ready batches of @partition_queue. The caller must hold the lock, which is released
+/* Send the ready batches of @queue. The caller must hold the lock, which is released
  * while sending. */
 static void queue_send_ready(struct partition_queue *queue)
 {
     struct pyr_producer *producer = queue->producer;
     struct producer_batch *pending = NULL;
     if (queue->is_sending) {
-        return; /* The sending thread checks the queue again (PRO-2). */
+        return; /* The thread that is already sending will recheck the queue (PRO-2). */
     }
     while ((pending = queue_pop_ready(queue)) != NULL) {
         queue->is_sending = true;
@@ -269,7 +269,7 @@ void accumulator_on_timer(struct client_timer *timer)
 
 /* -- Accumulating -- */
 
-/* Choose the partition for @append_args, under the lock. */
+/* Choose the partition for @args, under the lock. */
 static uint32_t choose_partition(struct pyr_producer *producer, const struct append_args *args)
 {
     const struct pyr_record *record = args->records;
@@ -365,7 +365,7 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
 }
 
-/* Add a new batch that fits @append_args to the end of @partition_queue, under the lock.
+/* Add a new batch that fits @args to the end of @queue, under the lock.
  * PYR_ERR_BUSY: the memory limit is reached. */
 static enum pyr_err batch_create(struct partition_queue *queue,
                                  const struct append_args *args,
@@ -414,7 +414,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     return PYR_OK;
 }
 
-/* Add the records of @append_args to @producer_batch, under the lock. PYR_ERR_TOO_LARGE: they do
+/* Add the records of @args to @pending, under the lock. PYR_ERR_TOO_LARGE: they do
  * not fit. */
 static enum pyr_err batch_add_records(struct producer_batch *pending,
                                       const struct append_args *args,
@@ -445,7 +445,7 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
     return PYR_OK;
 }
 
-/* Add the records of @append_args to the open batch of @partition_queue, or to a new one. */
+/* Add the records of @args to the open batch of @queue, or to a new one. */
 static enum pyr_err queue_add_records(struct partition_queue *queue,
                                       const struct append_args *args,
                                       struct pyr_error *reterr)

@@ -15,7 +15,7 @@
 /* Values of the acks field in PRODUCE. */
 enum { WIRE_ACKS_NONE = 0, WIRE_ACKS_LEADER = 1, WIRE_ACKS_ALL = 2 };
 
-/* No token, and no expected end. */
+/* Sent in PRODUCE for "no fencing token" and for "no expected end offset". */
 enum { WIRE_NONE = -1 };
 
 struct client_producer {

@@ -172,7 +172,7 @@ static bool has_partition(struct pyr_producer *producer, int32_t number)
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
 
-/* Validate @append_args, run the custom partitioner if there is one, and set the deadline. */
+/* Validate @given, run the custom partitioner if there is one, and set the deadline. */
 static enum pyr_err append_prepare(struct pyr_producer *producer,
                                    struct append_args *given,
                                    struct pyr_error *reterr)
@@ -202,7 +202,7 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
     return PYR_OK;
 }
 
-/* Validate and enqueue @append_args. Wait for buffer space, except inside a delivery callback. */
+/* Validate and enqueue @given. Wait for buffer space, except inside a delivery callback. */
 static enum pyr_err append_enqueue(struct pyr_producer *producer,
                                    struct append_args *given,
                                    struct pyr_error *reterr)

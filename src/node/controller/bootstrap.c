@@ -362,8 +362,9 @@ static void cluster_join(struct broker_shard *broker, const struct wire_message 
 {
     struct identity identity = *broker->node->identity;
 
-    /* Skip past all incarnations used on a lost disk. Producer ids derive from the incarnation
-     * (metadata_manager.c), and reusing one would make new appends look like duplicates. */
+    /* Raise the incarnation (start count) above any that this node used on a lost disk. Producer
+     * ids derive from it (metadata_manager.c), and reusing one would make new appends look like
+     * duplicates. */
     uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
     identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
     identity.state = IDENTITY_FORMED;

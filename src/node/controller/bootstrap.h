@@ -25,8 +25,10 @@
  * that the proposal can never succeed.
  *
  * Invariants:
- *   FRM-1  a cluster is formed only from storages that were empty or held its own proposal
- *   FRM-2  no node opens the metadata log before all initial voters have persisted the proposal
+ *   FRM-1  a cluster is formed only from data directories that were empty or held the proposal to
+ *          form this same cluster
+ *   FRM-2  no node opens the metadata log before all initial voters have persisted the proposal to
+ *          form the cluster
  *
  * Threads: shard 0's thread only. See docs/internals/node.md.
  */

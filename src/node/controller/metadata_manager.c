@@ -46,13 +46,14 @@ static int64_t applied_end(void *ctx)
     return metadata_image_end(manager->meta);
 }
 
-/* Reset the metadata image. Shards learn of any missed deletions through SHARD_MSG_CHECK_STRAY. */
+/* Discard the in-memory metadata and resume at @offset. Shards learn of any topic deletions that
+ * this skips by sending SHARD_MSG_CHECK_STRAY. */
 static void reset_image(void *ctx, int64_t offset)
 {
     struct metadata_manager *manager = ctx;
 
-    /* At startup, the local log holds everything that this node knew. A running node that fell
-     * behind the log start must become current before it serves metadata again. */
+    /* At startup, the local metadata log holds everything that this node knew. A running node that
+     * fell behind the log start must catch up before it serves metadata again. */
     bool was_behind = metadata_image_end(manager->meta) > 0;
     manager->known_end = was_behind ? INT64_MAX : manager->log->partition->offset_committed;
     metadata_image_reset(manager->meta, offset);
@@ -120,7 +121,7 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* The only other replica is being removed. */
+        /* Use a replica that is being removed only if there is no other. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -195,8 +196,9 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     if (msg->kind == SHARD_MSG_START_REPLICA) {
         fill_start_msg(manager, topic, partition, holder, msg);
     }
+    /* Also stop replicas left from earlier reassignments. */
     msg->options.assignment_epoch =
-        is_over   ? partition->reassignments /* Stop the replicas of all earlier assignments too. */
+        is_over   ? partition->reassignments
         : is_here ? storage_id_assignment_epoch(&holder->storage, &self->storage)
                   : 0;
     msg->has_moved = is_over;
@@ -238,8 +240,8 @@ static bool walk_next(struct metadata_manager *manager)
     return false;
 }
 
-/* Handle @change if the partition was reassigned; new partitions are handled with their topic.
- * Return false if the message was kept for a retry. */
+/* Notify the partition's shard if @change is a reassignment; new partitions are handled with their
+ * topic. Return false if the shard's mailbox is full and the message must be resent. */
 static bool notify_if_moved(struct metadata_manager *manager, const struct cluster_change *change)
 {
     struct cluster_partition partition;
@@ -311,7 +313,7 @@ static bool process_next_change(struct metadata_manager *manager)
     return start_next_change(manager);
 }
 
-/* Handle a bounded number of changes. Return whether more remain (OFC-2). */
+/* Notify the shards of a bounded number of metadata changes. Return whether more remain (OFC-2). */
 static bool process_changes(struct metadata_manager *manager)
 {
     if (manager->undelivered && !deliver_msg(manager, manager->undelivered)) {
@@ -420,7 +422,7 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     struct cluster_topic topic;
     int32_t number = 0;
     const struct topic_id id = cluster_log_topic(&msg->log, &number);
-    /* Keep the log of an unknown topic, which may have just been created. */
+    /* A topic that is not in the metadata may have just been created, so keep its log. */
     bool is_gone =
         metadata_image_topic(manager->meta, &id, &topic) && topic.state == CLUSTER_TOPIC_PURGED;
     uint32_t from = msg->from;
@@ -431,7 +433,7 @@ void manager_on_stray_check(struct metadata_manager *manager, struct shard_msg *
     if (is_gone && from == broker->index) {
         broker_on_shard_msg(broker, msg);
     } else if (!is_gone || !broker->env.post_shard_msg(broker->env.ctx, from, msg)) {
-        shard_msg_free(broker, msg); /* The shard will ask again. */
+        shard_msg_free(broker, msg); /* Safe to drop: the shard repeats its query periodically. */
     }
 }
 
@@ -452,8 +454,8 @@ static void handle_producer_id(struct metadata_manager *manager,
 {
     struct broker_shard *broker = manager->broker;
     if (broker->node->identity->state != IDENTITY_FORMED) {
-        /* Until the node has joined a cluster, its incarnation number may repeat one used on a lost
-         * disk. */
+        /* Producer ids derive from the node's incarnation (start count), which may repeat one from
+         * a lost disk until the node has joined a cluster. */
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not joined a cluster yet"};
         request_fail(broker, request, &error, (struct node_id){0});

@@ -9,9 +9,9 @@
  *
  * Invariants:
  *   OFC-1  only committed metadata records are acted on
- *   OFC-2  a change is retried until every affected shard has received its message
- *   OFC-3  no log is created from a record that may be outdated, since a deleted replica would come
- *          back empty under its old identity
+ *   OFC-2  a metadata change is retried until every affected shard has received its message
+ *   OFC-3  no log is created from a metadata record that may be outdated, since a deleted replica
+ *          would come back empty under its old identity
  *
  * Threads: shard 0's thread only.
  */
@@ -52,12 +52,15 @@ struct metadata_manager {
     struct kv_map leaders;        /* Maps a log id to its struct known_leader. */
 
     /* Progress of notifying the shards (OFC-2). */
-    uint64_t seen; /* Changes below this number were handled, apart from the current scan. */
+    /* Number of the next metadata change to tell the shards about, once the scan in progress
+     * ends. */
+    uint64_t seen;
     enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
     bool is_current;               /* All records committed before startup have been applied. */
-    /* After an image reset, topics are served only once this offset is applied. */
+    /* After the in-memory metadata is reset, requests for topics are served only once this offset
+     * is applied. */
     int64_t known_end;
 
     /* Controller state. */
@@ -86,10 +89,10 @@ struct metadata_manager {
 /** Create the metadata manager of shard 0. The caller must free it with manager_close. */
 MUST_CHECK enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr);
 
-/** Free @metadata_manager (NULL does nothing). */
+/** Free @manager (NULL does nothing). */
 void manager_close(struct metadata_manager *manager);
 
-/** Handle the closing of @hosted_partition. If it is the metadata log, the controller stops. */
+/** Handle the closing of @hosted. If it is the metadata log, the controller stops. */
 void manager_on_partition_closed(struct metadata_manager *manager,
                                  const struct hosted_partition *hosted);
 

@@ -36,7 +36,7 @@ struct failure_detector {
     struct failure_detector_bounds bounds;
     uint64_t heard_ns;
     uint64_t polled_ns;
-    uint64_t paused_ns; /* Local pause time since the last heartbeat. */
+    uint64_t paused_ns; /* How long this process has been stalled since the last heartbeat. */
     uint64_t mean_ns;
     uint64_t deviation_ns;
     uint64_t longest_ns[2]; /* Longest interval in the current and the previous window. */

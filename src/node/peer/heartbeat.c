@@ -3,11 +3,12 @@
 
 #include <string.h>
 
-/* Half of the row buffer holds the logs that this shard leads, and half the logs that it no longer
- * leads. */
+/* A heartbeat is built in a buffer with two halves: one lists the logs that this shard leads, the
+ * other those that it no longer leads. */
 enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
 
-/* After this many timeouts without a late heartbeat, replicas check on their leader less often. */
+/* After this many election timeouts without a late heartbeat, followers check less often that their
+ * leader is alive. */
 enum { STEADY_TIMEOUTS = 4 };
 
 /* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every
@@ -22,7 +23,7 @@ static bool is_steady(const struct broker_shard *broker)
 
 /* -- Per-peer-shard state -- */
 
-/* Return the state for the peer shard that hosts @hosted_partition's log. */
+/* Return the state for the peer shard that hosts @hosted's log. */
 static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
                                       const struct peer *peer)
 {
@@ -41,14 +42,15 @@ static struct peer *peer_of(struct broker_shard *broker, const struct replica_id
     return is_heard ? peer : NULL;
 }
 
-/* Return whether @member is on the node and disk of @node, ignoring the assignment epoch. */
+/* Return whether @member has the same node id and disk as @node, regardless of which reassignment
+ * placed it there. */
 static bool is_at(const struct replica_id *member, const struct replica_id *node)
 {
     return node_id_equal(member->node, node->node) &&
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Map a node to its replica id in @hosted_partition's log, which also includes the assignment
+/* Return the replica id that @node has in @hosted's log. Unlike @node, it includes the assignment
  * epoch. */
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
@@ -77,7 +79,7 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record a late heartbeat and make all replicas check on their leader frequently again. */
+/* Record a late heartbeat, and make all followers resume frequent leader liveness checks. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     bool was_steady = is_steady(broker);
@@ -170,7 +172,7 @@ bool heartbeats_are_steady(void *ctx)
 
 /* -- List updates -- */
 
-/* Return whether heartbeats to @node must cover @hosted_partition's log. */
+/* Return whether heartbeats to @node must cover @hosted's log. */
 static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
     const struct replica_id member = member_at(hosted, node);
@@ -197,7 +199,7 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
     }
 }
 
-/* If @hosted_partition no longer follows @peer as leader, report that in future heartbeat
+/* If @hosted no longer follows @peer as leader, report that in future heartbeat
  * responses. */
 static void follow_update(struct hosted_partition *hosted, struct peer *peer)
 {
@@ -338,7 +340,8 @@ void heartbeats_step(struct broker_shard *broker)
     }
 }
 
-/* Notify the local replica of any change in @led, and record in @in whether it follows @from. */
+/* Pass the epoch and commit offset in the heartbeat entry @led to the local replica, and record in
+ * @in whether that replica follows @from. */
 static void notify_follower(struct broker_shard *broker,
                             struct heartbeats_in *in,
                             const struct replica_id *from,
@@ -411,8 +414,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     if (!pair) {
         return;
     }
-    /* Wake the followers first, so that they can read the leader's last heartbeat time before it is
-     * removed from the list. */
+    /* First wake the followers of logs that the sender no longer leads, so that they can read its
+     * last heartbeat time before those logs leave the list. */
     wake_unled_replicas(broker, &heartbeat);
     if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);

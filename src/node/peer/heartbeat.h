@@ -45,10 +45,10 @@ bool heartbeat_add_peer(struct broker_shard *broker, struct peer *peer);
 /** Free the heartbeat state of @peer. */
 void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer);
 
-/** Update the heartbeat lists after @hosted_partition changed. */
+/** Update the heartbeat lists after @hosted changed. */
 void heartbeats_update(struct hosted_partition *hosted);
 
-/** Remove the closed @hosted_partition from the heartbeat lists. */
+/** Remove the closed @hosted from the heartbeat lists. */
 void heartbeat_remove_partition(struct hosted_partition *hosted);
 
 /** Send heartbeats if they are due. */
@@ -60,13 +60,15 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
 /** Handle a heartbeat response. */
 void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message);
 
-/** Implement replica_options.heard_ns for the hosted partition @ctx. */
+/** Return when a heartbeat from @leader in @epoch last covered the hosted partition @ctx
+ * (replica_options.heard_ns). */
 uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
 /** Implement replica_options.confirmed_ns for the hosted partition @ctx. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
-/** Implement replica_options.is_watched for the hosted partition @ctx. */
+/** Return whether the hosted partition @ctx is woken as soon as a node that it depends on goes
+ * silent. Implements replica_options.is_watched. */
 bool heartbeats_are_steady(void *ctx);
 
 /** Return whether heartbeats from @peer are arriving within the timeout. */

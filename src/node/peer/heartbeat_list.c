@@ -66,7 +66,8 @@ static void free_row(struct heartbeats_out *out, uint32_t number)
     out->free_first = number;
 }
 
-/* Restart the list, so that it is resent in full and older responses are ignored. */
+/* Restart the list of logs that this shard leads, so that heartbeats resend it in full and older
+ * responses are ignored. */
 static void restart_list(struct heartbeats_out *out)
 {
     ASSERT(out->version_sent <= out->version);
@@ -101,8 +102,8 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        /* Restart the list to free the removed rows that an unresponsive peer never
-         * acknowledged. */
+        /* Logs that are no longer led keep their rows until the peer acknowledges that. The peer is
+         * unresponsive, so restart the list to free them. */
         restart_list(out);
         return PYR_OK;
     }
@@ -154,7 +155,8 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     return PYR_OK;
 }
 
-/* Move a changed row to the tail with a new version, unless its current version is still unsent. */
+/* Give a changed row the next list version and move it to the tail, so that a heartbeat sends it.
+ * Does nothing if the row is already waiting to be sent. */
 static void touch(struct heartbeats_out *out, uint32_t number)
 {
     struct heartbeats_out_row *row = &out->rows[number];
@@ -231,7 +233,7 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
     out->unled_count++;
 }
 
-/* Return the first row newer than @version. */
+/* Return the first row of the list of led logs that changed after list version @version. */
 static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -266,7 +268,7 @@ void heartbeats_out_build(struct heartbeats_out *out,
     while (number != 0) {
         const struct heartbeats_out_row *row = &out->rows[number];
         if (heartbeat.led_count == count_max || heartbeat.unled_count == count_max) {
-            /* The rest goes into the next heartbeat. */
+            /* This heartbeat is full; the remaining rows go into the next one. */
             heartbeat.list_version = out->rows[row->previous].version;
             out->whole_first = UINT64_MAX;
             break;
@@ -287,7 +289,8 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
-/* Free the removed rows that the peer has acknowledged since version @before. */
+/* Free the rows of logs that this shard no longer leads, if the peer has acknowledged their removal
+ * since list version @before. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -456,7 +459,8 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     row.led = *led;
     enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
-        /* BEA-2: report a new row as not followed until the local replica follows its leader. */
+        /* BEA-2: report a newly listed log as not followed until the local replica accepts the peer
+         * as its leader. */
         err = begin_exception(in, &row, reterr);
     }
     return err == PYR_OK ? put(in, &row, reterr) : err;
@@ -506,7 +510,9 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     in->heard_ns = now_ns;
     bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
     if (!fits || heartbeat->list_version <= in->version) {
-        return PYR_OK; /* The response reports the current version, and the peer resumes from it. */
+        /* Nothing to apply. The response tells the peer which version of its list of led logs this
+         * shard has, and the peer sends the changes since then. */
+        return PYR_OK;
     }
     if (heartbeat->is_full) {
         drop_list(in);
@@ -539,7 +545,8 @@ void heartbeats_in_follow(struct heartbeats_in *in,
     if (is_followed && !row.is_followed) {
         end_exception(in, &row);
     } else if (!is_followed && row.is_followed && begin_exception(in, &row, NULL) != PYR_OK) {
-        drop_list(in); /* Out of memory: confirm nothing until the full list is resent. */
+        /* Out of memory: confirm none of the peer's leaderships until it resends its full list. */
+        drop_list(in);
         return;
     }
     row.promise = promise;

@@ -27,9 +27,10 @@
  * leader calls heartbeats_out_confirmed_ns at its deadline and before a lease read.
  *
  * Invariants:
- *   BEA-1  After a heartbeat is applied, the receiver's rows equal the sender's at the version it
- *          names
- *   BEA-2  A row is confirmed only by a heartbeat whose receiver followed its leader in that epoch
+ *   BEA-1  After a heartbeat is applied, the receiver's copy of the list of logs that the sender
+ *          leads equals the sender's list at the version that the heartbeat names
+ *   BEA-2  A heartbeat confirms the leader's lease on a log only if the receiver followed that
+ *          leader in that epoch
  *   BEA-3  A heartbeat or response that is late, duplicated or from before a restart changes
  *          nothing
  *
@@ -54,16 +55,18 @@ struct heartbeat {
     uint64_t boot_id;  /* The sender's random boot id. */
     uint64_t sequence; /* Sequence number. */
     uint64_t sent_ns;
-    uint64_t list_version; /* List version after these changes. */
-    uint64_t list_before;  /* List version that the changes apply to. */
-    bool is_full;          /* Replaces the receiver's whole list. */
+    /* Version of the sender's list of logs that it leads, after these changes. */
+    uint64_t list_version;
+    uint64_t list_before; /* List version that the changes apply to. */
+    /* The heartbeat carries the full list of logs that the sender leads, not just changes. */
+    bool is_full;
     uint32_t led_count;
     uint32_t unled_count;
     const struct heartbeat_led *leds; /* Added or changed rows. */
     const struct log_id *unleds;      /* Logs that the sender no longer leads. */
 };
 
-/* A log for which the receiver does not follow the listed leader. */
+/* A log that a heartbeat's sender claims to lead, but for which the receiver does not follow it. */
 struct heartbeat_exception {
     struct log_id log;
     /* The receiver's promised epoch. If it is above the leader's epoch, the leader must step
@@ -86,7 +89,8 @@ struct heartbeats_out_row {
     struct heartbeat_led led;
     uint64_t version; /* Version of the last change; rows are linked in this order. */
     uint64_t since;   /* List version at which the log's leader epoch last changed. */
-    /* Number of the last response in which the peer reported not following this log. */
+    /* Sequence number of the last heartbeat response in which the peer reported not following this
+     * log. */
     uint64_t excepted;
     uint32_t previous;
     uint32_t next;
@@ -105,9 +109,10 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    uint64_t covered;       /* The peer knows all leader epoch changes up to this list version. */
-    /* List version of the first heartbeat that fit all pending changes since one last overflowed;
-     * UINT64_MAX if none has yet. */
+    /* The peer knows all leader epoch changes up to this version of the list of led logs. */
+    uint64_t covered;
+    /* List version of the first heartbeat that carried all pending changes, counting from the last
+     * one that could not fit them; UINT64_MAX if there is none yet. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -136,8 +141,9 @@ MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
 /** Remove @log, because this shard no longer leads it or the peer no longer replicates it. */
 void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log);
 
-/** Build the next heartbeat. @ret_heartbeat points into @leds and @unleds, which hold @count_max
- * entries each. Rows that do not fit go into the next heartbeat. */
+/** Build the next heartbeat. @ret_heartbeat points into @leds (logs that this shard leads) and
+ * @unleds (logs that it no longer leads), which hold @count_max entries each. Changes that do not
+ * fit go into a later heartbeat. */
 void heartbeats_out_build(struct heartbeats_out *out,
                           uint64_t now_ns,
                           struct heartbeat_led *leds,
@@ -158,10 +164,10 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 
 /* -- Receiver: one per peer shard -- */
 
-/* A log of the peer's list; the fields are private. */
+/* A log that the peer's heartbeats say it leads. Fields are private. */
 struct heartbeats_in_row {
     struct heartbeat_led led;
-    int32_t promise; /* The local replica's promised epoch, if it does not follow. */
+    int32_t promise; /* The local replica's promised epoch, if it rejects this leader. */
     bool is_followed;
     /* Index in `exceptions`, the array of logs whose leader is not followed. */
     uint32_t exception_index;
@@ -215,9 +221,9 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           bool is_followed,
                           int32_t promise);
 
-/** Return entry @index of the logs whose leader is not followed; the caller retries them on each
- * heartbeat. Iterate from last to first, because heartbeats_in_follow may remove the current
- * entry. */
+/** Return entry @index of the logs that the peer claims to lead but whose local replica does not
+ * follow it. The caller offers each claim to its replica again on every heartbeat. Iterate from
+ * last to first, because heartbeats_in_follow may remove the current entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. It lists the logs whose leader is not followed; if there are

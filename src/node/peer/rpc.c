@@ -17,8 +17,8 @@ static enum broker_priority priority_of(enum consensus_message_kind kind)
     case CONSENSUS_REPAIR:
     case CONSENSUS_REPAIR_RESPONSE:
     case CONSENSUS_TIMEOUT_NOW:
-        /* Same priority as appends, so that it does not overtake those that bring the next leader
-         * up to date. */
+        /* TIMEOUT_NOW must not overtake the appends that bring the next leader up to date, so it
+         * has their priority. */
         return BROKER_PRIORITY_DATA;
     case CONSENSUS_APPEND_RESPONSE:
     case CONSENSUS_GET_LOG_END:

@@ -284,14 +284,17 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
 
     if (err == PYR_OK) {
         groups->pause_ns = 0;
-        groups->expiry_ns = now_ns + GROUP_POLL_NS; /* More groups may have expired. */
+        /* Check again soon: more groups may have expired. */
+        groups->expiry_ns = now_ns + GROUP_POLL_NS;
     } else if (groups->pause_ns == 0) {
         groups->pause_ns = now_ns + GROUP_DRAIN_NS;
         groups->expiry_ns = now_ns;
     } else if (groups->pause_ns > now_ns) {
         groups->expiry_ns = now_ns;
     } else {
-        groups->pause_ns = 0; /* Give up until the next check. */
+        /* In-flight writes did not drain in time; resume commits and retry at the next expiry
+         * check. */
+        groups->pause_ns = 0;
     }
 }
 

@@ -43,10 +43,10 @@ struct groups {
     struct request_queue committing; /* Requests whose records are appended but not committed. */
     struct group_save saves[GROUP_SAVES_MAX];
     uint32_t save_count;
-    struct group *unsaved; /* A group whose record must be appended again. */
+    struct group *unsaved; /* A group whose record failed to append and must be retried. */
 };
 
-/** Create the group host if @hosted_partition is a partition of `__offsets`. Fails with
+/** Create the group host if @hosted is a partition of `__offsets`. Fails with
  * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_error *reterr);
 
@@ -77,7 +77,7 @@ struct wire_message group_make_response(enum wire_kind kind,
                                         const struct pyr_error *error,
                                         struct node_id leader);
 
-/** Queue a group request on @hosted_partition. */
+/** Queue a group request on @hosted. */
 void group_enqueue(struct hosted_partition *hosted, struct request *request);
 
 /** Process a queued group request. Return false if it must be retried. */

@@ -219,7 +219,8 @@ void handle_metadata(struct metadata_manager *manager,
         return;
     }
     struct rows rows = {.node_count = metadata_image_counts(manager->meta).nodes};
-    /* An incomplete image would omit existing topics, for example after a disk replacement. */
+    /* Until this node has caught up on the metadata log (after a disk replacement, say), a response
+     * would omit existing topics. */
     if (metadata_image_end(manager->meta) < manager->known_end || rows.node_count == 0) {
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not loaded the cluster metadata "

@@ -230,7 +230,7 @@ static const struct log_id *request_log(const struct wire_message *message)
     }
 }
 
-/* Return why @hosted_partition cannot serve a request of @kind, or PYR_OK. A sole voter has no peer
+/* Return why @hosted cannot serve a request of @kind, or PYR_OK. A sole voter has no peer
  * to tell it that the log was reassigned, so it must wait for current metadata. Meanwhile it still
  * serves offset lookups, which local readers need to start. */
 static enum pyr_err check_available(const struct hosted_partition *hosted,
@@ -258,7 +258,7 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
     return PYR_OK;
 }
 
-/* Fail @request and return true if @hosted_partition cannot serve it. The error is NOT_LEADER, so
+/* Fail @request and return true if @hosted cannot serve it. The error is NOT_LEADER, so
  * that the client tries another replica. Local reads and forced reconfiguration are always
  * allowed. */
 static bool reject_if_unavailable(struct hosted_partition *hosted,

@@ -109,7 +109,7 @@ static void put_peers(const struct broker_shard *broker, struct strbuf *text)
 
 /* -- Replicas -- */
 
-/* Return whether @hosted_partition is a learner that will become a voter. */
+/* Return whether @hosted is a learner that will become a voter. */
 static bool is_joining(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;

@@ -13,9 +13,9 @@ ASSERT_STATIC(IO_LARGE_PAGE_BYTES % ARENA_UNIT_BYTES == 0, "a large page is made
 
 #define LIST_UNSPLITTABLE (ARENA_LISTS - 1)
 
-/* A range of units inside a free block. */
+/* A range of fixed-size allocation units inside a free block of an arena. */
 struct unit_range {
-    struct arena_block *block; /* NULL if none was found. */
+    struct arena_block *block; /* NULL if no suitable block was found. */
     uint32_t index;            /* First unit, relative to the arena. */
     uint32_t units;
 };
@@ -38,7 +38,7 @@ static uint32_t block_index(const struct arena_block *block)
     return (uint32_t)(block - block->arena->blocks);
 }
 
-/* An unsplittable block counts as one unit. */
+/* An oversized block, which is never split, counts as one unit. */
 static uint32_t block_units(const struct arena_block *block)
 {
     return block->arena->is_unsplittable ? 1 : (uint32_t)(block->bytes / ARENA_UNIT_BYTES);
@@ -219,7 +219,8 @@ static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
     return (struct unit_range){0};
 }
 
-/* Find the smallest unsplittable block of between @bytes_min and @bytes_max. */
+/* Find the smallest free block of between @bytes_min and @bytes_max among those allocated on their
+ * own, outside the buddy system. */
 static struct unit_range find_unsplittable(const struct arenas *arenas,
                                            size_t bytes_min,
                                            size_t bytes_max)
@@ -297,7 +298,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* The caller touches an unsplittable block at once. */
+    /* An unsplittable arena is one block that the caller writes at once, so count it as paged
+     * in. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {
@@ -360,7 +362,7 @@ void arena_deinit(struct arenas *arenas)
 
 /* -- Prefaulting -- */
 
-/* Return the largest free block that has untouched units. */
+/* Return the largest free block with pages that are not yet faulted in. */
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
     struct arena_block *block = NULL;

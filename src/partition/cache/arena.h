@@ -63,10 +63,10 @@ struct arena {
 /* The arenas of one cache. */
 struct arenas {
     struct io *io;
-    size_t arena_bytes;  /* Size of a splittable arena; 0 disables splittable arenas. */
+    size_t arena_bytes;  /* Size of a buddy allocator arena; 0 allocates every block on its own. */
     uint64_t bytes;      /* Total size of all arenas. */
     uint64_t bytes_used; /* Total size of allocated blocks. */
-    uint64_t bytes_cold; /* Free bytes that were never touched. */
+    uint64_t bytes_cold; /* Free bytes whose pages were never faulted in. */
     struct arena_block *free_first[ARENA_LISTS];
 };
 
@@ -81,7 +81,8 @@ void arena_deinit(struct arenas *arenas);
  * Allocate a block of between @bytes_min and @bytes_wanted from the existing arenas, or return
  * NULL.
  *
- * Prefers touched memory, then larger blocks. The caller must free it with arena_free().
+ * Prefers memory that is already paged in, then larger blocks. The caller must free it with
+ * arena_free().
  */
 struct arena_block *arena_alloc(struct arenas *arenas, size_t bytes_min, size_t bytes_wanted);
 
@@ -95,11 +96,11 @@ bool arena_grow(struct arenas *arenas, size_t bytes);
 /** Release entirely free arenas, oldest first, while more than @bytes_kept are free. */
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept);
 
-/** Return a free block of at most one huge page that has untouched units, or NULL. Any thread may
- * write to it. The caller must return it with arena_prefault_finish(). */
+/** Return a free block of at most one huge page that is not fully faulted in, or NULL. Any thread
+ * may write to it. The caller must return it with arena_prefault_finish(). */
 struct arena_block *arena_prefault_start(struct arenas *arenas);
 
-/** Return @block to the free lists, marked as touched. */
+/** Return @block to the free lists, and record that its memory is now paged in. */
 void arena_prefault_finish(struct arenas *arenas, struct arena_block *block);
 
 /** Return the number of unused bytes. */

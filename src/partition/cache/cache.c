@@ -73,7 +73,8 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
     if (space >= needed) {
         return space < wanted ? (size_t)space : wanted;
     }
-    /* Readers hold all remaining chunks and may be waiting for this append, so admit one batch. */
+    /* If only readers' references keep the cache full, admit one batch over the limit: those
+     * readers may be waiting for this append. */
     bool has_no_log_chunks = cache->bytes_of_logs == 0 && cache->bytes <= cache->bytes_max;
     return has_no_log_chunks ? needed : 0;
 }
@@ -112,7 +113,8 @@ static size_t block_bytes(size_t needed)
     return bytes;
 }
 
-/* Return the largest unsplittable block worth reusing for @needed bytes. */
+/* Return the size limit for a free oversized block, which cannot be split, to be reused for @needed
+ * bytes. */
 static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
@@ -296,7 +298,8 @@ struct arena_block *cache_prefault_start(struct cache *cache)
         return NULL;
     }
     if (!arena_grow(&cache->arenas, cache->arenas.arena_bytes)) {
-        cache->next_bytes = 0; /* Memory is short: stop until the next chunk is allocated. */
+        /* Memory is short: stop prefaulting until the next chunk is allocated. */
+        cache->next_bytes = 0;
         return NULL;
     }
     return arena_prefault_start(&cache->arenas);

@@ -19,17 +19,17 @@
  * large, chunks are evicted until free blocks merge.
  *
  * Invariants:
- *   CCH-1  total chunk bytes never exceed the limit, except for one batch when no log holds a chunk
- *          (readers may); startup and restore raise the limit by the uncommitted bytes of replicas,
- *          as do batches that commit progress depends on (partition/shard/backpressure.c), until
- *          those are flushed
- *   CCH-2  a chunk is evictable if and only if it is fully flushed and has no reservation; an empty
- *          chunk must also be the first of its log
+ *   CCH-1  the write cache's chunks never exceed its size limit, except for one batch when only
+ *          readers still hold chunks. The limit is raised, until the extra bytes are flushed, for
+ *          uncommitted batches loaded at startup or restore, and for batches without which nothing
+ *          could commit (partition/shard/backpressure.c)
+ *   CCH-2  a write cache chunk is evictable if and only if it is fully flushed and has no
+ *          reservation; an empty chunk must also be the first of its log
  *   CCH-3  bytes below a chunk's `bytes_used` never change while a reference is held
- *   CCH-5  a cursor is used only in the chunk that it was taken in, and only if that chunk has not
- *          been truncated
- *   CCH-6  chunk bytes plus free memory never exceed the limit plus CACHE_FREE_BYTES_MAX, except
- *          for one batch when nothing can be evicted
+ *   CCH-5  a saved read position (cursor) is used only in the write cache chunk that it was taken
+ *          in, and only if that chunk has not been truncated
+ *   CCH-6  the write cache's chunks plus its free memory never exceed its size limit plus
+ *          CACHE_FREE_BYTES_MAX, except for one batch when nothing can be evicted
  *   CCH-7  only the last chunk of a log can be empty, so chunks are evicted in offset order
  *
  * Threads: the shard's thread. Any thread that holds a reference may read committed bytes.
@@ -53,7 +53,7 @@ struct cache_mark {
     uint32_t records; /* The batch's offset relative to the chunk's first. */
 };
 
-/* One piece of a partition's tail. */
+/* A buffer of consecutive batches from the cached tail of one log. */
 struct cache_chunk {
     struct cache *cache;
     uint64_t serial;        /* Changes on truncation, which invalidates cursors. */
@@ -69,7 +69,8 @@ struct cache_chunk {
     size_t bytes_max;
     size_t bytes_used;    /* Always a whole number of batches. */
     size_t bytes_written; /* Prefix that has been flushed to a segment. */
-    size_t bytes_touched; /* Peak of bytes_used before a truncation. */
+    /* Highest value that bytes_used had before a log truncation lowered it. */
+    size_t bytes_touched;
     int64_t offset_first;
     int64_t offset_end; /* Exclusive. */
     struct cache_log *log;
@@ -82,7 +83,7 @@ struct cache_chunk {
 struct cache_cursor {
     uint64_t serial; /* Serial number of the chunk; 0 if unset. */
     size_t position; /* Byte position in the chunk. */
-    int64_t offset;  /* End offset of the preceding batch. */
+    int64_t offset;  /* End offset of the batch just before the cursor. */
 };
 
 /* The cached tail of one partition. A zeroed struct is empty. */
@@ -98,8 +99,9 @@ struct cache_log {
 struct cache {
     struct io *io;
     uint64_t bytes_max;
-    uint64_t bytes;           /* Size of all chunks held by a log or a reader. */
-    uint64_t bytes_of_logs;   /* Size of the chunks held by a log. */
+    uint64_t bytes; /* Size of all chunks held by a log or a reader. */
+    /* Total size of the chunks that still belong to a log, excluding those held only by readers. */
+    uint64_t bytes_of_logs;
     uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
     uint64_t evictions;
     uint64_t serial_last;

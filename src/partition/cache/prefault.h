@@ -22,13 +22,13 @@ struct prefault {
     struct io_loop *loop;
     struct cache *cache;
     struct io_job job;
-    struct arena_block *block; /* The block being touched; NULL if no job is running. */
+    struct arena_block *block; /* The block being faulted in; NULL if no job is running. */
 };
 
 /** Initialize @prefault to prefault @cache with jobs on @loop. Both must outlive it. */
 void prefault_init(struct prefault *prefault, struct io_loop *loop, struct cache *cache);
 
-/** Start the next job if the cache needs more touched memory. */
+/** Start a background job to fault in more pages, if the cache needs them. */
 void prefault_step(struct prefault *prefault);
 
 /** Wait for the running job, if any. Accepts a zeroed @prefault. */

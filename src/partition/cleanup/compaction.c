@@ -43,8 +43,8 @@ static int64_t compaction_limit(const struct partition *partition)
                                                            : committed;
 }
 
-/* Return whether at least half of the log consists of droppable keyless records below @end. That
- * justifies a compaction even without new data. */
+/* Return whether at least half of the log consists of records below @end that have no key and may
+ * be dropped. That justifies a compaction even without new data. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->keyless_end <= partition->offset_committed);
@@ -53,7 +53,7 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     int64_t before = partition->keyless_done > partition->offset_start ? partition->keyless_done
                                                                        : partition->offset_start;
     int64_t had = partition->offset_end - partition->offset_start;
-    /* Overestimates if records were dropped before the last restart. */
+    /* Records in the log. Too high if compaction dropped some before the last restart. */
     int64_t held = had - (int64_t)partition->records_compacted;
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }

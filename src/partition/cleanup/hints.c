@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Layout of the hints file, with sizes in bytes:
+ * Layout of the hints file, which saves the scrub position and the grace periods of deleted logs
+ * across restarts. Sizes are in bytes:
  *
  *   header          "PNOT", version (2), has scrub position (2), entry count (4)
  *   scrub position  log id (16), offset (8)
@@ -39,7 +40,8 @@ static void hints_dir(const struct shard *shard, char *ret_path)
 
 /* -- Reading -- */
 
-/* Apply the validated @body to the shard. */
+/* Restore the scrub position and the deleted logs' elapsed grace periods from the validated file
+ * contents @body. */
 static void hints_decode(struct shard *shard, struct bytes body)
 {
     ASSERT(body.count >= HEAD_BYTES + POSITION_BYTES);
@@ -93,7 +95,7 @@ void hints_load(struct shard *shard)
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
     shard->hints.may_list_live_logs =
-        shard->hints.may_exist; /* Assume the worst until the file has been read successfully. */
+        shard->hints.may_exist; /* Assume that it lists live logs until it has been read. */
     if (error != 0) {
         return;
     }
@@ -115,13 +117,13 @@ void hints_load(struct shard *shard)
 
 /* -- Writing -- */
 
-/* Encode the current hints. The caller must free the result with io_free(). Returns NULL if out of
- * memory. */
+/* Encode the hints file: the scrub position and each deleted log's elapsed grace period. The caller
+ * must free the result with io_free(). Returns NULL if out of memory. */
 static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
 {
     struct shard_hints *hints = &shard->hints;
     uint32_t rows = shard->deleted_count;
-    /* A deleted log that is left out only gets a longer grace period. */
+    /* Omitting a deleted log from the file is safe: it only delays the log's final removal. */
     rows = rows < HINTS_ROWS_MAX ? rows : HINTS_ROWS_MAX;
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
@@ -151,7 +153,8 @@ static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
     return data;
 }
 
-/* Prepare a write of the current hints. Returns false if out of memory. */
+/* Encode the scrub position and the deleted logs' elapsed grace periods into @write. Returns false
+ * if out of memory. */
 static bool hints_plan(struct shard *shard, struct hints_write *write)
 {
     ASSERT(!shard->hints.is_running);
@@ -167,7 +170,8 @@ static bool hints_plan(struct shard *shard, struct hints_write *write)
     return true;
 }
 
-/* Write the file. Blocks; normally runs on the thread pool. */
+/* Write the encoded scrub position and deletion timers to disk. Blocks; normally runs on the thread
+ * pool. */
 static void hints_write_file(struct hints_write *write)
 {
     ASSERT(write->count >= FILE_BYTES_MIN);
@@ -181,7 +185,7 @@ static void hints_job_run(struct work *work)
     hints_write_file(&work->as.hints);
 }
 
-/* Record the result of a finished write of the file. */
+/* Record the result of the job that saved the scrub position and deletion timers. */
 static void hints_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);

@@ -30,21 +30,24 @@
 struct shard;
 
 #define HINTS_FILE_NAME     "notes"
-#define HINTS_NEW_FILE_NAME "notes.new" /* Temporary name during a write. */
+#define HINTS_NEW_FILE_NAME "notes.new" /* Temporary name of the file while it is being written. */
 
-/** Load the hints of @shard, after its deleted logs have been found. A missing or unreadable file
- * is ignored. Blocks. */
+/** Load the scrub position and the deleted logs' elapsed grace periods from the hints file of
+ * @shard. Call after the deleted logs have been found. A missing or unreadable file is ignored.
+ * Blocks. */
 void hints_load(struct shard *shard);
 
-/** Start writing the hints file if it is due and out of date. */
+/** Start saving the scrub position and the deleted logs' elapsed grace periods, if they have
+ * changed and a save is due. */
 void shard_hints_step(struct shard *shard);
 
-/** Write the hints file synchronously, on close. Errors are ignored. */
+/** Save the scrub position and the deleted logs' elapsed grace periods synchronously, on close.
+ * Errors are ignored. */
 void hints_save(struct shard *shard);
 
 /**
- * Durably remove the hints file. Call before restoring a log, and before deleting one if the file
- * may be stale (NTE-1). Blocks.
+ * Durably remove the hints file, which records the deleted logs' elapsed grace periods. Call before
+ * restoring a log, and before deleting one if the file may be stale (NTE-1). Blocks.
  *
  * Returns PYR_ERR_BUSY while the file is being written.
  */

@@ -28,7 +28,7 @@ void shard_scrub_start(struct shard *shard);
 /** Abort the current scrub pass and free its memory. No step may be running. */
 void shard_scrub_stop(struct shard *shard);
 
-/** Take the next step of the scrub, if it is due. */
+/** Take the next step of the scrub (the background check for corrupt data), if it is due. */
 void shard_scrub_step(struct shard *shard);
 
 /** Move the scrub past @partition, which is being removed from the shard. */

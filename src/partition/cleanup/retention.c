@@ -60,15 +60,16 @@ int64_t retention_limit(uint64_t limit)
 /* Return the age past which @partition's segments expire, in milliseconds. */
 static int64_t retention_age_ms(const struct partition *partition)
 {
-    /* A record is dated by the preceding clock record, so it may be up to CLOCK_RECORD_INTERVAL_MS
-     * younger. */
+    /* A record is dated by the last time stored in the log before it, so it may be up to
+     * CLOCK_RECORD_INTERVAL_MS younger than it appears. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
     return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
 }
 
-/* Return whether the log has only clock records from @offset onward. */
+/* Return whether the log has no data from @offset onward, only control batches that store the
+ * time. */
 static bool has_only_clock_records(const struct partition *partition, int64_t offset)
 {
     ASSERT(partition->clock_only_start <= partition->clock_only_end);
@@ -78,8 +79,8 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
            offset >= partition->clock_only_start;
 }
 
-/* Return the log time at which a segment will next expire or roll by age, or INT64_MAX if none
- * will. */
+/* Return the time, by the log's clock, at which a segment will next expire or roll by age, or
+ * INT64_MAX if none will. */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
@@ -94,7 +95,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
         return INT64_MAX;
     }
     if (options->retention_ms > 0) {
-        /* Records have no age until the first clock record, so write one now. */
+        /* Ages are measured from clock records (control batches that store the time). The log has
+         * none yet, so one is due now. */
         wanted_ms = partition->clock_ms == 0
                         ? 0
                         : segment_retention_due_ms(partition->segments, partition->offset_start,
@@ -102,14 +104,15 @@ static int64_t next_expiry_ms(const struct partition *partition)
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* Unflushed data triggers its own roll, or is checked after it is flushed. */
+    /* With unflushed data, the flush rolls the segment, or this check runs again after it. */
     bool may_roll = partition->offset_written == partition->offset_end &&
                     !has_only_clock_records(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
 }
 
-/* Append a clock record if advancing the log's clock would expire or roll a segment. Only an idle
- * log needs this, since appends write clock records themselves. */
+/* Retention uses the time recorded in the log. Append a control record with the current time if
+ * that would expire or roll a segment. Only an idle log needs this, since appends record the time
+ * themselves. */
 static void retention_advance_clock(struct partition *partition)
 {
     ASSERT(!partition->is_deleting);
@@ -122,7 +125,7 @@ static void retention_advance_clock(struct partition *partition)
     if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
-    } /* If the clock record could not be appended, the next retention check retries. */
+    } /* If the append failed, the next retention check retries it. */
 }
 
 /* Return the log start offset that age and size retention call for, capped at @limit. */

@@ -85,7 +85,8 @@ static struct partition *next_log_by_id(struct shard *shard,
     return first;
 }
 
-/* Save the scrub position for the hints file. No step may be running. */
+/* Record the scrub position, to be saved so that a restart resumes there. No scrub job may be
+ * running. */
 static void save_position(struct shard *shard)
 {
     ASSERT(shard->scrub.partition);
@@ -136,7 +137,7 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     scrub_schedule(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
 }
 
-/* Finish the current log and move to the next. */
+/* Finish scrubbing the current log and move to the next. */
 static void pass_next(struct shard *shard)
 {
     struct shard_scrub *scrub = &shard->scrub;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The grace period uses the monotonic clock plus the elapsed time in the hints file, so a wall
- * clock step never removes data early.
+ * A deleted log is kept for a grace period. That is measured on the monotonic clock, plus the time
+ * saved before the last restart (hints.h), so a wall clock jump never removes data early.
  */
 #include "partition/cleanup/trash.h"
 
@@ -51,7 +51,7 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
                    SHORT_NAME_BYTES, name, dir_shard_key(name), digits);
 }
 
-/* Return the shard key of @name. A shortened name contains it. */
+/* Return the hash that assigns the log @name to a shard. A truncated name stores it after a '~'. */
 static uint32_t key_of(const char *name)
 {
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
@@ -316,8 +316,8 @@ static enum pyr_err name_complete(struct shard *shard,
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
 
-/* Register the directory @entry as the deleted log @name if its metadata matches or it is empty.
- * Otherwise quarantine it. */
+/* Register the directory @entry as the deleted log @name if it is empty or its metadata file has
+ * the log id @id. Otherwise move it to quarantine/. */
 static enum pyr_err deleted_register(struct shard *shard,
                                      const char *entry,
                                      char *name,
@@ -485,7 +485,7 @@ static bool deleted_is_forgotten(struct shard *shard, const struct deleted *dele
     return shard->checkpoints >= deleted->checkpoint && usage.position_oldest >= deleted->position;
 }
 
-/* Return the entry whose grace period ends first, or NULL while a removal is running. */
+/* Return the deleted log whose grace period ends first, or NULL while one is being removed. */
 static struct deleted *deleted_first(struct shard *shard)
 {
     struct deleted *first = NULL;

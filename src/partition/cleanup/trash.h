@@ -40,16 +40,18 @@ struct shard_report;
 /* One deleted log of a shard. */
 struct deleted {
     struct log_id id;
-    uint32_t assignment_epoch; /* Assignment epoch, as in struct partition. */
+    /* The value that the log's struct partition had when it was deleted. */
+    uint32_t assignment_epoch;
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];
-    uint64_t since_ns;  /* Time of deletion, or of the startup that found it. */
-    uint64_t waited_ns; /* Grace period elapsed before since_ns; see hints.h. */
+    uint64_t since_ns; /* Time of deletion, or of the startup that found it. */
+    /* Part of the deletion grace period that had elapsed before since_ns, in earlier runs. */
+    uint64_t waited_ns;
     /* The directory may be removed only after this many checkpoints have completed. */
     uint64_t checkpoint;
     /* Removal also waits until WAL replay starts at or after this position (DEL-2). */
     uint64_t position;
-    bool is_expired; /* The grace period was ended early. */
+    bool is_expired; /* The log may be removed without waiting out its grace period. */
     bool is_removing;
     struct deleted *next;
 };

@@ -8,7 +8,7 @@ enum {
     STATE_VERSION = 4,
     STATE_HEADER_BYTES = 16,
     ROW_FIXED_BYTES = 96, /* Size of an entry without its epochs, name and tail. */
-    ROW_END_BYTES = 32,   /* The fixed-size fields after the tail. */
+    ROW_END_BYTES = 32,   /* The fixed-size fields after an entry's copy of the last block. */
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,
     ROW_EPOCH_BYTES = 12,
@@ -125,7 +125,8 @@ static void row_fixed_get(const uint8_t *data, struct log_state *state)
     state->epoch_count = get_le32(data + 88);
 }
 
-/* Decode @end, the part of an entry after its tail. */
+/* Decode @end, the last fields of a checkpoint entry, which follow its copy of the segment's last
+ * block. */
 static bool row_end_get(struct bytes body, struct bytes end, struct log_state *state)
 {
     ASSERT(body.count >= STATE_HEADER_BYTES);

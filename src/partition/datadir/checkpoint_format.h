@@ -70,7 +70,8 @@ struct log_state {
     const struct segment_epoch
         *epochs; /* Borrowed when encoding. NULL after decoding; use checkpoint_entry_epoch(). */
     uint32_t epoch_count;
-    struct bytes tail;        /* From the last block boundary to segment_position. Borrowed. */
+    /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
+    struct bytes tail;
     struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
     bool
         /* The replica may have acknowledged unsynced writes that a crash loses. */
@@ -82,7 +83,9 @@ struct log_state {
     /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
     struct bytes peer_acks;
     struct quorum_position
-        previous_log_end; /* Log end before a tail was lost; see partition/log/lost_tail.c. */
+        /* Where the log ended before damage cut off its last batches; see
+         * partition/log/lost_tail.c. */
+        previous_log_end;
     /* When encoding: size of the batches that the caller appends to the entry. */
     size_t cached_bytes;
     /* After decoding: the uncommitted batches stored in the entry. Borrowed. */

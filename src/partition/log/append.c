@@ -84,7 +84,8 @@ struct wal_need append_durability(const struct partition *partition,
                                   uint64_t since_ns)
 {
     if (partition->is_replicated && epoch != partition->epoch_last) {
-        /* The new leader is waiting for this sync. */
+        /* This is the first batch of a new epoch, and the new leader is waiting for it to be
+         * durable. */
         return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     const struct partition_options *options = &partition->options;
@@ -160,7 +161,8 @@ enum pyr_err partition_append(struct partition *partition,
     cache_commit(&shard->cache, &partition->cached, bytes, offset, offset_end);
     shard_pending_push(shard, partition, position, offset_end);
     if (!partition->is_replicated) {
-        shard_dirty(shard, partition); /* A replicated log is flushed only after commit. */
+        /* A replicated log is written to segments only after commit. */
+        shard_dirty(shard, partition);
     }
     partition->appends++;
     partition->appends_bytes += bytes;

@@ -23,8 +23,8 @@
 #include "partition/state/clock_record.h"
 #include "record/control.h"
 
-/* Return whether the last segment, which ends at @end, holds just one clock record. Such a segment
- * fits entirely in partition->tail. */
+/* Return whether the last segment, which ends at @end, holds just one clock record (a control batch
+ * that sets the log's time). Such a segment fits entirely in partition->tail. */
 static bool is_single_clock_record(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(partition->tail_bytes < BLOCK_BYTES);
@@ -40,8 +40,8 @@ static bool is_single_clock_record(const struct partition *partition, const stru
            clock_read(batch, &header, &clock_ms);
 }
 
-/* Base the clock on the newest clock record, or on the wall clock if there is none or @accepts_step
- * is set. */
+/* Base the log's clock on the newest time recorded in the log, or on the wall clock if there is
+ * none or @accepts_step allows a jump. */
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
@@ -56,8 +56,8 @@ void clock_start(struct partition *partition, bool accepts_step)
     ASSERT(partition->clock_ms >= 0);
 
     clock_set_base(partition, accepts_step);
-    /* Anything not recognized as a clock record counts as data, which costs at most one extra
-     * record. */
+    /* Detect a last segment that holds only a clock record (a stored time). Mistaking it for data
+     * costs at most one extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {

@@ -75,8 +75,8 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* A checkpoint records the current promise but only the entries from before it started. The
-     * first entry may thus repeat a promise, and must not lower it. */
+    /* A checkpoint may already hold the promised epoch without covering this log's first WAL entry.
+     * Write the current promised epoch, so that replaying the entry cannot lower it. */
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                                     .log = partition->id,
                                     .epoch = partition->epoch,

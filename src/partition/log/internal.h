@@ -14,23 +14,26 @@
  * entry. */
 uint32_t append_commit_lag(const struct partition *partition, int64_t offset);
 
-/** Start tracking the previous log end of @partition, which was opened without the tail that @state
- * describes. Returns false if out of memory. */
+/** Start computing where @partition ended before recovery dropped its damaged last segment. @state
+ * is its checkpoint entry. Returns false if out of memory. */
 bool lost_tail_start(struct partition *partition, const struct log_state *state);
 
-/** Record a replayed batch that @partition may have lost. */
+/** Record a batch seen in WAL replay, to work out where @partition ended before its damaged tail
+ * was dropped. */
 void lost_tail_on_append(struct partition *partition,
                          int32_t epoch,
                          int64_t offset,
                          int64_t offset_end);
 
-/** Record a replayed truncation at @offset. */
+/** Record a truncation at @offset seen in WAL replay, for computing the log's end before the
+ * crash. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
-/** Record a replayed reset of the log to @position. */
+/** Record a replayed reset to @position, for computing where the log ended before it lost its
+ * tail. */
 void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
 
-/** Compute the previous log end of @partition once replay is complete. */
+/** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
 void lost_tail_finish(struct partition *partition);
 
 /** Free the tracking state. */
@@ -63,33 +66,33 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
 
-/** Start the log's clock at its newest clock record, or at the wall clock if @accepts_step is
- * set. */
+/** Start the log's retention clock at the newest time recorded in the log, or at the wall clock if
+ * @accepts_step allows a jump. */
 void clock_start(struct partition *partition, bool accepts_step);
 
-/** Return the value that a clock record written now would have. It is never below the newest
- * record. */
+/** Return the time to store in the log now. It is never below the newest time stored there. */
 int64_t clock_now_ms(struct partition *partition);
 
 /** Return whether @partition uses clock records and its newest is over a second old. */
 bool clock_is_due(struct partition *partition);
 
-/** Append a clock record. There must be no open reservation. Errors are those of
- * partition_append(). */
+/** Append a control record that stores the current time. No cache space may be reserved for another
+ * batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Mark the batch just appended at @offset, a clock or log start record, as not requiring another
- * clock record. */
+/** Note that the control batch just appended at @offset holds no user data, so that it does not
+ * cause another clock record (a timestamp stored in the log for retention). */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
-/** Advance the clock to @clock_ms, from a leader's clock record. */
+/** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
 void clock_follow(struct partition *partition, int64_t clock_ms);
 
-/** Set the clock back to the newest clock record that remains after a truncation. */
+/** After a truncation, set the log's retention clock back to the newest time record that
+ * remains. */
 void clock_on_truncate(struct partition *partition);
 
-/** Set the clock back to @clock_ms, the newest clock record in the log, if it is ahead. A segment
- * may carry the time of a record in the next segment, which recovery dropped
+/** Set the log's retention clock back to @clock_ms, the newest time recorded in the log, if it is
+ * ahead. That happens when a segment carries a time from the next segment, which recovery dropped
  * (partition/log/lost_tail.c). */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 

@@ -17,7 +17,8 @@
 
 enum { ROWS = 16 };
 
-/* The epochs of the log before the loss, tracked during WAL replay. */
+/* The epoch history that the log had before its damaged tail was dropped, tracked during WAL
+ * replay. */
 struct lost_tail {
     struct epoch_table epochs;
     struct epoch_row rows[ROWS];
@@ -54,9 +55,9 @@ void lost_tail_on_append(struct partition *partition,
 
     int32_t last = epochs_last(epochs)->epoch;
     if (offset != epochs->offset_end || epoch < last) {
-        return; /* The tracked log already includes this batch. */
+        return; /* This batch does not extend the epoch history being tracked. */
     }
-    /* Table full: merge the two oldest epochs into the newer one. */
+    /* If the epoch table is full, merge its two oldest rows, keeping the newer epoch. */
     if (epoch > last && !epochs_has_space(epochs)) {
         epochs->rows[0].epoch = epochs->rows[1].epoch;
         memmove(&epochs->rows[1], &epochs->rows[2], (ROWS - 2) * sizeof epochs->rows[0]);
@@ -70,8 +71,8 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    /* The leader that ordered the truncation had all committed data, so the previous log end no
-     * longer matters. */
+    /* The leader that ordered the truncation had all committed data, so it no longer matters where
+     * the log ended before it lost its tail. */
     if (!partition->lost_tail) {
         partition->previous_log_end = (struct quorum_position){0};
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {
@@ -103,8 +104,8 @@ void lost_tail_finish(struct partition *partition)
     partition->previous_log_end = epochs_position(&partition->lost_tail->epochs);
     lost_tail_free(partition);
     if (quorum_position_compare(partition->previous_log_end, current_end) <= 0) {
-        partition->previous_log_end =
-            (struct quorum_position){0}; /* WAL replay restored the whole lost tail. */
+        /* WAL replay restored everything that was dropped as damaged. */
+        partition->previous_log_end = (struct quorum_position){0};
     }
     partition->is_previous_end_unsaved = true;
     shard_checkpoint_request(partition->shard);

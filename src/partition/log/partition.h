@@ -32,7 +32,8 @@
 
 #include "partition/shard/shard.h"
 
-/** Return the current time by the log's clock. It is never below the newest clock record. */
+/** Return the current time for retention. It ignores large wall-clock jumps and is never below the
+ * newest time stored in the log. */
 int64_t partition_now_ms(struct partition *partition);
 
 /* -- Append -- */
@@ -152,7 +153,7 @@ int64_t partition_durable_end(const struct partition *partition);
 /* -- Read -- */
 
 enum partition_view_kind {
-    PARTITION_VIEW_NONE,    /* No data: the offset equals the commit offset. */
+    PARTITION_VIEW_NONE,    /* No data: the requested offset is the commit offset. */
     PARTITION_VIEW_CACHE,   /* `data` holds the batches. */
     PARTITION_VIEW_SEGMENT, /* Pass `segment` to segment_view_read(), on any thread. */
 };

@@ -22,7 +22,7 @@ void log_reader_deinit(struct log_reader *reader)
     reader->buffer = (struct bytes_mut){0};
 }
 
-/* Make the buffer hold at least @bytes. A direct read has its staging area behind the buffer. */
+/* Make the buffer hold at least @bytes. For direct I/O, scratch space is allocated after it. */
 static enum pyr_err buffer_reserve(struct log_reader *reader,
                                    struct io *io,
                                    size_t bytes,

@@ -53,7 +53,7 @@ struct log_read {
 
     enum pyr_err err;
     struct pyr_error error;
-    int64_t offset_found; /* The result of a search. */
+    int64_t offset_found; /* The result of a search by timestamp. */
     struct io_job job;
 };
 

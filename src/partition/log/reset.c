@@ -69,8 +69,8 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
-/* Clear the end offsets in the pending entries of @partition, keeping their promises. If @is_new,
- * the last entry is the reset's own and is skipped. */
+/* Clear the end offsets of @partition's WAL entries that are not yet durable, keeping their
+ * promised epochs. If @is_new, the last entry is the reset's own and is skipped. */
 static void pending_clear_offsets(struct partition *partition, bool is_new)
 {
     struct shard *shard = partition->shard;

@@ -61,7 +61,7 @@ static bool is_batch_boundary(struct partition *partition, int64_t offset)
     return header.base_offset == offset;
 }
 
-/* Clip the pending entries of @partition to end at @offset. */
+/* Cap at @offset the end offsets of the WAL entries of @partition that are not yet durable. */
 static void pending_clip(struct partition *partition, int64_t offset)
 {
     struct shard *shard = partition->shard;
@@ -88,7 +88,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    /* Forget the range that holds only clock records; this costs at most one extra clock record. */
+    /* The truncation cuts into the range known to hold only clock records (stored timestamps).
+     * Forget that range; at worst one needless clock record is written. */
     if (partition->clock_only_end > offset) {
         partition->clock_only_start = 0;
         partition->clock_only_end = 0;

@@ -171,7 +171,8 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     return partition;
 }
 
-/* Read the partial last block of the segments, which checkpoints include. */
+/* Read the last, partly filled disk block of the synced log data; checkpoints store a copy of
+ * it. */
 static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_error *reterr)
 {
     struct io *io = partition->shard->io;

@@ -27,8 +27,8 @@
 struct log_load {
     struct shard *shard;
     struct log_state state; /* The checkpoint entry to open it with; its tail is borrowed. */
-    /* Optional. Runs on the thread pool before the log is opened, may complete `state`, and returns
-     * whether to open it. */
+    /* Optional callback, run on the thread pool before the log is opened. It may fill in the rest
+     * of `state`, and returns whether to open the log. */
     bool (*prepare)(struct log_load *load);
     void *ctx; /* For the caller. */
 

@@ -69,8 +69,9 @@ static enum pyr_err dir_has_state(struct io *io,
     return PYR_OK;
 }
 
-/* Inspect an orphan on the thread pool and return whether to open it. Only an empty log is opened
- * here, because opening truncates segments and the directory might be a user's backup copy. */
+/* Inspect a log directory that the checkpoint does not list, on the thread pool, and return whether
+ * to open it. Only an empty log is opened here, because opening truncates segments and the
+ * directory might be a user's backup copy. */
 static bool orphan_inspect(struct log_load *load)
 {
     struct shard_orphan *orphan = load->ctx;
@@ -99,8 +100,8 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Quarantine or add an inspected orphan. One with deleted.state is handled afterward, and one with
- * segments during WAL replay. */
+/* Quarantine a log directory that the checkpoint does not list, or add it to the shard. One with a
+ * deleted.state file is handled afterward, and one with segments during WAL replay. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)
@@ -119,7 +120,8 @@ static enum pyr_err orphan_on_loaded(struct log_loader *loader,
     return partition ? log_load_add_to_shard(load, loader->report, reterr) : PYR_OK;
 }
 
-/* Open @orphan from its deleted.state, or quarantine it if it duplicates another log. */
+/* Open @orphan, a log directory that the checkpoint does not list, from its deleted.state file.
+ * Quarantine it if it duplicates another log. */
 static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_orphan *orphan,
                                    struct shard_report *report,
@@ -170,7 +172,7 @@ static bool orphan_start(struct log_loader *loader, const char *name)
     return true;
 }
 
-/* Start inspecting the entries that may be orphans. */
+/* Start inspecting those @entries that may be log directories missing from the checkpoint. */
 static void orphans_start(struct log_loader *loader, const struct io_entries *entries)
 {
     struct shard *shard = loader->shard;

@@ -230,7 +230,7 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
     enum pyr_err end_err = log_loader_finish(&loader, reterr);
     /* The loader's error happened first, so it takes precedence. */
     err = end_err != PYR_OK ? end_err : err;
-    /* The log existed when the checkpoint was written, so this is corruption. */
+    /* A log in the checkpoint that is missing or duplicated means corruption. */
     bool is_broken = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_EXISTS;
     return is_broken ? err_recode(reterr, PYR_ERR_CORRUPT) : err;
 }
@@ -364,7 +364,7 @@ static enum pyr_err recover_append(struct partition *partition,
         return PYR_OK;
     }
     if (entry->offset > partition->offset_end && partition->lost_tail) {
-        return PYR_OK; /* The gap will be refetched from the leader. */
+        return PYR_OK; /* The missing batches will be refetched from the leader. */
     }
     if (entry->offset > partition->offset_end) {
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -453,7 +453,7 @@ static enum pyr_err recover_entry(struct shard *shard,
     case WAL_ENTRY_APPEND_INDIRECT:
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the WAL holds an indirect append, which this version does not support");
-    case WAL_ENTRY_COMMIT: /* recover_commit() has applied the offset. */
+    case WAL_ENTRY_COMMIT: /* recover_commit() has already applied the entry's commit offset. */
         peer_acks_store(partition, entry->entry.parts[0]);
         break;
     case WAL_ENTRY_PROMISE:

@@ -23,15 +23,15 @@ MUST_CHECK enum pyr_err orphans_find(struct shard *shard,
                                      struct shard_report *report,
                                      struct pyr_error *reterr);
 
-/** Add @orphan to the shard as an empty log, for WAL replay to rebuild. Blocks. @ret_partition
- * may be NULL. */
+/** Add @orphan, a log directory that the checkpoint does not list, to the shard as an empty log for
+ * WAL replay to rebuild. Blocks. @ret_partition may be NULL. */
 MUST_CHECK enum pyr_err orphans_add(struct shard *shard,
                                     struct shard_orphan *orphan,
                                     struct shard_report *report,
                                     struct partition **ret_partition,
                                     struct pyr_error *reterr);
 
-/** Quarantine the orphans that the WAL did not mention either. Blocks. */
+/** Quarantine the log directories that neither the checkpoint nor the WAL mentions. Blocks. */
 MUST_CHECK enum pyr_err orphans_quarantine_rest(struct shard *shard,
                                                 struct shard_report *report,
                                                 struct pyr_error *reterr);

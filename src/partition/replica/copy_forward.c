@@ -14,7 +14,7 @@ enum {
     COPY_READ_BYTES = 256 * 1024,
     COPY_RECORDS_MIN = 250,     /* Smaller logs are not compacted. */
     COPY_INLINE_RECORDS = 1000, /* Maximum committed records to scan on the shard's thread. */
-    COPY_MAP_ROW_BYTES = 64,    /* Includes slack, so that the map never fills. */
+    COPY_MAP_ROW_BYTES = 64,    /* Key map bytes per key, with slack so that the map never fills. */
     COPIES_MAX = 2,             /* Concurrent compactions per shard; each has a key map. */
     COPY_GROWTH_SHARE = 4,      /* A mostly live log is rechecked after growing by a quarter. */
 };
@@ -190,7 +190,8 @@ static void take_step(struct copy_forward *copy)
     }
 }
 
-/* Append the collected batch. If any of its keys was overwritten meanwhile, collect it again. */
+/* Append the batch of live records that compaction is copying to the log end. If any of its keys
+ * was overwritten meanwhile, collect the batch again. */
 static void append_step(struct copy_forward *copy)
 {
     struct replica *replica = copy->replica;
@@ -224,13 +225,15 @@ static void append_step(struct copy_forward *copy)
     if (copy->phase == COPY_TAKE) {
         segment_gather_start_batch(gather, gather->offset);
     } else if (err == PYR_OK) {
-        replica_schedule(replica); /* Reserving space appended a clock record. */
+        /* Reserving space also appended a control record with the current time; replicate it. */
+        replica_schedule(replica);
     } else if (err != PYR_ERR_BUSY) {
         copy->err = err;
     } /* On PYR_ERR_BUSY, the next commit or poll retries. */
 }
 
-/* Advance the log start past the copied range, as soon as the voters allow. */
+/* Advance the log start past the range whose live records compaction has copied to the log end, as
+ * soon as the voters' progress allows. */
 static void move_step(struct copy_forward *copy)
 {
     struct replica *replica = copy->replica;

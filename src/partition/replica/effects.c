@@ -147,7 +147,8 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        /* Notify the owner before sending any message that depends on the promised epoch. */
+        /* Call the `changed` callback before sending any message that depends on the promised
+         * epoch. */
         replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
@@ -206,7 +207,8 @@ static enum pyr_err effect_run(struct replica *replica,
 
 /* -- Deferred effects -- */
 
-/* If an append is deferred, apply the commit that follows it, up to the current log end. */
+/* If an append is deferred for lack of space, apply the commit offset queued behind it now, capped
+ * at the current log end. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -235,7 +237,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    /* While an append is deferred, the log is known to match the leader's in this epoch (RPL-5). */
+    /* While an append is waiting for space, the log is known to match the leader's in this epoch
+     * (RPL-5). */
     bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
                     epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
@@ -245,8 +248,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     }
 }
 
-/* Raise the cache limit if the log cannot commit until the effect that failed with @err succeeds.
- * Returns whether to retry the effect. */
+/* Raise the cache limit if an append failed with @err for lack of space and the log cannot commit
+ * without it. Returns whether to retry the append. */
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;
@@ -270,8 +273,9 @@ static bool force_cache_space(struct replica *replica, enum pyr_err err)
     return !is_open && uncommitted_grow_cache(partition, header.bytes);
 }
 
-/* Defer the effects from @index onward, with a copy of @batches. If the copy cannot be allocated
- * the replica fails, because the state machine has already accepted the message. */
+/* Save the consensus state machine's effects from @index onward, with a copy of @batches, to retry
+ * when there is space. If the copy cannot be allocated the replica fails, because the state machine
+ * has already accepted the message. */
 static void effects_defer(struct replica *replica, uint32_t index, struct bytes batches)
 {
     struct consensus *consensus = &replica->consensus;
@@ -301,7 +305,8 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     commit_early(replica);
 }
 
-/* Resume the deferred effects at once if the log cannot commit without them. */
+/* If the log cannot commit without the deferred consensus actions, force cache space for them and
+ * retry at once. */
 static void resume_if_forced(struct replica *replica, enum pyr_err err)
 {
     ASSERT(is_retryable(err));
@@ -390,7 +395,8 @@ void effects_abandon_append(struct replica *replica)
 
 bool effects_allow_durable(const struct replica *replica)
 {
-    /* MEM-2: a deferred append only leaves the log short; a deferred truncation does not. */
+    /* MEM-2: a postponed append is harmless, but with a postponed truncation the log still holds
+     * data that must not be reported as durable. */
     return !replica_has_deferred(replica) ||
            replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }

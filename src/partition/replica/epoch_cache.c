@@ -14,7 +14,7 @@
 
 enum {
     ROWS_FIRST = 16,
-    ROWS_SPARE = 2, /* The most entries that one step can add. */
+    ROWS_SPARE = 2, /* The most epochs that one consensus step can add. */
 };
 
 bool replica_epochs_grow(struct replica *replica)
@@ -70,7 +70,7 @@ static bool chunk_next(const struct cache_chunk *chunk,
     return true;
 }
 
-/* Add the epochs of the batches of @chunk that segments do not have. */
+/* Add to @table the epochs of those batches in @chunk that are not yet in a segment. */
 static void table_add_chunk(struct epoch_table *table, const struct cache_chunk *chunk)
 {
     ASSERT(table->count <= table->count_max);

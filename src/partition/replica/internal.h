@@ -17,7 +17,7 @@
 #include "partition/state/state.h"
 #include "record/control.h"
 
-/* Maximum number of effects of one step that can be deferred. */
+/* Maximum number of actions (effects) from one consensus step that can be deferred. */
 enum { REPLICA_DEFERRED_MAX = 8 };
 
 /* Replication state for one follower; see replicator.c. */
@@ -25,13 +25,15 @@ struct follower_stream {
     /* Identifies the follower when a reconfiguration changes the peer numbers. */
     struct replica_id owner;
     struct cache_cursor cursor; /* Cache position of the last batches sent. */
-    /* Batches were sent but not yet reported to the core; the next three fields describe them. */
+    /* Batches were sent but not yet reported to the consensus state machine; the next three fields
+     * describe them. */
     bool is_sent;
     int32_t epoch;
     int64_t offset_end;
     uint64_t bytes;
     struct peer_read *read; /* A running or finished segment read, or NULL. */
-    /* The message to send at the end of this loop iteration or after the read; may be NONE. */
+    /* The message to send to this follower when the event loop iteration or the segment read ends,
+     * if any. */
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
@@ -55,32 +57,34 @@ struct replica {
     struct consensus consensus;
     struct replica_options options;
     struct replica_counts counts;
-    struct epoch_row *rows; /* Storage for the core's epoch table. */
+    struct epoch_row *rows; /* Storage for the leader epoch cache in `consensus`. */
     struct consensus_progress *progress;
     struct follower_stream *streams; /* Indexed by peer number, like `progress`. */
     int32_t peers_max;
     struct peer_read *orphaned_reads; /* Reads for followers that have been removed. */
     struct quorum_config config;      /* The initial configuration. */
     struct membership membership;     /* The configurations found in the log. */
-    uint64_t configured;  /* The value of membership.changes last reported to the core. */
+    /* The value of membership.changes last reported to the consensus state machine. */
+    uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     uint64_t
         catch_up_ns; /* When catch_up_end was set; 0 if no learner is awaited. See reconfigure.c. */
     struct io_timer timer;
-    struct replica_observed observed; /* The status last reported to the owner. */
+    /* The replica's status as last reported to the code that opened it. */
+    struct replica_observed observed;
     int64_t
         /* Leader: the highest offset that it may have acknowledged before fsync. */
         relaxed_ack_max;
     struct pyr_error failure;
     bool is_stopping;
-    bool has_reserved; /* A caller is building a batch. */
+    bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
-    /* Effects deferred for lack of space, and since when. */
+    /* Consensus actions (effects) deferred for lack of space, and since when. */
     uint64_t deferred_ns;
     uint32_t deferred_first;
     uint32_t deferred_count;
     struct replica_effect deferred[REPLICA_DEFERRED_MAX];
-    uint8_t *deferred_data; /* A copy of the deferred effects' batches, or NULL. */
+    uint8_t *deferred_data; /* A copy of the batches of the deferred consensus actions, or NULL. */
     struct bytes deferred_batches;
 
     uint32_t reads;        /* Segment reads in flight. */
@@ -92,39 +96,41 @@ struct replica {
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
     int64_t snapshot_offset;           /* Offset of the snapshot on stable storage. */
-    /* The position that the log must reach before the state can be rebuilt; end is 0 if there is
-     * none. */
+    /* The position that the log must reach before `state` can be rebuilt from a snapshot; its end
+     * is 0 if no snapshot is waiting. */
     struct quorum_position snapshot_awaited;
-    enum pyr_err state_failure; /* Why the state could not be built. */
+    enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
     struct copy_forward *copy_forward; /* The compaction in progress, or NULL. */
-    int64_t copy_forward_due;          /* Record count at which to consider the next compaction. */
+    /* Consider the next compaction once the log holds this many committed records. */
+    int64_t copy_forward_due;
     /* The configuration is unreadable because of damage. The replica does not participate until it
      * is repaired. */
     bool is_config_unknown;
-    /* The damage that hides the configuration is in the snapshot, not in the log. */
+    /* The membership configuration is unreadable because the snapshot, not the log, is corrupt. */
     bool lacks_snapshot;
     /* The peer, presumably the leader, that sends batches while the configuration is unknown. */
     struct replica_id presumed_leader;
     int64_t damage;     /* An unreadable offset, or -1. */
-    uint64_t repair_ns; /* When to start repairing the damaged offset; see repair.c. */
+    uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     struct replica_repair *repair;
     struct peer_read *repair_source;
     uint64_t start_retry_ns; /* When to retry advancing the log start, or UINT64_MAX. */
-    uint64_t start_waits_ns; /* Leader: when it started waiting for the slowest voter, or 0. */
+    /* Leader: since when advancing the log start has waited for the slowest voter, or 0. */
+    uint64_t start_waits_ns;
 };
 
 /* -- replica.c -- */
 
-/** Pass @event to the core and carry out the effects. @batches are the payload of its message. */
+/** Pass @event to the consensus state machine and carry out the actions that it requests. @batches
+ * are the payload of the event's message. */
 void replica_dispatch(struct replica *replica, struct consensus_event event, struct bytes batches);
 
-/** Bring the core up to date with the leader's log end and the newest configuration. */
+/** Report the leader's log end and the newest configuration to the consensus state machine. */
 void replica_sync_core(struct replica *replica);
 
-/** After the core has handled an event, schedule @replica and report status changes to its
- * owner. */
+/** After a consensus step, schedule @replica and report status changes to its owner. */
 void replica_after_event(struct replica *replica);
 
 /** Stop participating permanently because of @error. */
@@ -135,7 +141,8 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 /** Schedule @replica for the next shard_replicas_step(). */
 void replica_schedule(struct replica *replica);
 
-/** Pass any unreported heartbeats to the core, unless effects are deferred. */
+/** Pass newly received heartbeats to the consensus state machine, unless its earlier effects are
+ * still waiting for space. */
 void replica_poll_heartbeats(struct replica *replica);
 
 /** Notify the owner if the status of @replica has changed. */
@@ -147,7 +154,8 @@ static inline bool replica_has_deferred(const struct replica *replica)
     return replica->deferred_count > 0;
 }
 
-/** Return whether the core can accept an event now. If not, optional events are dropped. */
+/** Return whether the consensus state machine can accept an event now. If not, optional events are
+ * dropped. */
 static inline bool replica_accepts_events(const struct replica *replica)
 {
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
@@ -156,7 +164,7 @@ static inline bool replica_accepts_events(const struct replica *replica)
 
 /* -- peer_acks.c -- */
 
-/** Replace the encoded peer acknowledgements of @partition with @peer_acks. */
+/** Store in @partition the encoded log positions that its peers have acknowledged, @peer_acks. */
 void peer_acks_store(struct partition *partition, struct bytes peer_acks);
 
 /** Copy the positions that peers have acknowledged to @replica into its partition, from where the
@@ -178,14 +186,14 @@ struct quorum_position replica_first_position(const struct partition *partition)
 /** Fill @table with the epochs of @partition. Its capacity must be replica_epochs_count(). */
 void replica_epochs_fill(const struct partition *partition, struct epoch_table *table);
 
-/** Grow the epoch table for the next step. Returns false, and fails @replica, if it is at its
- * maximum size. If memory is short, the core rejects appends and does not campaign. */
+/** Grow the epoch table for the next consensus step. Returns false, and fails @replica, if it is at
+ * its maximum size. If memory is short, the replica rejects appends and does not campaign. */
 bool replica_epochs_grow(struct replica *replica);
 
 /* -- reconfigure.c -- */
 
-/** Adopt the configuration found by applying the log. If repairable damage hides it, set
- * is_config_unknown instead. Errors are those of replica_open(). */
+/** Adopt the membership configuration found by applying the log. If repairable corruption makes it
+ * unreadable, set is_config_unknown instead. Errors are those of replica_open(). */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
 /** Allocate space for the configurations in the received @batches. Returns PYR_ERR_BUSY on
@@ -194,18 +202,19 @@ MUST_CHECK enum pyr_err config_admit(struct replica *replica,
                                      struct bytes batches,
                                      struct pyr_error *reterr);
 
-/** Return whether the log has a configuration that the core has not been given. */
+/** Return whether the log has a membership configuration not yet passed to the consensus state
+ * machine. */
 bool config_has_changed(const struct replica *replica);
 
 /** Return the event that gives the core the newest configuration, and mark it as reported. */
 struct consensus_event config_event(struct replica *replica);
 
 /** Complete the current reconfiguration by appending its final configuration. If that fails, the
- * core asks again. */
+ * consensus state machine asks again. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate space for the configuration in the snapshot @cursor. Returns PYR_ERR_BUSY if out of
- * memory. */
+/** Allocate space for the membership configuration of the snapshot that @cursor describes. Returns
+ * PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reset_check(struct replica *replica,
                                            const struct snapshot_info *cursor,
                                            struct pyr_error *reterr);
@@ -215,26 +224,29 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor);
 
 /* -- effects.c -- */
 
-/** Carry out the effects of the core's last step, deferring those that find no space. */
+/** Carry out the actions that the consensus state machine's last step requested, deferring those
+ * that lack space. */
 void effects_run(struct replica *replica, struct bytes batches);
 
 /** Retry the deferred effects. */
 void effects_resume(struct replica *replica);
 
 /** Apply the commit offset @committed from a heartbeat of peer @number, the leader of @epoch, while
- * effects are deferred. Committing frees the space that they need. */
+ * log writes are postponed for lack of space. Committing frees that space. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
 /** Return the time at which the deferred effects are abandoned. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
-/** Abandon a deferred append, as if the message had held only the batches already appended. */
+/** Give up on a received append that is waiting for space, as if the message had held only the
+ * batches already appended. */
 void effects_abandon_append(struct replica *replica);
 
 /** Discard the deferred effects. */
 void effects_drop(struct replica *replica);
 
-/** Return whether the durable offset may be reported to the core now (MEM-2). */
+/** Return whether the durable offset may be reported to the consensus state machine now. A range
+ * that is about to be truncated must not be (MEM-2). */
 bool effects_allow_durable(const struct replica *replica);
 
 /** Send @message with @batches to @to, which need not be a known peer. */
@@ -254,8 +266,8 @@ void replica_send(struct replica *replica,
 /** Queue the batches that @effect requests, to be sent at the end of this loop iteration. */
 void replicator_queue(struct replica *replica, const struct replica_effect *effect);
 
-/** Send pending batches to one follower and report that to the core. Returns false if nothing is
- * pending. */
+/** Send pending batches to one follower and tell the consensus state machine. Returns false if
+ * nothing is pending. */
 bool replicator_send(struct replica *replica);
 
 /** Sample the leader's commit latency, which drives the shard's catch-up throttle. */
@@ -267,7 +279,7 @@ uint64_t replicator_due_ns(const struct replica *replica);
 /** Reorder the follower states to match the core's new peer numbers. */
 void replicator_renumber(struct replica *replica);
 
-/** Free finished reads for removed followers. */
+/** Free the completed log reads that were started for followers that have since been removed. */
 void replicator_free_orphaned_reads(struct replica *replica);
 
 /* -- read_index.c -- */
@@ -288,17 +300,19 @@ MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
  * with relaxed acks or unclean elections, what W voters hold. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
-/** Record in the next checkpoint whether @replica uses relaxed acks, if that has changed. */
+/** Record in the next checkpoint whether @replica may acknowledge before fsync, if that has
+ * changed. */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);
 
-/** Report to the core which relaxed acks it may send. Returns false if nothing changed. */
+/** Tell the consensus state machine which acknowledgements it may send before fsync. Returns false
+ * if nothing changed. */
 bool relaxed_ack_report(struct replica *replica);
 
 /** Return PYR_OK if this replica accepts appends. */
 MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr);
 
-/** Return PYR_OK if this replica accepts appends and still has its reservation. Otherwise cancel
- * the reservation. */
+/** Return PYR_OK if this replica accepts appends and still holds the space reserved for its next
+ * batch. Otherwise cancel the reservation. */
 MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
 /** Build the batch for @control in the reserved space and append it like replica_append(). On error
@@ -317,10 +331,11 @@ bool replica_can_propose(const struct replica *replica);
 /** Return how far toward @wanted the leader may advance the log start now, or 0 if not at all. */
 int64_t replica_start_limit(struct replica *replica, int64_t wanted);
 
-/** Advance the log start to the committed start offset, once a snapshot covers it. */
+/** Advance the local log start offset to the one that the leader has committed, once a snapshot
+ * covers the records to be deleted. */
 void replica_start_step(struct replica *replica);
 
-/** Return when replica_start_step() must be retried. */
+/** Return when to retry advancing the log start offset with replica_start_step(). */
 uint64_t replica_start_due_ns(const struct replica *replica);
 
 /* -- install_snapshot.c -- */
@@ -330,7 +345,7 @@ void install_snapshot_send(struct replica *replica,
                            int32_t number,
                            const struct consensus_message *message);
 
-/** Validate the snapshot in @msg against its message. */
+/** Check that the snapshot in the payload of @msg is valid and agrees with the message's fields. */
 MUST_CHECK enum pyr_err install_snapshot_check(const struct replica *replica,
                                                const struct peer_msg *msg,
                                                struct pyr_error *reterr);
@@ -367,17 +382,17 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 /** Record that a durable snapshot exists at a position that the log has not reached yet. */
 void replica_snapshot_await(struct replica *replica, struct quorum_position cursor);
 
-/** Rebuild the state from the snapshot or the log start. Blocks. On failure the state is unknown
- * and state_failure holds the reason. */
+/** Rebuild the state derived from the log (such as producer sequences), from the snapshot or the
+ * log start. Blocks. On failure the state is unknown and state_failure holds the reason. */
 void replica_state_build(struct replica *replica);
 
-/** Rebuild the state or save a snapshot, if either is due. */
+/** Rebuild the state derived from the log, or save a snapshot of it, if either is due. */
 void replica_state_step(struct replica *replica);
 
 /** Return when replica_state_step() is next due. The time may be in the past. */
 uint64_t replica_state_due_ns(const struct replica *replica);
 
-/** Save a final snapshot, if enough has changed. */
+/** At shutdown, save a snapshot of the state derived from the log, if enough has changed. */
 void replica_state_stop(struct replica *replica);
 
 /** Return whether no snapshot is being written. */

@@ -18,7 +18,8 @@
  *
  * Invariants:
  *   STR-1  a replica's start offset always comes from a committed batch of its log
- *   STR-2  a start offset is checkpointed only after a saved snapshot covers it
+ *   STR-2  a new log start offset is checkpointed only after a saved snapshot of the replica's
+ *          state covers the records below it
  */
 #include <inttypes.h>
 
@@ -107,14 +108,15 @@ enum pyr_err replica_delete_before(struct replica *replica,
 
 /* -- On every replica -- */
 
-/* Report a new first segment offset to the core. It can move later than the log start, because a
- * segment is removed only after its successor has been written. */
+/* Tell the consensus state machine when the first offset on disk advances. That can lag behind the
+ * log start offset, because a segment is removed only after its successor has been written. */
 static void report_first_offset(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* While a reset is deferred, the core is already at the new position. */
+    /* While a log reset is waiting to run, the consensus state machine already has the new log
+     * start. */
     ASSERT(replica_has_deferred(replica) ||
            consensus->log_start.end <= partition->offset_committed);
 

@@ -52,7 +52,7 @@ void peer_acks_collect(struct replica *replica)
     ASSERT(partition->peer_acks || partition->peer_acks_bytes == 0);
 
     if (replica->is_config_unknown) {
-        return; /* The saved positions are still valid. */
+        return; /* Keep the peer positions saved earlier; they are still valid. */
     }
     const struct consensus *consensus = &replica->consensus;
     uint8_t peer_acks[PEER_ACKS_BYTES_MAX];

@@ -15,9 +15,10 @@ struct replica;
 struct peer_read {
     struct log_read log;
     struct replica *replica;
-    struct consensus_message message; /* The message that the data is for. */
-    struct replica_id to;             /* The requester. Set for repair only. */
-    struct peer_read *next;           /* In the list of reads whose follower has left. */
+    /* The replication message that will carry the batches read. */
+    struct consensus_message message;
+    struct replica_id to;   /* The requester. Set for repair only. */
+    struct peer_read *next; /* Link in the list of reads whose follower was removed. */
     bool is_done;
 };
 

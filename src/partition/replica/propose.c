@@ -40,7 +40,7 @@ enum pyr_err propose_check(const struct replica *replica, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led by this node",
                        replica->partition->name);
     }
-    /* A leader that has started its epoch has no deferred effects. */
+    /* A leader that has started its epoch has no log writes postponed for lack of space. */
     ASSERT(!replica_has_deferred(replica));
     return PYR_OK;
 }
@@ -135,8 +135,8 @@ enum pyr_err propose_control(struct replica *replica,
     return err;
 }
 
-/* Return whether @proposal is in the log. The core may not know yet about the appends of this loop
- * iteration. */
+/* Return whether @proposal is in the log. The consensus state machine may not know yet about
+ * appends made in this event loop iteration. */
 static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
     const struct consensus *consensus = &replica->consensus;

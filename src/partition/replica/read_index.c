@@ -11,7 +11,7 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Return whether the log's commit offset has caught up with the core's. */
+/* Return whether the log's commit offset has caught up with that of the consensus state machine. */
 static bool log_is_caught_up(const struct replica *replica)
 {
     return replica->partition->offset_committed >= replica->consensus.committed;
@@ -66,10 +66,11 @@ enum pyr_err replica_read_start(struct replica *replica,
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read)
 {
     ASSERT(read->inner.number > 0);
-    /* The quorum sizes may have changed. */
+    /* The quorum sizes may have changed since the read started. */
     bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set);
     if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
-        return QUORUM_READ_ASKING; /* The read will never complete. */
+        /* The read can never complete, so keep reporting it as in progress. */
+        return QUORUM_READ_ASKING;
     }
     enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);
     uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);

@@ -6,14 +6,14 @@
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
-/* Check that the batches of @msg match its message (MEM-3). */
+/* Check that the record batches in @msg match what its fields declare (MEM-3). */
 static enum pyr_err msg_check(const struct replica *replica,
                               const struct peer_msg *msg,
                               struct pyr_error *reterr)
 {
     const struct consensus_batches *declared = &msg->message.as.batches;
     if (msg->message.kind == CONSENSUS_REPAIR_RESPONSE) {
-        return PYR_OK; /* Verified later against the segment's digests. */
+        return PYR_OK; /* Repair data is verified later, against the segment's stored digests. */
     }
     if (msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
         return install_snapshot_check(replica, msg, reterr);
@@ -65,7 +65,7 @@ enum pyr_err replica_receive(struct replica *replica,
     }
     enum pyr_err err = replica_health(replica, reterr);
     if (err == PYR_OK && msg->message.epoch > replica->consensus.promised_epoch) {
-        effects_abandon_append(replica); /* A newer epoch has appeared. */
+        effects_abandon_append(replica); /* A newer epoch cancels an append that waits for space. */
     }
     if (err == PYR_OK && (replica_has_deferred(replica) || replica->is_stopping)) {
         replica->counts.msgs_busy++;
@@ -92,7 +92,7 @@ enum pyr_err replica_receive(struct replica *replica,
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
-    /* These payloads add no configuration batches to the log. */
+    /* Snapshots and repair data add no configuration batches to the log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
     err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);

@@ -60,7 +60,7 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
     return PYR_OK;
 }
 
-/* Allocate space for @row in the configuration history and in the core. */
+/* Allocate space for the configuration @row in the history and in the per-peer arrays. */
 static enum pyr_err row_reserve(struct replica *replica, const struct membership_row *row)
 {
     ASSERT(replica->consensus.role == CONSENSUS_LEADER);
@@ -100,9 +100,9 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
 
 /* -- Reporting to the core -- */
 
-/* Return the joint configuration that @row completes if one of its departing voters may still be
- * the leader; otherwise NULL. A departing leader stays until shortly after @row commits, so that is
- * ruled out only once @row is committed under a remaining voter. */
+/* Return the joint configuration that @row completes if a voter that @row removes may still be the
+ * leader; otherwise NULL. A removed leader stays until shortly after @row commits, so it is known
+ * to be gone only once @row is committed and a remaining voter leads. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -223,7 +223,8 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor)
                      cursor->position.end);
 }
 
-/* Polls per election timeout while waiting for the lost tail to be checkpointed. */
+/* Polls per election timeout while waiting for a checkpoint to record that a damaged log tail was
+ * dropped. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
@@ -231,12 +232,14 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    bool is_awaited =
-        replica->snapshot_awaited.end > 0; /* The snapshot provides the configuration. */
+    /* If the log is still catching up to a snapshot, the configuration comes from that snapshot. */
+    bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    if (replica->lacks_snapshot) { /* Any snapshot past the log start will do (BLD-1). */
+    /* Request repair from the log start, since any snapshot past it has the configuration
+     * (BLD-1). */
+    if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
     if (replica->partition->is_previous_end_unsaved) { /* See partition/log/lost_tail.c. */
@@ -288,8 +291,8 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    /* If the forced reconfiguration only ended a wait, the core still has the previous log end, so
-     * keep it. */
+    /* Forget where the log ended before its corrupt tail was dropped, but only if the consensus
+     * state machine has forgotten it too. */
     if (replica->consensus.previous_log_end.end == 0) {
         partition->previous_log_end = (struct quorum_position){0};
     }

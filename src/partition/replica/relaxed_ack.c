@@ -13,9 +13,9 @@
  *
  * Invariants:
  *   HST-1  a replica acknowledges unsynced writes only if every checkpoint that recovery could find
- *          has the flag
- *   HST-2  a checkpoint entry without the flag covers every write that was acknowledged unsynced,
- *          in segments or in the entry itself
+ *          carries the flag that says the replica may have done so
+ *   HST-2  if a log's checkpoint entry is not flagged as "may have acknowledged unsynced writes",
+ *          every write that was acknowledged before fsync is in the segments or in that entry
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"

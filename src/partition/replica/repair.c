@@ -49,7 +49,7 @@ struct replica_repair {
     struct replica *replica;
     enum repair_state state;
     bool is_done;         /* The current job has finished. */
-    bool is_written;      /* The segment may still be appended to. */
+    bool is_written;      /* The segment under repair may still be appended to. */
     int64_t offset;       /* Where the damage was found. */
     int64_t repaired_end; /* End of the last range repaired, or 0. */
     struct segment_scrub scrub;
@@ -87,14 +87,14 @@ static uint64_t now_of(const struct replica *replica)
  * reset (RPL-10).
  *
  * Invariants:
- *   BLD-1  a replica that cannot read part of its log never uses a configuration older than that
- *          part
+ *   BLD-1  if damage hides a replica's newest membership configuration, the replica never falls
+ *          back to an older one
  *
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Send a snapshot if the repair request @msg is from a replica without a configuration and the
- * range is deleted here. Returns whether that was the case. */
+/* Send a snapshot if the repair request @msg is from a replica that cannot read its membership
+ * configuration, and the requested range is deleted here. Returns whether that was the case. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -254,8 +254,9 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Return whether nothing will write to the log before it is repaired, so that its last block can be
- * repaired too. That holds for a fully flushed replica without a configuration. */
+/* Return whether nothing will write to the log before it is repaired, so that its last disk block
+ * can be repaired too. That holds if the replica is fully flushed and is inactive because it cannot
+ * read its membership configuration. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -270,8 +271,9 @@ static void repair_record_success(struct replica *replica)
     struct partition *partition = replica->partition;
 
     replica->counts.repairs++;
-    replica->repair_ns = 0;      /* Only failed repairs delay the next one. */
-    replica->state_retry_ns = 0; /* The damage may have prevented building the state. */
+    replica->repair_ns = 0; /* Only failed repairs delay the next one. */
+    /* Retry loading the producer state, which the damage may have blocked. */
+    replica->state_retry_ns = 0;
     partition->shard->scrub.report.repairs++;
     partition->scrub.damage_segment = -1;
     if (replica->options.changed) {
@@ -345,11 +347,12 @@ static void repair_request(struct replica *replica)
             .as.repair = {.offset = repair->next, .offset_end = repair->place.after.offset}};
         replica_send_to(replica, to, &message, (struct bytes){0});
     } else {
-        repair->asked_ns = 0; /* No peer in this slot; try the next at once. */
+        repair->asked_ns = 0; /* No peer has this index; ask the next one at once. */
     }
 }
 
-/* Request a snapshot, because batches at @offset would not help. */
+/* Request a peer's state snapshot to recover the configuration, when refetching the batches at
+ * @offset would not recover it. */
 static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
     struct replica_repair *repair = replica->repair;
@@ -447,7 +450,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
                    msg->batches.count > 0;
     if (is_ours && consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
-        repair_finish(replica); /* The snapshot supersedes the damaged range. */
+        repair_finish(replica); /* The peer's snapshot makes the damaged batches unnecessary. */
         return;
     }
     bool has_batches = is_ours && response->offset_end > repair->next &&
@@ -461,7 +464,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     if (repair->count == repair->space.count) {
         repair_start_job(repair, REPAIR_WRITING);
     } else {
-        repair->requests--; /* Ask the same peer for the rest. */
+        repair->requests--; /* Ask the same peer for the rest of the damaged range. */
         repair_request(replica);
     }
 }

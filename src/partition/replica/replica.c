@@ -2,7 +2,8 @@
 /*
  * Opens, steps and closes a replica.
  *
- * A step retries deferred effects and then reports events to the core until none is left: local
+ * A step first retries the consensus effects (actions such as appends) that were deferred for lack
+ * of space. It then reports events to the consensus state machine until none is left: local
  * appends, durable progress, sent batches and timeouts. Durable progress is reported even while
  * effects are deferred, because the leader may need that acknowledgement to commit, which in turn
  * frees space here.
@@ -18,8 +19,8 @@
 
 enum {
     TIMER_TICKS = 32, /* Timer granularity, in ticks per election timeout. */
-    /* An idle replica whose owner monitors its peers extends its timer by this many election
-     * timeouts. */
+    /* An idle replica extends its timer by this many election timeouts if the node wakes it when a
+     * peer goes silent. */
     IDLE_TIMEOUTS = 64,
     /* An idle replica's deadline is rounded to a multiple of this many election timeouts. */
     IDLE_TICK_TIMEOUTS = 2,
@@ -61,8 +62,8 @@ static uint64_t deadline_of(const struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
-    /* Time is not reported to the core while effects are deferred, so its deadline would make the
-     * timer spin. */
+    /* While its earlier actions wait for cache or WAL space, the consensus state machine gets no
+     * timer events. Using its deadline would make the timer spin. */
     if (replica_has_deferred(replica)) {
         return effects_deadline_ns(replica);
     }
@@ -319,7 +320,7 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
     event->now_ns = io_now_mono_ns(replica->partition->shard->io);
     consensus_step(&replica->consensus, event);
     if (event->kind == CONSENSUS_EVENT_CONFIG) {
-        replicator_renumber(replica); /* The effects use the new peer numbers. */
+        replicator_renumber(replica); /* The actions run below use the new peer indexes. */
     }
     effects_run(replica, batches);
     bool is_behind = replica_has_deferred(replica) ||
@@ -354,7 +355,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
-    /* MEM-1: report the leader's latest appends first, because the event may end its leadership. */
+    /* MEM-1: tell the consensus state machine about the leader's latest appends first, because
+     * @event may end its leadership. */
     replica_sync_core(replica);
     if (replica->failure.code == PYR_OK) {
         core_step(replica, &event, batches);
@@ -364,7 +366,8 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     }
 }
 
-/* Report new durable progress to the core. Returns false if there is none. */
+/* Tell the consensus state machine that more of the log, or a newer promised epoch, is durable.
+ * Returns false if there is nothing to report. */
 static bool report_durable(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -405,7 +408,8 @@ static bool report_time(struct replica *replica)
     if (now_ns < deadline_ns) {
         return false;
     }
-    replica_poll_heartbeats(replica); /* Unreported heartbeats may postpone the deadline. */
+    /* Heartbeats that the consensus state machine has not seen yet may postpone its timeout. */
+    replica_poll_heartbeats(replica);
     if (now_ns < consensus_deadline_ns(&replica->consensus) || replica->failure.code != PYR_OK) {
         return true;
     }
@@ -425,7 +429,7 @@ void replica_after_event(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Report the next pending event to the core. Returns false if there is none. */
+/* Pass the next pending event to the consensus state machine. Returns false if there is none. */
 static bool report_next(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);

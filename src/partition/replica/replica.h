@@ -16,16 +16,17 @@
  * to truncate committed data.
  *
  * Invariants:
- *   MEM-1  the core's epoch table ends at the log end, except while effects are deferred and for a
- *          leader's latest appends, which are reported before any other event
+ *   MEM-1  the consensus core's table of epochs ends at the log end, except while the core's
+ *          requested actions are deferred, and except for a leader's latest appends, which the core
+ *          is told of before any other event
  *   MEM-2  a range that is about to be truncated is never reported as durable
- *   MEM-3  all batches of a message are validated before the core sees it
+ *   MEM-3  all batches of a message are validated before the consensus core sees it
  *   MEM-4  a replica with pending work is in the shard's schedule list or has a timer running
- *   MEM-5  before handling a vote request, a replica has processed every heartbeat that was
- *          confirmed for its log
- *   MEM-6  the core receives the log's newest configuration before any other event
- *   MEM-7  only a replica that has caught up becomes a voter, and a change starts only if enough of
- *          its voters have caught up to commit and elect
+ *   MEM-5  before handling a vote request, a replica has processed every heartbeat that its node
+ *          has confirmed to the leader of its log
+ *   MEM-6  the consensus core receives the log's newest configuration before any other event
+ *   MEM-7  only a replica that has caught up becomes a voter, and a membership change starts only
+ *          if enough of its voters have caught up to commit and elect
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md.
  */
@@ -72,8 +73,8 @@ struct replica_options {
     void (*send)(void *ctx, const struct replica_id *to, const struct peer_msg *msg);
     void *ctx;
 
-    /* The next three callbacks are optional and, like send, must not call back. See "Heartbeats"
-     * below. */
+    /* The next three callbacks are optional and, like send, must not call into any replica of this
+     * shard. See "Heartbeats" below. */
 
     /** Return the local time of the latest heartbeat in which @leader claimed this log in @epoch,
      * or 0. */
@@ -84,8 +85,8 @@ struct replica_options {
     /** Called when replica_leads(), replica_follows(), replica_health() or the commit offset
      * changes, so that the owner need not poll every replica. */
     void (*changed)(void *ctx);
-    /** Optional. Return whether the owner steps the replica as soon as a node that it depends on
-     * goes silent. If so, an idle replica uses much longer timers. */
+    /** Optional. Return whether the caller wakes the replica as soon as a node that it depends on
+     * stops sending heartbeats. If so, an idle replica uses much longer timers. */
     bool (*is_watched)(void *ctx);
 };
 
@@ -116,7 +117,7 @@ struct replica_counts {
     uint64_t configs_recovered;       /* Configurations recovered from a peer's snapshot. */
     uint64_t repairs_failed;          /* Repair attempts that failed. */
     uint64_t state_builds;            /* State rebuilds, including the one at open. */
-    uint64_t snapshots_loaded;        /* Rebuilds that started from a snapshot. */
+    uint64_t snapshots_loaded; /* Rebuilds of the log-derived state that started from a snapshot. */
     uint64_t snapshots_saved;
 };
 
@@ -280,15 +281,16 @@ enum replica_append_result {
 struct replica_response {
     enum replica_append_result result;
     enum condition_reason reason; /* Set for a refused append. */
-    /* Position of the batch, or of the refusal record that replaced it; offset is -1 if there is
-     * none. */
+    /* Log position of the batch or, if the append was refused, of the control record written
+     * instead; offset is -1 if there is neither. */
     struct replica_proposal proposal;
 
     /* The remaining fields determine when the response may be sent; see
      * replica_response_status(). */
     /* The batch that must commit before the response is sent; none if its offset_end is 0. */
     struct replica_proposal depends_on;
-    bool needs_barrier; /* Leadership must also be confirmed after validated_ns. */
+    /* Before responding, a quorum must confirm leadership later than validated_ns. */
+    bool needs_barrier;
     int32_t epoch;
     uint64_t validated_ns;
 };
@@ -394,8 +396,8 @@ struct replica_config {
 /** Return the newest configuration in the log of @replica, which must be known. */
 void replica_config(const struct replica *replica, struct replica_config *ret_config);
 
-/** Return whether the newest configuration is @wanted and committed. Returns false while damage
- * hides it. */
+/** Return whether the newest membership configuration is @wanted and committed. Returns false while
+ * corruption makes it unreadable. */
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted);
 
 /** Return whether @replica leads and is replicating to a lagging learner. Unresponsive learners,

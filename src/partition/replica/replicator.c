@@ -60,7 +60,7 @@ static bool is_stalled(const struct replica *replica, uint64_t now_ns)
            now_ns - replica->timed_ns > replica->consensus.timeout_ns;
 }
 
-/* Charge @bytes, sent as @sent, to the follower's throttle. */
+/* Charge the batches @sent, of size @bytes, to the follower's catch-up throttle. */
 static void charge_throttle(struct replica *replica,
                             struct follower_stream *stream,
                             const struct consensus_batches *sent,
@@ -240,8 +240,8 @@ static void send_read_result(struct replica *replica, int32_t number)
     if (read->log.err == PYR_ERR_CORRUPT) {
         partition_report_damage(replica->partition, place);
     }
-    /* Send only if this replica still leads in the read's epoch. A newer epoch's request is kept in
-     * `next`. */
+    /* Send the batches only if this replica still leads in the epoch in which it began reading
+     * them. A read requested in a newer epoch waits in the stream's `next` field. */
     bool is_wanted = is_led && !replica->is_stopping;
     if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
         send_batches(replica, number, message, run->data, run->offset_next);
@@ -254,7 +254,8 @@ static void send_read_result(struct replica *replica, int32_t number)
 
 /* -- Renumbering peers -- */
 
-/* Reset @stream for @owner. A running read is orphaned and freed when it finishes. */
+/* Reset @stream for the follower @owner. A segment read in progress is detached, and freed when it
+ * finishes. */
 static void stream_reset(struct replica *replica,
                          struct follower_stream *stream,
                          const struct replica_id *owner)
@@ -277,8 +278,8 @@ static bool is_peer(const struct replica *replica, const struct replica_id *owne
     return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
 }
 
-/* Return the index, from @first on, of the stream of @owner, or else of one that no current peer
- * uses. One always exists. */
+/* Return the index, from @first on, of the replication state of the follower @owner, or else of a
+ * slot that no current peer uses. One always exists. */
 static int32_t stream_find(const struct replica *replica,
                            int32_t first,
                            const struct replica_id *owner)

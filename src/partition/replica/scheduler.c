@@ -165,7 +165,8 @@ bool replica_on_heartbeat(struct replica *replica,
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
-        effects_abandon_append(replica); /* A newer epoch has appeared. */
+        /* A leader with a newer epoch supersedes any deferred append. */
+        effects_abandon_append(replica);
     }
     if (replica_has_deferred(replica)) {
         effects_commit(replica, number, epoch, committed);
@@ -217,8 +218,9 @@ void replica_transfer_leadership(struct replica *replica, const struct replica_i
     }
 }
 
-/* Return when the machine was last found to have been suspended, or 0. Its monotonic clock stopped
- * while the voters' clocks ran, so earlier confirmations no longer support a lease. */
+/* Return when a system suspend was last detected, or 0. The local monotonic clock stops during a
+ * suspend while the voters' clocks run, so earlier heartbeat responses no longer support a leader
+ * lease. */
 static uint64_t woke_ns(struct shard *shard)
 {
     uint64_t slept_ns = io_suspended_ns(shard->io);

@@ -77,9 +77,9 @@ static bool log_contains(const struct replica *replica, struct quorum_position p
            epochs_before(epochs, position.end) == position.epoch;
 }
 
-/* Start waiting for the log to reach the snapshot in @data, using its configuration meanwhile.
- * Returns PYR_ERR_BUSY on success, PYR_ERR_CORRUPT if the snapshot is invalid or not ahead of the
- * log, or PYR_ERR_NO_MEMORY. */
+/* Start waiting for the log to catch up to the snapshot in @data, using the snapshot's membership
+ * configuration meanwhile. Returns PYR_ERR_BUSY if the wait has begun, PYR_ERR_CORRUPT if the
+ * snapshot is invalid or not ahead of the log, or PYR_ERR_NO_MEMORY. */
 static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;
@@ -221,8 +221,8 @@ static enum pyr_err apply_log(struct replica *replica)
     return err;
 }
 
-/* Build the state. If the log is damaged, fall back to waiting for a snapshot that is ahead of it
- * (repair.c). */
+/* Build the state derived from the log: load the snapshot, then replay later batches. If they are
+ * damaged, wait for the log to reach a snapshot that is ahead of it (repair.c). */
 static enum pyr_err load_state(struct replica *replica)
 {
     ASSERT(!replica->state.is_known);
@@ -278,7 +278,8 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position curs
     replica->state_failure = PYR_ERR_BUSY;
 }
 
-/* Return whether the log has reached the awaited snapshot position, or none is awaited. */
+/* Return whether the log has caught up to the snapshot that is waiting to be loaded, or there is no
+ * such snapshot. */
 static bool has_reached_snapshot(const struct replica *replica)
 {
     ASSERT(!replica->state.is_known);
@@ -328,7 +329,7 @@ static void save_start(struct replica *replica)
         data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
                                       &save->count);
     }
-    /* Reset even if the save failed, so that it is retried after another interval. */
+    /* Reset the counter even on failure, so that the next attempt waits a full interval. */
     replica->state.bytes_since_snapshot = 0;
     if (!data) {
         io_free(io, save);

@@ -43,7 +43,7 @@ static enum pyr_err check_can_validate(const struct replica *replica, struct pyr
     return PYR_OK;
 }
 
-/* Return a proposal that stands for the batch ending at @offset_end. */
+/* Return the epoch and offsets by which to wait for the batch ending at @offset_end to commit. */
 static struct replica_proposal batch_before(const struct replica *replica, int64_t offset_end)
 {
     const struct epoch_table *epochs = &replica->consensus.epochs;
@@ -53,7 +53,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* A batch unknown to the core is this leader's own clock record. */
+    /* A batch that is not in the epoch cache yet is a timestamp control record that this leader
+     * just appended, so it has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -103,7 +104,7 @@ static struct replica_response response_of(const struct replica *replica,
         .depends_on = batch_before(replica, producer->offset_end),
         .epoch = replica->consensus.promised_epoch,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
-    /* The batch is below the log start, and therefore committed. */
+    /* A batch with no known epoch is below the log start, and therefore committed. */
     if (response.depends_on.epoch == EPOCH_NONE) {
         response.depends_on = (struct replica_proposal){0};
     }
@@ -119,7 +120,8 @@ static struct replica_response response_of(const struct replica *replica,
     return response;
 }
 
-/* Build the response for @proposal, which is either the batch or its refusal record. */
+/* Build the response for @proposal: the client's batch, or the control batch that records its
+ * refusal. */
 static struct replica_response response_appended(const struct replica *replica,
                                                  const struct replica_proposal *proposal,
                                                  enum condition_reason reason)
@@ -249,7 +251,9 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
-        replica_schedule(replica); /* Reserving space may have appended a clock record. */
+        /* Reserving space may have appended a control record with the current time; replicate
+         * it. */
+        replica_schedule(replica);
         return PYR_OK;
     case CONDITION_REFUSE:
         return append_refusal(replica, &batch, result.reason, ret_response, reterr);

@@ -24,8 +24,8 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the turn to use the extra cache allowance for catching up, which one log gets at a time.
- * Returns false if a log with a lower id has the turn. */
+/* Claim the extra cache space for catching up, which only one log may use at a time. Returns false
+ * if a log with a lower id has it. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -67,7 +67,9 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    if (is_old) { /* The log cannot commit anything until it has these batches of earlier epochs. */
+    /* Use a higher limit for batches of earlier epochs: the log cannot commit until it has them
+     * all. */
+    if (is_old) {
         most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
@@ -101,13 +103,15 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
     if (!cache->evictable_first && held > wanted) {
-        /* The cache is full of mostly empty chunks, so size the limit by allocated bytes. */
+        /* The cache is full of mostly empty chunks, so base its new limit on allocated bytes, not
+         * on data. */
         wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
     wanted = wanted < most ? wanted : most;
     if (partition->is_dirty || wanted <= cache->bytes_max) {
-        return false; /* A flush will free space, or the WAL is the bottleneck. */
+        /* Growing the cache is pointless: a flush will free space, or the WAL is the bottleneck. */
+        return false;
     }
     cache->bytes_max = wanted;
     return true;

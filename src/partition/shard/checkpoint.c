@@ -59,7 +59,8 @@ static void checkpoint_start(struct shard *shard)
     shard->checkpoint_state = SHARD_CHECKPOINT_FLUSHING;
 }
 
-/* Return the offset to sync @partition up to: the committed part of its checkpoint target. */
+/* Return the offset to sync @partition up to: the offset that the running checkpoint must cover,
+ * capped at the commit offset. */
 static int64_t sync_target(const struct partition *partition)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);
@@ -69,8 +70,8 @@ static int64_t sync_target(const struct partition *partition)
     return partition->checkpoint_target < end ? partition->checkpoint_target : end;
 }
 
-/* Return whether @partition is synced up to its target, apart from uncommitted batches in the
- * cache. */
+/* Return whether @partition is synced as far as the running checkpoint needs, apart from
+ * uncommitted batches in the cache. */
 static bool log_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);
@@ -99,13 +100,14 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
     return is_planned;
 }
 
-/* Start jobs for the logs that are behind their targets. Returns whether all logs are ready. */
+/* Start write or sync jobs for the logs that are not yet synced far enough for the checkpoint.
+ * Returns whether all logs are. */
 static bool checkpoint_flush(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
 
-    /* Logs before `checkpoint_next` were ready. A commit can make one unready again, so all are
-     * rechecked at the end. */
+    /* Logs before `checkpoint_next` were ready for the checkpoint. A commit can change that, so all
+     * are rechecked at the end. */
     while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
         shard->checkpoint_next = shard->checkpoint_next->next;
     }
@@ -185,7 +187,8 @@ static int64_t entry_start_offset(const struct partition *partition, const struc
     return partition->offset_start < end->offset ? partition->offset_start : end->offset;
 }
 
-/* Return the log end from before a lost tail, or zero once the segments have reached it again. */
+/* Return where the log ended before recovery dropped a damaged tail, or zero once the segments
+ * reach that position again. */
 static struct quorum_position entry_previous_end(const struct partition *partition,
                                                  const struct segment_end *end)
 {
@@ -215,8 +218,8 @@ static int64_t purge_offset(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* The recovery point is the current synced end. A replicated log records the clock at that point,
- * since later batches carry their own clock records. */
+/* The recovery point is the end of the synced data. A replicated log saves its time as of that
+ * point, since later time updates are control batches in the log itself. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
@@ -308,7 +311,7 @@ static void checkpoint_write(struct shard *shard)
     shard->checkpoint_state = SHARD_CHECKPOINT_WRITING;
 }
 
-/* Mark the values in the completed checkpoint as durable. */
+/* Record in each log that the state saved in the completed checkpoint is now durable. */
 static void retention_checkpoint_done(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
@@ -325,7 +328,8 @@ static void retention_checkpoint_done(struct shard *shard)
     }
 }
 
-/* Remove the deleted.state files of restored logs, which the checkpoint now covers. */
+/* Remove the deleted.state marker files of undeleted logs, now that the checkpoint lists those logs
+ * again. */
 static void delete_checkpoint_done(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
@@ -338,7 +342,8 @@ static void delete_checkpoint_done(struct shard *shard)
         }
         dir_path(shard->dir, at->name, dir);
         if (segment_path_join(path, dir, SEGMENT_DELETED_FILE_NAME)) {
-            (void)!io_remove(shard->io, path); /* A leftover file is ignored. */
+            /* Failure is harmless: a leftover deleted.state is ignored. */
+            (void)!io_remove(shard->io, path);
         }
         at->has_state_file = false;
     }

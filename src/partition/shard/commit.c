@@ -130,5 +130,5 @@ void commit_write_entry(struct partition *partition)
     if (wal_append(shard->wal, &entry, need, &position, NULL) == PYR_OK) {
         partition->entry_number++;
         shard->position_end = position;
-    } /* On failure, the next flush records a later offset. */
+    } /* Failure is harmless: the next flush records a later commit offset. */
 }

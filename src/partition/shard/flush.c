@@ -164,12 +164,12 @@ static struct bytes span_of(const struct partition *partition, const struct cach
 }
 
 /*
- * Return the size of the part of @span before its first clock record. If @takes_first, a leading
- * clock record is included.
+ * Return the size of the part of @span before its first clock record (a control batch that sets the
+ * log's time). If @takes_first, a leading clock record is included.
  *
- * A segment's last digest entry stores the log's clock (segment/log.h). A write carries one clock
- * value and may be cut short by a roll, so in a replicated log a clock record must be the first
- * batch of its write.
+ * Each segment stores the log's time at its end (segment/log.h). A write passes a single time and
+ * may be cut short by a segment roll, so in a replicated log a clock record must be the first batch
+ * of its write.
  */
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
@@ -225,8 +225,8 @@ static void parts_acquire(struct partition *partition, struct work_parts *parts)
     ASSERT(parts->count > 0);
 }
 
-/* Return the clock value to store with @parts. For a replicated log it comes from the batches
- * themselves, because the log's clock may reflect uncommitted records. */
+/* Return the retention timestamp to store with the batches in @parts. For a replicated log it comes
+ * from those batches, because the log's current time may come from uncommitted records. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     ASSERT(partition->clock_written_ms <= partition->clock_ms);
@@ -238,7 +238,8 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    first.count = header.bytes; /* Only the first batch can be a clock record. */
+    /* Only the first batch of a flush can be a control record that sets the log's time. */
+    first.count = header.bytes;
     return clock_after_batches(first, partition->clock_written_ms);
 }
 
@@ -337,7 +338,7 @@ void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 {
     shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
     shard->is_disk_full = true;
-    /* Leave any freed space to segments, since flushing frees the WAL. */
+    /* Leave any freed disk space to segment writes, because they let WAL files be recycled. */
     wal_set_low_space(shard->wal, true);
     shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
     (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
@@ -378,7 +379,9 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    if (bytes > 0) { /* If nothing was written, the clock belongs to the next segment. */
+    /* If nothing was written, this job's clock value applies only to the next segment, so do not
+     * record it yet. */
+    if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
@@ -386,11 +389,11 @@ static void append_apply(struct partition *partition, struct work *work)
     partition->flush_continues = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
-        /* The remainder of a write that was cut short keeps its age and continues at once. */
+        /* After a partial flush, the remaining data keeps its dirty time and is flushed at once. */
         partition->dirty_since_ns =
             is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
-        /* Move the log to the front of the dirty list; otherwise the timer would follow a later
-         * deadline. */
+        /* If the flush was partial, put the log first in the dirty list, whose head sets the flush
+         * timer. */
         partition->flush_continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->is_large);
     }
@@ -439,7 +442,8 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* The files have been renamed; a second run of the job, or the next open, deletes them. */
+/* Finish a segment removal. The job only renamed the files; a second run, or the next open, deletes
+ * them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
@@ -579,7 +583,7 @@ static void flush_finish(struct shard *shard, struct work *work)
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
-    /* A failed preallocation may fail again, so it waits for the next flush. */
+    /* Start no follow-up job after a preallocation: a failed one would be retried in a loop. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK) {

@@ -62,7 +62,7 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     shard->idle_progress = shard->progress;
     shard->idle_position = shard->position_end;
     if (shard->compactions > 0 || shard->needs_check) {
-        /* A compaction may be waiting for a reader, which sends no notification. */
+        /* Poll: a compaction may be waiting for a reader, which does not signal when it is done. */
         due_ns = shard->retention_due_ns;
     }
     shard->needs_check = false;

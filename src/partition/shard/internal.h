@@ -27,7 +27,7 @@ struct shard_orphan {
     struct log_id id;
     bool is_known;   /* Already opened or quarantined. */
     bool is_invalid; /* Not a valid log directory. */
-    bool has_state;  /* Has a deleted.state file from a restore. */
+    bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
     /* The directory has segments. Without deleted.state, only WAL replay can open it. */
     bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
@@ -43,10 +43,10 @@ struct shard_scrub {
     struct segment_scrub inner;
     struct partition *partition; /* The log being scrubbed, during a pass. */
     bool is_in_pass;
-    bool is_running;      /* A step's job is running. */
-    uint64_t due_ns;      /* When the next step or pass is due, or IO_TIME_NEVER. */
+    bool is_running;      /* A background job is scrubbing part of a log. */
+    uint64_t due_ns;      /* When the scrub's next step or pass is due, or IO_TIME_NEVER. */
     uint64_t step_ns;     /* When the last step started. */
-    uint64_t pass_due_ns; /* Earliest start of the next pass. */
+    uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
 };
@@ -57,16 +57,19 @@ struct scrub_position {
     int64_t offset; /* The next offset to verify. */
 };
 
-/* State of the hints file; see partition/cleanup/hints.h. */
+/* State of the hints file, which saves the scrub position and the elapsed grace periods of deleted
+ * logs; see partition/cleanup/hints.h. */
 struct shard_hints {
-    bool may_exist;          /* The file may exist. */
-    bool is_stale;           /* The file is out of date. */
-    bool may_list_live_logs; /* The file may list logs that are not deleted. */
-    bool is_running;         /* The file is being written. */
-    uint64_t due_ns; /* When to write the hints file next; 0 if there is nothing to write. */
+    bool may_exist; /* The file may exist. */
+    bool is_stale;  /* The saved scrub position or list of deleted logs is out of date. */
+    /* The file may hold a deletion grace period for a log that is not deleted. */
+    bool may_list_live_logs;
+    bool is_running; /* A job is writing the hints file. */
+    /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
+    uint64_t due_ns;
     struct io_timer timer;
 
-    /* The scrub position, loaded from the file or set by the current pass. */
+    /* `position` holds the scrub's progress, loaded at startup or set by the current pass. */
     bool has_position;
     struct scrub_position position;
 };
@@ -90,13 +93,14 @@ struct shard {
     struct partition_pending *pending;
     uint32_t pending_first;
     uint32_t pending_count;
-    uint64_t pending_since_ns; /* When the queue last became non-empty or made progress. */
+    /* When the queue of unsynced WAL entries last became non-empty or made progress. */
+    uint64_t pending_since_ns;
 
     uint64_t position_end; /* WAL position after the last append. */
     uint64_t progress;
     uint64_t durable_seen; /* The WAL's durable position at the last step. */
 
-    /* The dirty list (see flush.c) and the background job slots. */
+    /* The logs with batches to flush to segments (see flush.c), and the background jobs. */
     struct partition *dirty_first;
     struct partition *dirty_last;
     struct work works[SHARD_JOBS_MAX];
@@ -107,7 +111,8 @@ struct shard {
 
     enum shard_checkpoint_state checkpoint_state;
     uint64_t checkpoint_position;
-    struct partition *checkpoint_next; /* The next log to flush to its checkpoint target. */
+    /* The next log that the checkpoint in progress needs flushed. */
+    struct partition *checkpoint_next;
     uint64_t checkpoint_retry_ns;
     bool is_checkpoint_requested;
     uint64_t checkpoints;
@@ -129,23 +134,26 @@ struct shard {
     uint64_t retention_due_ns; /* Earliest time of the next maintenance check. */
     uint32_t compactions;      /* Logs that are being compacted. */
     uint32_t
-        /* Replicated compactions that hold a key map; see partition/replica/copy_forward.c. */
+        /* Compactions of replicated logs that hold a key map in memory; see
+         * partition/replica/copy_forward.c. */
         copy_forwards;
     bool has_removals; /* Some log has segments to remove. */
 
     /* Wakes an idle shard; see idle_timer.c. */
     struct io_timer idle_timer;
-    uint64_t idle_progress; /* `progress` when the timer was last set. */
-    uint64_t idle_position; /* `position_end` at the last maintenance check. */
-    bool needs_check;       /* Run the next check as soon as allowed. */
+    uint64_t idle_progress; /* The shard's `progress` counter when idle_timer was last set. */
+    /* WAL position after the last append, as of the last maintenance check. */
+    uint64_t idle_position;
+    bool needs_check; /* Check retention and compaction as soon as allowed. */
 
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
         /* The one log that may use the extra cache allowance to catch up; see
          * partition/shard/backpressure.c. */
         catch_up_log;
-    uint64_t catch_up_ns; /* When catch_up_log last asked for space; 0 if no log has the turn. */
-    bool is_disk_full;    /* Appends are rejected until a flush or checkpoint succeeds. */
+    /* When catch_up_log last asked for extra cache space; 0 if no log holds that allowance. */
+    uint64_t catch_up_ns;
+    bool is_disk_full; /* Appends are rejected until a flush or checkpoint succeeds. */
     char disk_full_reason[256];
     uint64_t disk_retry_ns;
 
@@ -192,8 +200,8 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** Let another log use the extra catch-up allowance, now that @partition has reached its leader's
- * epoch. */
+/** Let another log use the extra cache space reserved for catching up, now that @partition has
+ * reached its leader's epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit for a batch of @bytes that commits of @partition depend on. Returns false
@@ -237,8 +245,8 @@ bool shard_is_unused(const struct shard *shard);
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);
 
-/** Fill @state with the checkpoint entry of @partition, which must have reached its target. @state
- * points into @partition. */
+/** Fill @state with the checkpoint entry of @partition, which must have been flushed as far as the
+ * checkpoint requires. @state points into @partition. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state);
 
 /** Encode @state, from checkpoint_entry_fill(), and its cached batches at @data. Returns the size,
@@ -270,8 +278,8 @@ void shard_flush_timer(struct shard *shard);
 /** Prepare a flush of @partition in the free slot @work. Returns false if none can start. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
-/** Prepare a sync of the segments of @partition in the free slot @work. Returns false if none can
- * start. */
+/** Prepare a job in the unused @work that syncs the segments of @partition. Returns false if no
+ * sync can start. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
 /** Apply the result of the finished @work and free its slot. */

@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "io/full_io.h"
 
-/* Read the part of the last block below the synced end, for the checkpoint. */
+/* Read the synced part of the segment's last, partial block. The checkpoint keeps a copy. */
 static void work_tail_read(struct work *work)
 {
     ASSERT(work->kind == WORK_SYNC);

@@ -35,7 +35,7 @@ enum work_kind {
     WORK_COMPACT, /* One step of a compaction. */
     WORK_SCRUB,   /* One step of the scrub. */
     WORK_CLEAR,   /* Remove a deleted log's directory. Has no partition. */
-    WORK_HINTS,   /* Write the hints file. Has no partition. */
+    WORK_HINTS,   /* Save the shard's scrub position and deletion timers. Has no partition. */
     WORK_KINDS,
 };
 
@@ -44,8 +44,9 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    int64_t clock_ms;          /* The log's clock at the end of the flushed or synced data. */
-    bool ends_at_clock_record; /* The next write starts with a clock record. */
+    int64_t clock_ms; /* The log's retention clock at the end of the flushed or synced data. */
+    /* The data stops just before a control batch that sets the log's time. */
+    bool ends_at_clock_record;
 };
 
 /* WORK_CLEAR: removes the directory of a deleted log; see cleanup/trash.h. */
@@ -57,7 +58,8 @@ struct deleted_clear {
     int error;
 };
 
-/* WORK_HINTS: writes the shard's hints file; see cleanup/hints.h. */
+/* WORK_HINTS: saves the scrub position and the grace periods of deleted logs; see
+ * cleanup/hints.h. */
 struct hints_write {
     struct io *io;
     char dir[PATH_BYTES_MAX]; /* The WAL directory. */
@@ -77,8 +79,9 @@ struct work {
     int tail_error; /* The errno from reading `tail`, or 0. */
 
     /* Callbacks for the kinds of job that cleanup/ implements. */
-    void (*run)(struct work *work); /* WORK_CLEAR and WORK_HINTS; called on a pool thread. */
-    /* Applies the result of WORK_CLEAR, WORK_HINTS and WORK_SCRUB on the shard's thread. */
+    void (*run)(struct work *work); /* Runs a WORK_CLEAR or WORK_HINTS job, on a pool thread. */
+    /* Applies the result of a cleanup job (WORK_CLEAR, WORK_HINTS or WORK_SCRUB) on the shard's
+     * thread. */
     void (*apply)(struct shard *shard, struct work *work);
 
     union {

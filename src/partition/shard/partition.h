@@ -27,19 +27,20 @@ enum partition_policy {
 
 struct partition_options {
     enum partition_policy policy;
-    uint64_t interval_ns;      /* The interval for policies `batch` and `os`. */
-    bool write_through;        /* Policy `os`: write to the kernel before the append returns. */
-    bool sync_on_write;        /* Without the cache: sync the segment before committing. */
-    bool is_cached;            /* If false, every append is flushed to its segment at once. */
-    bool use_mmap;             /* Read segments with mmap. */
-    bool is_compacted;         /* Keep the newest record of each key. */
-    bool is_replicated;        /* A replica sets the commit offset; see commit.c. */
-    struct log_id id;          /* Replicated: the log id that all replicas share. */
-    uint32_t assignment_epoch; /* Replicated: the assignment epoch, used when creating the log. */
-    uint64_t segment_bytes;    /* Roll a segment at this size. */
-    uint64_t segment_age_ms;   /* Roll at this age; 0: never. */
-    uint64_t retention_ms;     /* Delete data older than this by the log's clock; 0: never. */
-    uint64_t retention_bytes;  /* Delete the oldest data above this size; 0: never. */
+    uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
+    bool write_through;   /* Policy `os`: write to the kernel before the append returns. */
+    bool sync_on_write;   /* Without the cache: sync the segment before committing. */
+    bool is_cached;       /* If false, every append is flushed to its segment at once. */
+    bool use_mmap;        /* Read segments with mmap. */
+    bool is_compacted;    /* Keep the newest record of each key. */
+    bool is_replicated;   /* A replica sets the commit offset; see commit.c. */
+    struct log_id id;     /* Replicated: the log id that all replicas share. */
+    /* Replicated: tells repeated assignments to this node apart; used when creating the log. */
+    uint32_t assignment_epoch;
+    uint64_t segment_bytes;   /* Roll a segment at this size. */
+    uint64_t segment_age_ms;  /* Roll at this age; 0: never. */
+    uint64_t retention_ms;    /* Delete data older than this by the log's clock; 0: never. */
+    uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
 };
 
 /* An entry of the pending queue: a batch, truncation or promise that is in the WAL but not yet
@@ -49,26 +50,30 @@ struct partition_pending {
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
     int64_t offset_end;
     int32_t promised_epoch; /* The promised epoch as of this entry. */
-    uint64_t since_ns;      /* When it was appended, if latency is being measured. */
+    uint64_t since_ns;      /* When the WAL entry was appended, if latency is being measured. */
 };
 
 /* What the scrub found in a log since the shard was opened; see partition/cleanup/scrub.c. */
 struct partition_scrub {
-    uint64_t passes; /* Completed passes over the log. */
+    uint64_t passes; /* Completed scrub passes over the log. */
     uint64_t bytes;
-    uint64_t damages;       /* Corrupt segments found, counted again in each pass. */
-    uint64_t errors;        /* Unreadable segments, counted again in each pass. */
-    int64_t damage_segment; /* Segment of the first damage or error, or -1. */
+    uint64_t damages; /* Corrupt segments found, counted again in each pass. */
+    uint64_t errors;  /* Unreadable segments, counted again in each pass. */
+    /* The first segment in which the scrub found corruption or a read error, or -1. */
+    int64_t damage_segment;
     int64_t damage_offset;
 };
 
 /* State of the checkpoint flag that allows acknowledging before fsync; see
  * partition/replica/relaxed_ack.c. */
 struct partition_relaxed_ack {
-    bool is_wanted;  /* Relaxed acks are enabled, or the replica is still recovering from them. */
-    bool was_wanted; /* is_wanted when the newest checkpoint started. */
-    bool is_written; /* The newest checkpoint has the relaxed-ack flag. */
-    bool is_saved;   /* The checkpoint with the relaxed-ack flag is durable. */
+    /* Acks before fsync are on, or the replica is recovering from a crash with them. */
+    bool is_wanted;
+    bool was_wanted; /* The value of is_wanted when the newest checkpoint started. */
+    /* The newest checkpoint records that writes may be acknowledged before fsync. */
+    bool is_written;
+    /* A durable checkpoint records that this replica may acknowledge before fsync. */
+    bool is_saved;
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */
@@ -76,7 +81,8 @@ struct partition_hooks {
     /* Schedule a step of @replica: its log has changed, or the shard has failed. */
     void (*wake)(struct replica *replica);
 
-    /* Update partition->peer_acks, which is about to be written to the WAL. */
+    /* Encode the positions that peers have acknowledged into partition->peer_acks, which is about
+     * to be written to the WAL. */
     void (*collect_peer_acks)(struct replica *replica);
 };
 
@@ -90,38 +96,43 @@ struct partition {
     uint32_t assignment_epoch; /* Replicated: the assignment epoch in which this node created it. */
     char name[LOG_NAME_BYTES_MAX];
     struct partition_options options;
-    bool is_open;        /* A caller has it open. */
-    bool is_deleting;    /* All calls fail with PYR_ERR_NOT_FOUND. */
-    bool is_deleted;     /* Removed from the shard but still open; see partition/delete.c. */
-    bool has_state_file; /* Its deleted.state must stay until the next checkpoint. */
+    bool is_open;     /* A caller has it open. */
+    bool is_deleting; /* All calls fail with PYR_ERR_NOT_FOUND. */
+    bool is_deleted;  /* Removed from the shard but still open; see partition/delete.c. */
+    /* The log was restored; its deleted.state file must stay until the next checkpoint. */
+    bool has_state_file;
 
-    /* See the diagram in log/partition.h. */
+    /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
     int64_t offset_start;
     int64_t offset_end;
     int64_t offset_committed;
     int64_t offset_durable;
-    int64_t offset_written; /* In segment files, synced or not. */
+    int64_t offset_written; /* End of the batches written to segment files, synced or not. */
     int64_t offset_synced;  /* In segment files, synced. */
 
-    int32_t epoch;          /* The promised epoch, which local appends use. */
-    int32_t epoch_durable;  /* The promised epoch on stable storage. */
-    int32_t epoch_last;     /* Epoch of the last batch, or -1. */
-    bool is_replicated;     /* Fixed at creation. */
-    uint32_t pending_count; /* Its entries in the shard's pending queue. */
+    int32_t epoch;         /* The promised epoch, which local appends use. */
+    int32_t epoch_durable; /* The promised epoch on stable storage. */
+    int32_t epoch_last;    /* Epoch of the last batch, or -1. */
+    bool is_replicated;    /* Fixed at creation. */
+    /* Number of this log's WAL entries that wait in the shard's queue to become durable. */
+    uint32_t pending_count;
     int32_t epoch_replayed; /* During recovery: epoch of the last append replayed. */
     uint64_t entry_number;  /* Number of its last WAL entry. */
-    uint64_t entry_seen;    /* During recovery: number of the last entry read. */
+    uint64_t entry_seen;    /* During recovery: number of this log's last WAL entry read. */
     /* During recovery: number of the last entry that the checkpoint covers. */
     uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after its last append since startup. */
 
-    /* The log's clock, see clock.c. */
-    int64_t clock_ms;         /* The newest clock record. */
-    int64_t clock_written_ms; /* Replicated: the newest clock record that has been flushed. */
-    int64_t clock_synced_ms;  /* Replicated: the newest clock record below `offset_synced`. */
-    int64_t clock_base_ms;    /* The clock's value at clock_mono_ns. */
-    uint64_t clock_mono_ns;   /* Monotonic time. */
-    /* [clock_only_start, clock_only_end) is the newest range that holds only clock records. */
+    /* The log's clock: time stored in the log as control records, for retention; see clock.c. */
+    int64_t clock_ms; /* The newest clock record. */
+    /* Replicated: the newest time record that has been flushed to a segment. */
+    int64_t clock_written_ms;
+    /* Replicated logs only: the newest time recorded in the log below `offset_synced`. */
+    int64_t clock_synced_ms;
+    int64_t clock_base_ms;  /* The log's time when the monotonic clock read clock_mono_ns. */
+    uint64_t clock_mono_ns; /* Monotonic time. */
+    /* [clock_only_start, clock_only_end) is the newest offset range with no data, only control
+     * batches that store the time. */
     int64_t clock_only_start;
     int64_t clock_only_end;
     bool is_clock_held; /* The wall clock has jumped and is being ignored. */
@@ -132,9 +143,10 @@ struct partition {
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
     /* Base offset of the segment that holds the newest checkpoint's recovery point. */
     int64_t recovery_segment_written;
-    int64_t recovery_segment_durable; /* The same, in the newest durable checkpoint. */
-    uint64_t compacted_bytes;         /* Size of the log after the last compaction. */
-    /* Batches kept whole because this build cannot decompress them. */
+    /* Like recovery_segment_written, for the newest durable checkpoint. */
+    int64_t recovery_segment_durable;
+    uint64_t compacted_bytes; /* Size of the log after the last compaction. */
+    /* Batches that compaction kept whole because this build cannot decompress them. */
     uint64_t batches_undecodable;
     uint64_t records_compacted; /* Records dropped by compaction. */
     uint64_t quarantined;       /* Files in its quarantine directory. */
@@ -142,21 +154,26 @@ struct partition {
     /* Tombstone purging. */
     /* The application needs no tombstones below this offset; see partition_purge_below(). */
     int64_t purge_wanted;
-    int64_t purge_written; /* The purge offset in the newest checkpoint. */
-    int64_t purge_durable; /* The same, in the newest durable checkpoint. */
+    /* Offset below which tombstones may be dropped, as saved in the newest checkpoint. */
+    int64_t purge_written;
+    int64_t purge_durable; /* Like recovery_segment_written, for the newest durable checkpoint. */
     int64_t purged_to;     /* Tombstones may be gone below this offset. */
     int64_t keyless_end;   /* Records without a key may be dropped below this offset. */
     int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
-    uint64_t round; /* The purge round: 1 plus the number of times purge_written has advanced. */
-    uint64_t round_durable; /* The purge round in which purge_durable was set. */
-    uint64_t round_purged;  /* The purge round in which purged_to was set. */
+    /* Counts tombstone purges: 1 plus the number of times that purge_written has advanced. */
+    uint64_t round;
+    /* Value of `round`, the tombstone purge counter, when purge_durable was set. */
+    uint64_t round_durable;
+    /* The value of the tombstone purge counter `round` when purged_to was set. */
+    uint64_t round_purged;
 
     /* The persisted log start offset; see partition/cleanup/retention.c. */
     int64_t start_written; /* The log start offset in the newest checkpoint. */
     int64_t start_durable; /* The log start offset in the newest durable checkpoint. */
     bool has_removal;      /* There may be segments below start_durable to remove. */
 
-    /* Replicated: encoded peer acknowledgements; see partition/replica/peer_acks.c. */
+    /* Replicated logs: the positions that peers have acknowledged, encoded for the WAL; see
+     * partition/replica/peer_acks.c. */
     uint8_t *peer_acks;
     uint32_t peer_acks_bytes;
 
@@ -177,7 +194,7 @@ struct partition {
     struct cache_log cached;
     struct cache_cursor commit_cursor; /* Cache cursor at the commit offset. */
     struct segment_log *segments;
-    uint8_t *tail; /* A copy of the partial last block below the synced end. */
+    uint8_t *tail; /* A copy of the partly filled block in which the synced segment data ends. */
     uint32_t tail_bytes;
     bool works[WORK_KINDS]; /* Which kinds of background job are running. */
 
@@ -191,8 +208,8 @@ struct partition {
     bool flush_continues; /* The last flush was cut short; flush the rest at once. */
 
     /* Targets of the checkpoint in progress. */
-    int64_t checkpoint_target;  /* The offset to sync up to. */
-    uint64_t checkpoint_number; /* The entry number when the checkpoint started. */
+    int64_t checkpoint_target;  /* The checkpoint needs the log synced up to this offset. */
+    uint64_t checkpoint_number; /* The log's WAL entry number when the checkpoint started. */
 
     struct partition_scrub scrub;
 

@@ -15,8 +15,8 @@
 
 /* -- The pending queue -- */
 
-/* Under sync policy `os` nothing else requests a sync, so request one when the queue is half full,
- * before appends would have to wait. */
+/* Under sync policy `os` nothing else requests a sync, so request one when the queue of unsynced
+ * WAL entries is half full, before appends would have to wait. */
 static void pending_relieve(struct shard *shard)
 {
     if (shard->pending_count == SHARD_PENDING_MAX / 2) {

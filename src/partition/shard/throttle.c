@@ -7,22 +7,30 @@
 enum {
     STEP_PARTS = 512, /* One step changes an estimate by 1/STEP_PARTS of its value. */
     LATE_STEPS = 99,
-    /* Cap on the weight of one late commit, so that a single disk stall fades quickly. */
+    /* One slow commit counts as at most this many, so that a single disk stall does not throttle
+     * followers for long. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
-    BASELINE_SLOWDOWN = 4, /* The baseline moves this many times more slowly than the pause. */
-    GAIN = 2,              /* Minimum records sent per record appended. */
-    /* The initial and maximum value of a follower's throttle_debt, in messages. */
+    /* The baseline commit latency adapts this many times more slowly than the pause between
+     * sends. */
+    BASELINE_SLOWDOWN = 4,
+    /* A throttled follower is sent at least this many records per record appended, so that it
+     * catches up. */
+    GAIN = 2,
+    /* Initial and maximum throttle_debt: the catch-up data, in messages, that a follower may be
+     * owed. */
     DEBT_PIECES = 16,
 };
 
-/* When commits are rare, this much time counts as one commit. */
+/* When commits are rare, the throttle adjusts as if one happened at this interval. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* The minimum pause. From a lower value, it would take too long to grow again. */
+/* Minimum pause between sends to a lagging follower. The pause grows by a factor, which would take
+ * too long from a lower value. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
-/* Return the next estimate: raise @value_ns if @is_late, else lower it by @steps / @parts. */
+/* Return @value_ns raised by the fraction LATE_STEPS / @parts if a commit was slow (@is_late), or
+ * else lowered by @steps / @parts. */
 static uint64_t adjust_estimate(uint64_t value_ns, bool is_late, uint64_t steps, uint64_t parts)
 {
     ASSERT(steps < parts);
@@ -44,8 +52,8 @@ static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
     return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
 }
 
-/* Return the new pause after a commit that took @spent_ns. Only one commit is timed at once, so a
- * very late one also stands for those that waited with it. */
+/* Return the new delay between catch-up messages, after a commit that took @spent_ns. Only one
+ * commit is timed at a time, so a very late one also counts for those that waited with it. */
 static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;
@@ -84,8 +92,9 @@ uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now
     ASSERT(now_ns >= throttle->commit_ns);
 
     if (!is_catching_up(throttle, now_ns)) {
-        throttle->pause_ns =
-            THROTTLE_PAUSE_NS_MAX / 4; /* Start slowly, to avoid a latency spike. */
+        /* A follower is starting to catch up. Begin with a long delay between sends, to avoid a
+         * spike in commit latency. */
+        throttle->pause_ns = THROTTLE_PAUSE_NS_MAX / 4;
     }
     bool is_quiet = throttle->commit_ns == 0 || now_ns > throttle->commit_ns + QUIET_NS;
     uint64_t from_ns = throttle->scheduled_ns > now_ns ? throttle->scheduled_ns : now_ns;

@@ -17,8 +17,8 @@
  * throttle_debt).
  *
  * Invariants:
- *   PAC-1  no message is delayed longer than THROTTLE_WAIT_NS_MAX, and none is delayed while
- *          nothing is appended
+ *   PAC-1  no catch-up message to a follower is delayed longer than THROTTLE_WAIT_NS_MAX, and none
+ *          is delayed while nothing is appended
  *   PAC-2  a throttled follower still gains on its leader
  *
  * Threads: only the thread that owns the shard.
@@ -33,13 +33,13 @@
 /* Throttle state of a shard. Zero-initialize it. */
 struct throttle {
     uint64_t baseline_ns;  /* Baseline p99 commit latency; 0 if unknown. */
-    uint64_t pause_ns;     /* The pause after each THROTTLE_CHUNK_BYTES. */
+    uint64_t pause_ns;     /* Delay after each THROTTLE_CHUNK_BYTES sent to lagging followers. */
     uint64_t commit_ns;    /* Time of the last latency sample, or 0. */
     uint64_t scheduled_ns; /* Send time of the last scheduled message. */
 };
 
-/* Tracks the records sent to one follower, to ensure that it gets at least two per record
- * appended. */
+/* Tracks the records sent to a throttled follower, so that it gets at least two per record appended
+ * and eventually catches up. */
 struct throttle_debt {
     int64_t paid;
 };
@@ -51,7 +51,8 @@ void throttle_on_commit(struct throttle *throttle, uint64_t spent_ns, uint64_t n
  * sent. */
 uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now_ns);
 
-/** Record that a follower was sent @records more, while the log ends at @offset_end. */
+/** Record that a lagging follower was sent another @records records, when the leader's log ended at
+ * @offset_end. */
 void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offset_end);
 
 /** Return whether the follower must be sent more at once to keep gaining on a log that ends at

@@ -15,9 +15,9 @@
  * also tracks the log start offset, which control batches raise in the same way as the token.
  *
  * Invariants:
- *   CND-1  a duplicate is detected before the token and the expected end are checked
+ *   CND-1  a duplicate is detected before the fencing token and the expected end offset are checked
  *   CND-2  a refused append of an idempotent producer consumes its sequence numbers
- *   CND-3  after a truncation, the token and the end offsets are those of the remaining log
+ *   CND-3  after a truncation, the fencing token and the end offsets are those of the remaining log
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
@@ -32,7 +32,7 @@ enum { CONDITION_NONE = -1 };
 /* Undo record: the state before one batch. */
 struct condition_undo {
     int64_t offset_end; /* End offset of the batch. */
-    int64_t before;     /* The log end before that batch. */
+    int64_t before;     /* The log end offset before the batch to undo. */
     int64_t last_data_offset;
     int64_t token;
     int64_t start;
@@ -95,7 +95,7 @@ struct condition_response conditions_validate(const struct conditions *condition
                                               const struct producer_batch *batch,
                                               const struct condition_request *request);
 
-/* The fields of a batch that affect this state. */
+/* The fields of a batch that affect the state for conditional appends. */
 struct condition_batch {
     bool is_control;
     int64_t token; /* The token that a control batch sets, or CONDITION_NONE. */

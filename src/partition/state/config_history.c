@@ -79,7 +79,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
     return PYR_OK;
 }
 
-/* Drop the rows before the newest committed one. */
+/* Drop the configurations before the newest committed one. */
 static void drop_superseded_rows(struct membership *membership)
 {
     uint32_t old = 0;

@@ -21,7 +21,8 @@
  *   18  each voter, then each learner: node id (2), storage id (16)
  *
  * Invariants:
- *   MBS-1  the newest row is the newest configuration in the log, even after truncation
+ *   MBS-1  the last entry of a replica's configuration history is the newest configuration in the
+ *          log, even after truncation
  *   MBS-2  every configuration that is encoded or decoded has been validated
  *
  * Threads: only the thread that owns the shard. See "Membership changes" in
@@ -36,10 +37,10 @@
 
 /* One configuration of the log. */
 struct membership_row {
-    int64_t offset_end; /* End offset of its batch. */
+    int64_t offset_end; /* End offset of the batch that holds this configuration. */
     bool is_joint;      /* Joint consensus of `config` and `next`. */
     struct quorum_config config;
-    struct quorum_config next; /* Unused if it is not joint. */
+    struct quorum_config next; /* The target configuration; used only if is_joint is set. */
 };
 
 struct membership {
@@ -50,7 +51,7 @@ struct membership {
     int64_t offset_end; /* All batches below this offset have been applied. */
     int64_t committed;
     bool is_known;    /* The whole log has been applied, from its start or a snapshot. */
-    uint64_t changes; /* Increases whenever the newest row changes. */
+    uint64_t changes; /* Increases whenever the newest configuration changes. */
 };
 
 /** Initialize an empty @membership. */

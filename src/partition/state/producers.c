@@ -269,7 +269,8 @@ static struct producer_response check_unknown(const struct producers *producers,
     const struct producer_lost *lost = &producers->lost;
     bool is_new_epoch = batch->epoch > lost->epoch && batch->sequence_first == 0;
     if (batch->id <= lost->id && !is_new_epoch) { /* PRD-5 */
-        /* The distinction between expired and evicted depends on the clock record. */
+        /* Whether the producer expired or was evicted depends on the newest time recorded in the
+         * log, so the response depends on that record too. */
         int64_t clock_end = producers->expiry_ms > 0 ? producers->clock.offset_end : 0;
         return (struct producer_response){.result = PRODUCER_LOST,
                                           .offset_end = later(lost->offset_end, clock_end)};
@@ -291,7 +292,7 @@ static struct producer_response check_unknown(const struct producers *producers,
     return (struct producer_response){.result = PRODUCER_ACCEPTED};
 }
 
-/* Return the remembered batch with exactly the sequence numbers of @batch, or NULL. */
+/* Return the producer's recent batch that has the same sequence numbers as @batch, or NULL. */
 static const struct producer_entry *entry_find(const struct producer_row *row,
                                                const struct producer_batch *batch)
 {

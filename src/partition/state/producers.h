@@ -22,9 +22,9 @@
  * Invariants:
  *   PRD-1  a duplicate of a remembered batch gets its original offsets and is never appended again
  *   PRD-2  a producer's remembered batches have consecutive sequence numbers and increasing offsets
- *   PRD-3  after a truncation, the state equals the result of applying the remaining log
- *   PRD-4  a response that depends on the log names the offset that must be committed before it is
- *          sent
+ *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
+ *   PRD-4  a response to a producer that depends on batches in the log carries an offset, and is
+ *          held until that offset is committed
  *   PRD-5  a producer that was evicted before it expired gets PRODUCER_LOST and is not treated as
  *          new
  *   PRD-6  an unknown producer must start at sequence 0; otherwise a rejected first batch would
@@ -49,7 +49,7 @@ enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1 };
 struct producer_batch {
     int64_t id;
     int16_t epoch;
-    /* For a refusal record, its enum condition_reason (partition/state/conditions.h); otherwise
+    /* If the batch records a rejected conditional append, the enum condition_reason; otherwise
      * 0. */
     uint8_t refusal;
     int32_t sequence_first;
@@ -75,21 +75,21 @@ struct producer_row {
     int64_t stamp_ms;
     int32_t chain;     /* The next row in its hash chain. */
     int16_t epoch;     /* Producer epoch of its last batch. */
-    uint8_t count;     /* Number of remembered batches, all of that epoch. */
+    uint8_t count;     /* Number of recent batches in `entries`, all of that epoch. */
     uint8_t next_slot; /* Ring index for the next entry. */
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
 /* The highest id and the highest epoch of any evicted producer. */
 struct producer_lost {
-    int64_t id; /* PRODUCER_NO_ID if none was evicted. */
+    int64_t id; /* PRODUCER_NO_ID if no producer has been evicted. */
     int16_t epoch;
     int64_t offset_end; /* End offset of the batch that caused the last eviction. */
 };
 
 /* The log's clock. */
 struct producer_clock {
-    int64_t stamp_ms;   /* Time of the newest clock record; -1 if there is none. */
+    int64_t stamp_ms;   /* Newest time stored in the log; -1 if there is none. */
     int64_t offset_end; /* End offset of the newest clock record. */
 };
 
@@ -97,7 +97,8 @@ struct producer_clock {
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     int64_t before;     /* End offset of the previously applied batch. */
-    int32_t row;        /* PRODUCER_NO_ROW for a clock record. */
+    /* Index in the producer table; PRODUCER_NO_ROW if the batch only stores the time. */
+    int32_t row;
     int64_t id;
     int64_t stamp_ms;
     int16_t epoch;
@@ -108,7 +109,8 @@ struct producer_undo {
 };
 
 struct producers {
-    struct producer_row *rows; /* Borrowed, as are heads and undos. */
+    /* One row per producer. The caller owns this array, `heads` and `undos`. */
+    struct producer_row *rows;
     int32_t row_count;
     int32_t *heads; /* Hash buckets, one per row. */
     struct producer_undo *undos;
@@ -124,11 +126,14 @@ struct producers {
 };
 
 struct producers_options {
-    struct producer_row *rows; /* Borrowed for the life of the state, as are heads and undos. */
-    int32_t row_count;         /* May be 0, but must grow before a producer is applied. */
-    int32_t *heads;            /* Hash buckets, one per row. */
+    /* The caller owns this array, `heads` and `undos`; they must outlive struct producers. */
+    struct producer_row *rows;
+    int32_t row_count; /* May be 0, but must grow before a producer's batch is applied. */
+    int32_t *heads;    /* Hash buckets, one per row. */
     struct producer_undo *undos;
-    uint32_t undo_count; /* One per uncommitted batch. May be 0, but must grow before use. */
+    /* Capacity of `undos`; each uncommitted batch needs one. If 0, grow it before applying a
+     * batch. */
+    uint32_t undo_count;
     int64_t expiry_ms;
 };
 
@@ -189,7 +194,7 @@ struct producer_response producers_check(const struct producers *producers,
 /** Apply @batch, which is now in the log, without validating it. */
 void producers_append(struct producers *producers, const struct producer_batch *batch);
 
-/** Apply a clock record that ends at @offset_end. */
+/** Apply the control batch that sets the log's time to @stamp_ms and ends at @offset_end. */
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
 /** Advance the commit offset to @offset_end and drop the undo records below it. */
@@ -203,8 +208,8 @@ void producers_commit(struct producers *producers, int64_t offset_end);
  */
 MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_end);
 
-/** Return whether everything that @response depends on is committed. A response still held at a
- * truncation must be discarded; its outcome is unknown. */
+/** Return whether everything that @response depends on is committed. If the log is truncated before
+ * then, the response must be discarded, because its outcome is unknown. */
 static inline bool producers_is_settled(const struct producers *producers,
                                         const struct producer_response *response)
 {

@@ -190,7 +190,8 @@ static enum pyr_err load_producers(struct partition_state *state, struct bytes d
     return producers_decode(&state->producers, data);
 }
 
-/* Load the snapshot's configuration, unless the history is absent or already known. */
+/* Load the snapshot's membership configuration, unless @state does not track membership or already
+ * knows it. */
 static enum pyr_err load_config(struct partition_state *state,
                                 struct bytes data,
                                 int64_t offset,

@@ -217,8 +217,8 @@ void partition_state_append(struct partition_state *state,
     ASSERT(header->bytes <= batch.count);
 
     if (state->membership && membership_append(state->membership, batch, header) != PYR_OK) {
-        /* Only an unknown history can run out of memory: for a known one, config_admit() has
-         * reserved space. */
+        /* Memory can run out only while the configuration history is being rebuilt. After that,
+         * config_admit() reserves space in advance. */
         ASSERT(!state->membership->is_known);
         partition_state_clear(state);
     }

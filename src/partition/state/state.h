@@ -30,8 +30,9 @@
  *   .         4      CRC32C of all the above
  *
  * Invariants:
- *   FOL-1  the state, when known, equals the result of applying all batches of the log in order
- *   FOL-2  a snapshot is loaded only if the log has its epoch at its offset
+ *   FOL-1  a replica's derived state (such as producer sequences and the fencing token), when
+ *          known, equals the result of applying all batches of the log in order
+ *   FOL-2  a snapshot is loaded only if the log has the snapshot's epoch at the snapshot's offset
  *   FOL-3  a snapshot holds only data that was committed when it was made
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and
@@ -107,11 +108,12 @@ uint8_t *partition_state_encode(const struct partition_state *state,
                                 const struct epoch_table *epochs,
                                 size_t *ret_count);
 
-/* The log position, clock and configuration of a snapshot. */
+/* The log position, log time and membership configuration stored in a snapshot. */
 struct snapshot_info {
-    struct quorum_position position; /* Its end offset, and the epoch of the batch before it. */
-    int64_t clock_ms;                /* The log's clock at the snapshot's position, or 0. */
-    bool has_members;                /* `members` is set. */
+    /* The snapshot's end offset, and the epoch of the last batch that it covers. */
+    struct quorum_position position;
+    int64_t clock_ms; /* The time recorded in the log at the snapshot's position, or 0. */
+    bool has_members; /* `members` is set. */
     struct membership_row members;
 };
 

@@ -21,7 +21,7 @@ enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
 
 /* -- Convergence -- */
 
-/* Return a description of the pending work of @broker_shard, or NULL. */
+/* Return a description of the pending work of @broker, or NULL. */
 static const char *shard_pending(const struct broker_shard *broker)
 {
     const struct metadata_manager *manager = broker->manager;
@@ -89,7 +89,7 @@ static bool is_held_at(const struct cluster_partition *partition, int32_t number
     return is_held;
 }
 
-/* Return why @hosted_partition, which must exist exactly if @is_held, has not converged, or NULL.
+/* Return why @hosted, which must exist exactly if @is_held, has not converged, or NULL.
  * *@offset_end is the log end of the replicas checked so far, or -1. */
 static const char *replica_pending(const struct hosted_partition *hosted,
                                    bool is_held,
@@ -154,7 +154,7 @@ static const char *partition_pending(struct fuzz *fuzz,
     return reason || is_right ? reason : "a partition is not led by its preferred leader";
 }
 
-/* Return whether @broker_shard stores a log that it does not host. */
+/* Return whether @broker stores a log that it does not host. */
 static bool has_leftovers(struct broker_shard *broker)
 {
     const struct partition *partition = shard_partition_first(broker_storage_shard(broker));

@@ -19,7 +19,7 @@ bool disks_is_gone(struct fuzz *fuzz, const struct replica_id *member)
                                  &cluster_sim_broker(fuzz->cluster, number, 0)->node->self.storage);
 }
 
-/* Return whether the configuration of @hosted_partition is stable and none of its voters has lost
+/* Return whether the configuration of @hosted is stable and none of its voters has lost
  * its disk. */
 static bool is_whole(struct fuzz *fuzz, const struct hosted_partition *hosted)
 {

@@ -20,7 +20,7 @@
 
 /* -- Choosing the victims -- */
 
-/* Return whether the log of @hosted_partition has a voter outside the node bitmask @victims. */
+/* Return whether the log of @hosted has a voter outside the node bitmask @victims. */
 static bool survives(const struct hosted_partition *hosted, uint32_t victims)
 {
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
@@ -74,7 +74,7 @@ static bool has_left(struct fuzz *fuzz,
     return !copy || !replica_id_equal(&copy->self, voter);
 }
 
-/* Return whether to declare voter @number of @hosted_partition lost. Like `pyralog cluster elect`,
+/* Return whether to declare voter @number of @hosted lost. Like `pyralog cluster elect`,
  * never name a running node that this replica cannot reach. */
 static bool should_declare_lost(struct fuzz *fuzz,
                                 const struct hosted_partition *hosted,
@@ -89,7 +89,7 @@ static bool should_declare_lost(struct fuzz *fuzz,
                        : fuzz->has_lost_quorum && disks_is_gone(fuzz, voter));
 }
 
-/* Send a forced reconfiguration to @hosted_partition on node @number, if it has no leader. */
+/* Send a forced reconfiguration to @hosted on node @number, if it has no leader. */
 static void force_reconfigure(struct fuzz *fuzz,
                               int32_t number,
                               const struct hosted_partition *hosted)

@@ -55,7 +55,7 @@ struct readers {
     uint32_t refused_count; /* Rejected commits from old generations. */
 };
 
-/** Create the offsets topic in @cluster_sim, which has @nodes nodes, and set up @readers as
+/** Create the offsets topic in @cluster, which has @nodes nodes, and set up @readers as
  * @group. */
 void readers_begin(struct readers *readers,
                    struct cluster_sim *cluster,

@@ -264,7 +264,7 @@ TEST(cluster_sim, removes_topics_purged_while_it_was_down)
     cluster_sim_destroy(cluster);
 }
 
-/* Return how many remote shards claim leadership of @log in their heartbeats to @broker_shard. */
+/* Return how many remote shards claim leadership of @log in their heartbeats to @broker. */
 static int heartbeats_at(const struct broker_shard *broker, const struct log_id *log)
 {
     struct heartbeats_heard heard;

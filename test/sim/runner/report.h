@@ -24,7 +24,7 @@ struct sim_report {
     bool was_interrupted;
 };
 
-/** Append the verdict line to @strbuf. */
+/** Append the verdict line to @text. */
 void sim_report_put_verdict(struct strbuf *text, const struct sim_report *report);
 
 /** Return the exit status for @report. */

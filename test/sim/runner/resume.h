@@ -36,7 +36,7 @@ struct sim_resume {
     const char *overrides; /* One line, from sim_set_put_overrides. */
 };
 
-/** Append this build's identity to @strbuf: version, commit and, for a modified tree, a checksum of
+/** Append this build's identity to @text: version, commit and, for a modified tree, a checksum of
  * the executable. */
 void sim_put_build_id(struct strbuf *text);
 

@@ -43,8 +43,8 @@ void sim_set_print(const struct args_command *command,
                    const struct world_options *world,
                    FILE *out);
 
-/** Append the user's overrides (not seeds or files) to @strbuf in a canonical order, each preceded
- * by a space. @strbuf needs at most SIM_SET_OVERRIDES_BYTES. */
+/** Append the user's overrides (not seeds or files) to @text in a canonical order, each preceded
+ * by a space. @text needs at most SIM_SET_OVERRIDES_BYTES. */
 void sim_set_put_overrides(const struct args_command *command,
                            const struct sim_options *options,
                            struct strbuf *text);

@@ -253,7 +253,7 @@ enum pyr_err sim_workers_assign(struct sim_workers *workers,
 
 /* -- Outcomes -- */
 
-/* Append the first assertion or sanitizer error in the worker's stderr to @strbuf, or else its
+/* Append the first assertion or sanitizer error in the worker's stderr to @text, or else its
  * first line. */
 static void read_errors(int errors_fd, struct strbuf *text)
 {

@@ -25,7 +25,7 @@ struct fixture {
 /** Create a cluster of @node_count nodes in @rack_count racks (0 for no racks). */
 struct fixture *fixture_create(uint64_t seed, int32_t node_count, int32_t rack_count);
 
-/** Check the image's consistency, then free @fixture. */
+/** Check the image's consistency, then free @cluster. */
 void fixture_destroy(struct fixture *cluster);
 
 /** Return the context for a controller operation. */

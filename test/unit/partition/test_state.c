@@ -61,7 +61,7 @@ static void apply_batch(struct partition_state *state, int index)
                            &header);
 }
 
-/* Append the sealed @batch in @epoch, and apply it to @partition_state unless that is NULL. */
+/* Append the sealed @batch in @epoch, and apply it to @state unless that is NULL. */
 static void model_put(struct partition_state *state, struct bytes_mut batch, int32_t epoch)
 {
     int index = model.count++;

@@ -57,7 +57,7 @@ static size_t stream_skip(const uint8_t *stream, size_t position, size_t end)
     return position;
 }
 
-/* Drain @frame_reader, comparing its frames with @stream from @position. Return the new
+/* Drain @reader, comparing its frames with @stream from @position. Return the new
  * position. */
 static size_t reader_drain(struct frame_reader *reader,
                            const uint8_t *stream,

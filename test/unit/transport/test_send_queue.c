@@ -45,7 +45,7 @@ static size_t write_spans(struct batch *batch, size_t step, uint8_t *sent)
     return count;
 }
 
-/* Drain @send_queue to @sent in chunks of up to @step bytes, and return the total. */
+/* Drain @queue to @sent in chunks of up to @step bytes, and return the total. */
 static size_t write_all(struct transport *transport,
                         struct send_queue *queue,
                         size_t step,
