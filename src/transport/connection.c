@@ -549,7 +549,7 @@ void connection_open(struct connection *connection,
 void connection_check(struct connection *connection, uint64_t now_ns)
 {
     struct transport *transport = connection->transport;
-    uint64_t heartbeat_ns = transport->limits.idle_ms * NS_PER_MS / TRANSPORT_HEARTBEATS;
+    uint64_t heartbeat_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / TRANSPORT_HEARTBEATS;
 
     connection_lock(connection);
     uint64_t id = connection->id;

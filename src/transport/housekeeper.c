@@ -21,7 +21,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
 {
     ASSERT(connection->state != CONNECTION_FREE);
     ASSERT(connection->state != CONNECTION_CLOSED);
-    uint64_t idle_ns = connection->transport->limits.idle_ms * NS_PER_MS;
+    uint64_t idle_ns = connection->transport->limits.idle_ms * (uint64_t)NS_PER_MS;
     uint64_t reads = atomic_load_explicit(&connection->reads, memory_order_relaxed);
     uint64_t writes = atomic_load_explicit(&connection->writes, memory_order_relaxed);
     ASSERT(now_ns >= connection->read_ns);
@@ -86,7 +86,7 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns)
 void *transport_housekeeper_run(void *arg)
 {
     struct transport *transport = arg;
-    uint64_t round_ns = transport->limits.idle_ms * NS_PER_MS / ROUNDS_PER_IDLE;
+    uint64_t round_ns = transport->limits.idle_ms * (uint64_t)NS_PER_MS / ROUNDS_PER_IDLE;
     uint64_t before_ns = io_now_mono_ns(transport->io);
     /* The clock for connection timeouts. It skips long stalls of this thread. */
     uint64_t timeout_clock_ns = before_ns;

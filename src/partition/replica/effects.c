@@ -133,6 +133,15 @@ static enum pyr_err rollback_error(const struct replica *replica,
                    name, node, effect->offset, consensus->state_at_start.end);
 }
 
+static void run_send(struct replica *replica, const struct replica_effect *effect)
+{
+    if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        install_snapshot_send(replica, effect->member, &effect->message);
+    } else {
+        replica_send(replica, effect->member, &effect->message, (struct bytes){0});
+    }
+}
+
 static enum pyr_err effect_run(struct replica *replica,
                                const struct replica_effect *effect,
                                struct bytes *batches,
@@ -177,11 +186,7 @@ static enum pyr_err effect_run(struct replica *replica,
         ASSERT(err == PYR_OK); /* MEM-1 */
         break;
     case CONSENSUS_EFFECT_SEND:
-        if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
-            install_snapshot_send(replica, effect->member, &effect->message);
-        } else {
-            replica_send(replica, effect->member, &effect->message, (struct bytes){0});
-        }
+        run_send(replica, effect);
         break;
     case CONSENSUS_EFFECT_SEND_BATCHES:
         replicator_queue(replica, effect);
