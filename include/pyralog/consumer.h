@@ -74,7 +74,8 @@ struct pyr_batch {
     uint32_t partition;
     const struct pyr_record *records;
     size_t record_count;
-    int64_t offset_next;      /* Next offset to read; assign it to resume after a restart. */
+    /* Next offset to read. Pass it to pyr_consumer_assign to resume after a restart. */
+    int64_t offset_next;
     int64_t offset_committed; /* Last known high watermark of the partition. */
     /* The consumer has reached the end of all its partitions, not counting paused ones. The batch
      * may still hold records. Later polls return new records as they arrive. */

@@ -70,7 +70,8 @@ void *mpsc_pop(struct mpsc_queue *mpsc_queue)
 
 bool mpsc_arm(struct mpsc_queue *mpsc_queue)
 {
-    /* Sequentially consistent; pairs with mpsc_push(). */
+    /* Sequentially consistent, so that either the check below sees a new item or mpsc_push() sees
+     * this flag. */
     atomic_store(&mpsc_queue->is_armed, true);
     const struct mpsc_cell *cell = &mpsc_queue->cells[mpsc_queue->head & mpsc_queue->cell_mask];
     bool is_empty = atomic_load(&cell->sequence) == mpsc_queue->head;

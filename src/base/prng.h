@@ -8,7 +8,7 @@
  * Invariants:
  *   RND-1  The same seed and calls produce the same numbers on every machine and in every version.
  *   RND-2  Ranges are uniform, without modulo bias.
- *   RND-3  The result of prng_of() depends only on the seed and the stream.
+ *   RND-3  The generator that prng_of() returns depends only on its seed and stream arguments.
  */
 #ifndef BASE_PRNG_H
 #define BASE_PRNG_H

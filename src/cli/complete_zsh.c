@@ -40,7 +40,7 @@ static void put_described(const char *noun, size_t bytes, FILE *out)
     }
 }
 
-/* Print the lists of commands for each noun. */
+/* Print the subcommands of each command group, such as `topic`. */
 static void put_nouns(FILE *out)
 {
     const char *last = "";

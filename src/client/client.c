@@ -69,7 +69,8 @@ static void *housekeeper_run(void *arg)
     client_lock(client);
     while (!client->is_closing) {
         client->has_work = false;
-        /* Any deadline set from now on makes this loop run again. */
+        /* Clear the wake time first, so that a deadline set during this iteration causes another
+         * one. */
         client->wake_ns = IO_TIME_NEVER;
         uint64_t now_ns = io_now_mono_ns(client->io);
         uint64_t next_ns = calls_poll(client, now_ns);
@@ -77,8 +78,8 @@ static void *housekeeper_run(void *arg)
                           timers_run(client, now_ns, &next_ns) ||
                           links_connect(client, now_ns, &next_ns);
         if (!has_worked && !client->has_work && !client->is_closing) {
-            /* While calls are active, use a short sleep so that each call need not signal this
-             * thread. */
+            /* While the client is in use, wake periodically to check timeouts, so that each call
+             * need not signal this thread. */
             uint64_t idle_until_ns =
                 client->is_used ? now_ns + CLIENT_TIMEOUT_CHECK_NS : IO_TIME_NEVER;
             client->is_used = false;

@@ -20,8 +20,8 @@
  * last error. If too much is in flight, it is rejected immediately with PYR_ERR_BUSY.
  *
  * Invariants:
- *   CLI-1  every started call completes exactly once, at most one connection attempt past its
- *          deadline
+ *   CLI-1  every client call that was started completes exactly once. It overruns its deadline by
+ *          at most the duration of one connection attempt
  *   CLI-2  PYR_ERR_TIMEOUT is the only error after which a change may have taken effect
  *   CLI-3  the calls of a stream reach the log in the order in which they were started, or not at
  *          all
@@ -136,11 +136,13 @@ struct client_call {
     enum client_target target;
     struct client_partition *partition; /* For CLIENT_LEADER. */
     struct node_id node;                /* For CLIENT_NODE. */
-    struct client_stream *stream;       /* NULL: no ordering is required. */
-    uint32_t lane;                      /* Selects the connection, modulo the number per node. */
-    bool is_idempotent;                 /* Idempotent: safe to execute twice. */
-    bool is_one_way;                    /* No response is expected; completes once sent. */
-    uint64_t deadline_ns;               /* Monotonic time. */
+    /* Calls that share a stream are sent in order. NULL if order does not matter. */
+    struct client_stream *stream;
+    /* Chooses among the connections to a node: the index is this value modulo their count. */
+    uint32_t lane;
+    bool is_idempotent;   /* Idempotent: safe to execute twice. */
+    bool is_one_way;      /* No response is expected; completes once sent. */
+    uint64_t deadline_ns; /* Monotonic time. */
 
     /** Completion callback. Never called from within client_call_start. */
     void (*done)(struct client_call *call);
@@ -161,8 +163,9 @@ struct client_call {
     uint64_t connection; /* The connection it was last sent on. */
     struct client_link *link;
     uint64_t sent_ns;
-    uint64_t due_ns;     /* When to try next. */
-    uint64_t missing_ns; /* Deadline for a missing log to appear; 0: not missing so far. */
+    uint64_t due_ns; /* When to try next. */
+    /* When to stop retrying if nodes report that the log does not exist; 0: none has yet. */
+    uint64_t missing_ns;
     uint32_t tries;
     uint8_t state;
     bool is_connecting;      /* Waiting for a connection. */

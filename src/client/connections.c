@@ -198,7 +198,8 @@ static void link_open(struct client *client, struct client_node *node, struct cl
         /* Send under the lock, so that the link is set up before the response is handled. */
         err = send_handshake(client, connection, &error);
     }
-    if (err != PYR_OK && connection.value != 0) { /* Otherwise the connection would leak. */
+    /* The connection was opened but the handshake was not sent, so close it to avoid a leak. */
+    if (err != PYR_OK && connection.value != 0) {
         client_unlock(client);
         transport_close(client->transport, connection, "handshake could not be sent");
         client_lock(client);
@@ -320,7 +321,9 @@ void links_on_handshake(struct client *client,
     char reason[PYR_ERROR_MESSAGE_MAX] = "";
 
     if (wire_decode((struct bytes){frame->data, frame->count}, &space, &hello, NULL) != PYR_OK) {
-        return; /* Later frames will fail to decode too. */
+        /* Ignore a handshake response that cannot be decoded; later frames will fail to decode
+         * too. */
+        return;
     }
     const struct wire_client_hello_response *response = &hello.as.client_hello_response;
     client_lock(client);

@@ -225,7 +225,8 @@ uint64_t calls_poll(struct client *client, uint64_t now_ns);
  * none. */
 bool calls_run_callback(struct client *client);
 
-/** Make all calls that wait for a connection due now. The caller must hold the lock. */
+/** Schedule an immediate retry of all calls that are waiting for a connection. The caller must hold
+ * the lock. */
 void calls_relink(struct client *client);
 
 /** Fail all calls because the client is closing. The caller must hold the lock. */

@@ -153,7 +153,8 @@ static void refresh_done(struct client_call *call)
     client_unlock(client);
 }
 
-/* Return whether a requested topic is missing from a response that is not authoritative. */
+/* Return whether a metadata response lacks a requested topic and may be stale, because it was meant
+ * to come from the controller but did not. */
 static bool is_possibly_stale(struct client *client,
                               const struct client_call *call,
                               const struct wire_message *message)

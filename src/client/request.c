@@ -146,7 +146,8 @@ void call_end(struct client *client, struct client_call *call)
         stream->is_broken =
             stream->is_broken || (call->error.code != PYR_OK && !call->is_condition_failed);
         if (stream->is_broken || stream->is_draining) {
-            client_wake(client); /* Later calls can now be sent or failed. */
+            /* Wake the background thread to send or fail the calls queued behind this one. */
+            client_wake(client);
         }
     }
 }

@@ -108,7 +108,8 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         call->missing_ns = call->missing_ns ? call->missing_ns : now_ns + CLIENT_MISSING_NS;
         return now_ns < call->missing_ns;
     case PYR_ERR_CONDITION:
-        /* A sequence gap that an earlier call's retry will fill. */
+        /* Retry if an earlier append is still pending: resending that one fills the gap in sequence
+         * numbers. */
         return stream && stream->first != call && !stream->is_broken;
     default:
         return false;

@@ -62,8 +62,8 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
     struct client_link *link = links_find(client, leader.value, call->lane);
     bool is_unknown = leader.value != 0 && !link;
     client->is_stale = client->is_stale || is_unknown;
-    /* Other nodes still name this leader: it is only slow, or they have not noticed its failure
-     * yet. */
+    /* Try an unresponsive leader again if other nodes still name it: it may only be slow, or they
+     * have not noticed its failure yet. */
     if (link && link->is_unresponsive) {
         link->is_unresponsive = false;
         link->trust_ns = io_now_mono_ns(client->io) + CLIENT_UNRESPONSIVE_NS;

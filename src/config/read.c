@@ -24,9 +24,9 @@ struct reader {
     struct config_target *target;
     const struct config_scan *scan;
     struct config_problems *problems;
-    size_t token; /* Describes the object member being parsed. */
+    size_t token; /* Token index of the JSON object member being parsed. */
     char path_buffer[CONFIG_PATH_BYTES_MAX * 2];
-    struct strbuf path; /* Describes the object member being parsed. */
+    struct strbuf path; /* Token index of the JSON object member being parsed. */
     struct level levels[CONFIG_DEPTH_MAX + 1];
     size_t depth;
 };

@@ -6,7 +6,8 @@
  * The only allocation is cJSON's tree, which is freed before returning.
  *
  * Invariants:
- *   CFG-5  A rejected value leaves the field and its recorded source unchanged.
+ *   CFG-5  If a configuration value is rejected, the setting keeps its previous value and the
+ *          record of where that value came from.
  */
 #ifndef CONFIG_READ_H
 #define CONFIG_READ_H

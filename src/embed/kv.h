@@ -69,7 +69,7 @@ struct pyr_kv_reader {
     /* Scan state; see kv_scan.c. */
     struct kv_cursor cursor;
     struct pyr_kv_range range;
-    bool has_started; /* The cursor is on an entry that has been returned. */
+    bool has_started; /* The scan has already returned the entry at its cursor. */
     bool is_scanning;
     uint8_t *prefix_end; /* Smallest key above all keys with the prefix, or NULL. */
     size_t prefix_end_bytes;

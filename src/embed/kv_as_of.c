@@ -52,7 +52,8 @@ static enum pyr_err replay_log(struct pyr_kv *kv, struct replay *replay, struct 
         }
     }
     pyr_reader_close(reader);
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* A timeout means the end of the log. */
+    /* A read timeout means that the reader reached the end of the log. */
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
 }
 
 /* Fail if compaction may have removed a record that the requested version needs. */

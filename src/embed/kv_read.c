@@ -2,8 +2,8 @@
 /*
  * Table readers and their lock-free point lookups.
  *
- * Each reader has two reader slots, one for lookups and one for scans, so that neither invalidates
- * the other's results.
+ * Each reader has two slots for epoch-based reclamation, one for lookups and one for scans, so that
+ * a lookup does not let a scan's results be freed, or vice versa.
  */
 #include "embed/kv.h"
 

@@ -34,7 +34,7 @@ struct kv_txn_write *kv_txn_write_of(const struct kv_view *view)
     struct kv_txn_write *buffered = NULL;
     ASSERT(view->value.count == sizeof(void *));
     memcpy(&buffered, view->value.data,
-           view->value.count); /* The map stores a pointer as its value. */
+           view->value.count); /* The map entry's value is a pointer to the buffered write. */
     return buffered;
 }
 

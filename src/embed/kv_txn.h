@@ -52,7 +52,8 @@ struct kv_read_set {
 
 /* A buffered put, delete or event of a transaction. */
 struct kv_txn_write {
-    struct kv_txn_write *next; /* Next event; unused for puts and deletes. */
+    /* Next outbox event of the transaction; unused for puts and deletes. */
+    struct kv_txn_write *next;
     bool is_deletion;
     size_t bytes;
     uint8_t value[];
@@ -65,13 +66,14 @@ struct pyr_kv_txn {
     /* Maps each key to a pointer to its buffered write, so that rewriting a key does not move the
      * map node. */
     struct kv_map writes;
-    struct kv_txn_write *events; /* In the order they were added. */
+    /* Buffered events (records without a key), in the order they were added. */
+    struct kv_txn_write *events;
     struct kv_txn_write *events_last;
     uint64_t event_count;
     uint64_t bytes;          /* Memory used by buffered writes, events and ranges. */
     struct pyr_error failed; /* The first error. If set, the commit fails with it. */
     struct pyr_kv_entry
-        lookahead; /* Lookahead of the scan: the table's next entry, if has_lookahead. */
+        lookahead; /* The next table entry of the scan, read ahead; valid if has_lookahead. */
     bool has_lookahead;
     bool is_table_exhausted; /* The scan has no more entries in the table. */
 };

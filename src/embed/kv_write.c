@@ -21,9 +21,11 @@ enum {
 
 #define TTL_MS_MAX INT64_C(999999999999999999)
 
-/* One change of a write call. */
+/* One put, delete or event within a write call. */
 struct change {
-    struct kv_entry *entry; /* The staged entry; NULL for an event or a no-op. */
+    /* The new table entry, not yet visible to readers; NULL for an event (a keyless record) or a
+     * no-op. */
+    struct kv_entry *entry;
     bool is_event;
     struct pyr_header ttl;
     char ttl_text[TTL_TEXT_BYTES];
@@ -86,8 +88,8 @@ static bool condition_holds(const struct pyr_kv_write *write, const struct kv_en
     return false;
 }
 
-/* Record that the write's outcome depends on the version of @entry (may be NULL), by raising
- * depends_on_end past it. */
+/* Record that the write's outcome depends on @entry (may be NULL), by raising depends_on_end past
+ * the log offset that wrote it. */
 static void add_dependency(struct changes *changes, const struct kv_entry *entry)
 {
     int64_t version = entry ? kv_entry_version(entry) : -1;

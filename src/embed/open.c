@@ -180,7 +180,7 @@ static void *housekeeper_main(void *ctx)
         if (housekeeper_must_drive(store, now_ns)) {
             bool has_woken = store_drive(store, IO_TIME_NEVER);
             /* If an application thread was woken, it will probably append again and run the event
-             * loop itself. */
+             * loop itself, so leave the loop to it. */
             store->housekeeper_iterations =
                 has_woken ? store->housekeeper_iterations : store->iterations;
             store_ensure_driver(store);

@@ -461,7 +461,8 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
     reader->offset = resolved;
     reader->purge_round = purge_round;
     if (run_contains(reader, resolved)) {
-        /* The fetched batches are already verified, so just rewind to the first. */
+        /* The offset is in the batches already read and verified, so rewind to the first of
+         * them. */
         reader->run_position = 0;
         reader->is_in_batch = false;
         return PYR_OK;

@@ -345,6 +345,7 @@ void store_wait_for_space(struct pyr_store *store, struct shard *shard)
     shard_kick(shard);
     struct waiter waiter = {.kind = WAITER_PROGRESS, .shard = shard};
     uint64_t deadline_ns = io_now_mono_ns(store->io) + SPACE_RETRY_NS;
-    (void)store_wait_unlock(store, &waiter, deadline_ns); /* The caller retries in any case. */
+    /* Ignore the result of the wait: the caller retries in any case. */
+    (void)store_wait_unlock(store, &waiter, deadline_ns);
     store_lock(store);
 }

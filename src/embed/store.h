@@ -24,8 +24,9 @@
  *
  * Invariants:
  *   EMB-1  At most one thread is in io_loop_wait.
- *   EMB-2  While I/O is in flight, a thread is running the event loop, or has been asked to run it,
- *          or the background thread will check within HOUSEKEEPER_POLL_NS.
+ *   EMB-2  While I/O is in flight, one of three things is true: a thread is running the event loop,
+ *          a thread has been asked to run it, or the background thread will check the loop within
+ *          HOUSEKEEPER_POLL_NS.
  *   EMB-3  A waiter is woken exactly once.
  */
 #ifndef EMBED_STORE_H
@@ -43,10 +44,10 @@ struct pyr_log;
 
 /* The condition that a thread waits for. */
 enum waiter_kind {
-    WAITER_COMMITTED, /* The log is committed up to an offset. */
+    WAITER_COMMITTED, /* Wait until the log is committed up to an offset. */
     WAITER_WRITTEN,   /* The log is written to the kernel up to an offset. */
     WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
-    WAITER_PROGRESS,  /* The shard made progress, which may have freed buffer space. */
+    WAITER_PROGRESS,  /* The shard completed some work, which may have freed buffer space. */
 };
 
 /* A waiting thread. It lives on that thread's stack, and is linked into the store's list. */
@@ -55,17 +56,17 @@ struct waiter {
     /* This thread never runs the event loop while it waits. Used by readers at the end of a log. */
     bool is_passive;
     struct pyr_log *log;
-    struct shard *shard; /* The log's shard. Set by the caller if there is no log. */
+    struct shard *shard; /* The shard of `log`. If `log` is NULL, the caller sets this field. */
     int64_t offset_end;
     uint64_t progress; /* The shard's progress counter when the wait began. */
     /* For WAITER_DURABLE: a sync that covers all of the waiter's records has started. */
     bool is_sync_requested;
     bool is_listed; /* The waiter is in the store's list. */
-    /* The semaphore was already posted, or the thread is awake; do not post it again (EMB-3). */
+    /* The waiting thread is awake or was already signaled, so do not post its semaphore (EMB-3). */
     bool is_posted;
     atomic_bool is_done;     /* The wait is over, successfully or not. */
     enum pyr_err err;        /* The result of the wait. Written before is_done is set. */
-    atomic_bool is_released; /* Set just before the last sem_post on `wake`. */
+    atomic_bool is_released; /* Set just before the final sem_post that wakes the waiting thread. */
     sem_t wake;
     struct waiter *prev;
     struct waiter *next;

@@ -76,7 +76,8 @@ void group_destroy(struct group *group)
     struct coordinator *coordinator = group->coordinator;
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
-        member->joining = NULL; /* Pending requests belong to the caller. */
+        /* Detach the pending requests without completing them; the caller owns them. */
+        member->joining = NULL;
         member->syncing = NULL;
         group_member_remove(member, WIRE_VERDICT_NO_MEMBER);
     }
@@ -195,7 +196,7 @@ static enum wire_verdict group_admits(const struct group *group,
     return is_full ? WIRE_VERDICT_FULL : WIRE_VERDICT_DONE;
 }
 
-/* Park @wait until the group's record has been saved. */
+/* Hold the join request @wait until the group's state has been saved to `__offsets`. */
 static void park_join(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
 {
     ASSERT(wait->verdict == WIRE_VERDICT_WAIT);
@@ -472,7 +473,8 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         if (group->is_saving) {
             continue;
         }
-        /* An empty group can be freed, because it can be reloaded from its record. */
+        /* An empty group can be freed, because it can be reloaded from its membership record in
+         * `__offsets`. */
         if (group->state == GROUP_STATE_EMPTY) {
             group_destroy(group);
             continue;

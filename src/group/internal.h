@@ -35,7 +35,8 @@ struct group {
     struct coordinator *coordinator;
     struct list_node node;
     struct list_node unsaved; /* Linked until coordinator_next_unsaved returns the group. */
-    bool is_saving; /* The group's record is being committed, and the group must not change. */
+    /* The group's state is being written to `__offsets` and must not change until that commits. */
+    bool is_saving;
     enum group_state state;
     int32_t generation;
     struct list members;
@@ -148,7 +149,7 @@ void group_expire_members(struct group *group, uint64_t now_ns);
 /** Schedule a timeout check for @group no later than @due_ns. */
 void group_schedule(struct group *group, uint64_t due_ns);
 
-/** Queue the record of @group for writing. */
+/** Queue the membership of @group to be written to the offsets log. */
 void group_save(struct group *group);
 
 #endif /* GROUP_INTERNAL_H */

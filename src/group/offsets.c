@@ -46,7 +46,7 @@ struct offsets {
     bool has_failed;
 };
 
-/* A buffer for building a key of the `rows` table or the `idle` map. */
+/* A buffer for building a key of the committed offsets table (`rows`) or of the `idle` map. */
 struct row_key {
     size_t count;
     uint8_t data[ROW_KEY_BYTES_MAX];

@@ -14,7 +14,8 @@
  * the tombstones conditionally, so a group that commits at that moment keeps its offsets.
  *
  * Invariants:
- *   GRP-1  The same records produce the same offsets, however they are split across calls.
+ *   GRP-1  Applying the same log records always produces the same committed group offsets, whether
+ *          they are applied in one call or in several.
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
  *

@@ -21,7 +21,7 @@ enum {
     OPEN_TRIES_MAX = 8,            /* Attempts when racing with another creator of the file. */
     LOCK_TEXT_BYTES = 32,          /* Holds a process ID as text. */
     RESIDENT_PAGES_MAX = 256,      /* Pages per mincore call. */
-    SYNC_PIECE_BYTES = 512 * 1024, /* A sync writes back this much at a time. */
+    SYNC_PIECE_BYTES = 512 * 1024, /* A file sync writes back dirty pages in pieces of this size. */
 };
 
 void file_posix_limit_refresh(struct io *io)
@@ -288,7 +288,7 @@ int file_posix_sync(struct io *io, struct io_file *file)
     int64_t bytes = 0;
     int error = file_posix_bytes(io, file, &bytes);
 
-    /* The loop skips the last piece, which fdatasync writes. */
+    /* The write-back loop skips the file's last SYNC_PIECE_BYTES, which fdatasync writes. */
     int64_t pieces_end = bytes - SYNC_PIECE_BYTES;
     for (int64_t position = 0; error == 0 && position < pieces_end; position += SYNC_PIECE_BYTES) {
         error = file_posix_write_back(io, file, position, SYNC_PIECE_BYTES);

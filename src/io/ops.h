@@ -77,7 +77,7 @@ struct io_ops {
     /* Blocking, idempotent. Errors: ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
     int (*allocate)(struct io *io, struct io_file *file, int64_t bytes);
 
-    /* Blocking, idempotent. Errors: EIO, ENOSPC, EFBIG. */
+    /* Set the file's length. Blocking, idempotent. Errors: EIO, ENOSPC, EFBIG. */
     int (*truncate)(struct io *io, struct io_file *file, int64_t bytes);
 
     /* Return the file's length, without waiting for the disk. Any thread, idempotent. Errors:
@@ -110,14 +110,14 @@ struct io_ops {
      * ENOENT, ENOTDIR, ENOMEM, EIO. */
     int (*list)(struct io *io, const char *path, struct io_entries *ret_entries);
 
-    /* Blocking, idempotent. Errors: ENOENT, EACCES, EIO. */
+    /* Return information about a path. Blocking, idempotent. Errors: ENOENT, EACCES, EIO. */
     int (*stat)(struct io *io, const char *path, struct io_stat *ret_stat);
 
     /* Return the free disk space. Blocking, idempotent. Errors: ENOENT, EIO. */
     int (*space)(struct io *io, const char *path, uint64_t *ret_bytes);
 
-    /* Blocking. If the file is already locked, returns EWOULDBLOCK and the holder's process ID.
-     * Otherwise fails like open. */
+    /* Open and lock a file. Blocking. If it is already locked, returns EWOULDBLOCK and the holder's
+     * process ID. Otherwise fails like open. */
     int (*lock)(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file);
 
     /* -- Loops -- */

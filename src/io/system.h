@@ -45,7 +45,7 @@ int64_t kernel_now_wall_ms(struct io *io);
 /** Start @job on the pool. */
 void kernel_job_start(struct io_loop *loop, struct io_job *job);
 
-/** Return the kernel environment around @io. */
+/** Return the struct kernel (the real, non-simulated I/O environment) that contains @io. */
 static inline struct kernel *kernel_of(struct io *io)
 {
     return container_of(io, struct kernel, base);

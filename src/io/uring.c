@@ -328,7 +328,8 @@ static void uring_reap(struct io_loop *base)
     struct uring_loop *loop = uring_of(base);
 
     (void)pthread_mutex_lock(&loop->lock);
-    /* Leave completions to a waiting thread: consuming its wake-up would leave it asleep. IO-5 */
+    /* IO-5: if a thread is waiting on the ring, leave the completions to it. Taking them here could
+     * consume its wake-up and leave it asleep. */
     if (!atomic_load(&base->is_waiting)) {
         reap_and_refill(loop);
     }

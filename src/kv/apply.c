@@ -17,7 +17,9 @@ static enum pyr_err apply_record(struct kv_table *table,
                                .is_deletion = record_is_null(record->value)};
     bool is_noop = change.is_deletion && !kv_table_newest(table, change.key);
     if (record_is_null(record->key) || is_noop) {
-        return PYR_OK; /* An event, or a tombstone for a key that does not exist. */
+        /* Nothing to apply: the record is an outbox event (no key), or a tombstone for a missing
+         * key. */
+        return PYR_OK;
     }
     int64_t ttl_ms = 0;
     if (record_ttl_ms(record, &ttl_ms)) {

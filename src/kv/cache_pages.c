@@ -160,7 +160,9 @@ static struct kv_page *page_for(struct kv_pages *pages, size_t bytes, bool use_r
     }
     struct kv_page *page = make_page(pages, bytes, use_reserve);
     if (page && page->bytes != pages->page_bytes) {
-        append(pages, page); /* An oversized page holds only this entry. */
+        /* An oversized page holds a single large entry, so it goes straight to the list of full
+         * pages. */
+        append(pages, page);
         return page;
     }
     if (page && filling && filling->live > 0) {

@@ -30,7 +30,8 @@
 
 struct kv_page;
 
-/* Fields are private. `pool` is NULL if the table is not a cache. */
+/* The page allocator for the entries of a cache table. Fields are private; `pool` is NULL for other
+ * tables. */
 struct kv_pages {
     struct kv_pool *pool;
     size_t page_bytes;       /* A power of two. */

@@ -69,7 +69,8 @@ static inline size_t kv_entry_bytes(const struct kv_entry *entry)
            (entry->has_expiry ? sizeof(int64_t) : 0);
 }
 
-/** Return the address of the use count of @entry, which must be in a cache. */
+/** Return the address of the use count of @entry, which guides eviction. Its table must be in cache
+ * mode. */
 static inline _Atomic(uint8_t) *kv_entry_uses(const struct kv_entry *entry)
 {
     ASSERT(entry->has_uses);

@@ -18,8 +18,8 @@
  * the field is missing or has another type is not indexed. All functions are pure.
  *
  * Invariants:
- *   KV-16  Of two secondary index fields of the same type, the smaller has the smaller encoding,
- *          whatever bytes are appended to either.
+ *   KV-16  Encoded secondary index fields of the same type sort in the same order as their values,
+ *          even if arbitrary bytes follow each encoded field.
  */
 #ifndef KV_FIELD_H
 #define KV_FIELD_H

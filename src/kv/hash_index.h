@@ -47,8 +47,9 @@
 struct kv_index_iter {
     uint32_t first; /* Start of the current range of hash prefixes, usually one subtable. */
     uint32_t end;   /* Exclusive end of the current range of hash prefixes. */
-    uint32_t at;    /* Keys of bucket `home` with a lower hash prefix were already returned. */
-    uint32_t home;  /* Keys that hash to this bucket are returned next. */
+    /* Resume point in the current bucket: keys with a lower hash prefix were already returned. */
+    uint32_t at;
+    uint32_t home; /* The iterator is returning the keys that hash to this bucket. */
     bool is_done;
 };
 
@@ -73,9 +74,9 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
  * Store the newest entries of the next few keys in @ret_entries (capacity KV_ITER_STEP_MAX), and
  * return how many there are, which may be 0. Sets `is_done` in @iter after the last step.
  *
- * Call this from the writer or inside a read section. Concurrent writes are allowed (KV-13). Keys
- * are returned in order of their hash prefix, so inserting them into another index with the same
- * seed has good locality.
+ * Call this from the writer, or from a reader protected by epoch-based reclamation (kv/reclaim.h).
+ * Concurrent writes are allowed (KV-13). Keys are returned in order of their hash prefix, so
+ * inserting them into another index with the same seed has good locality.
  */
 size_t kv_index_iter_next(const struct kv_index *index,
                           struct kv_index_iter *iter,

@@ -22,7 +22,7 @@ struct kv_cache_tuner {
 };
 
 struct kv_table {
-    /* On its own cache line: every reader loads it, and every write updates it. */
+    /* `visible_end` has its own cache line: every reader loads it, and every write updates it. */
     _Alignas(KV_CACHE_LINE) _Atomic int64_t
         visible_end; /* Versions below this are visible to readers. */
 
@@ -52,9 +52,9 @@ struct kv_table {
     struct kv_epochs epochs;
 };
 
-/** Return the version below which the reader may see entries. Call this before the index lookup, so
- * that the lookup sees all of those versions. Otherwise the reader could see a version that was
- * overwritten before it became visible. */
+/** Return the version (log offset) below which the reader may see entries. Call this before the
+ * index lookup; otherwise the lookup could miss a newer entry below the limit and return a stale
+ * one. */
 static inline int64_t kv_table_limit(const struct kv_table *table,
                                      const struct kv_reader_slot *slot)
 {
@@ -69,7 +69,8 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
                                                 const struct kv_entry *entry,
                                                 int64_t limit);
 
-/* Maximum allocations retired by rolling back one change: the entry and ordered index nodes. */
+/* Maximum allocations that rolling back one change queues for deferred freeing: the entry and
+ * ordered index nodes. */
 #define KV_RETIRED_PER_CHANGE (1 + KV_ORDER_RETIRED_MAX)
 
 /** Count a cache lookup: a hit on @entry, or a miss if @entry is NULL. */

@@ -220,7 +220,7 @@ struct update {
     bool has_failed;
     struct kv_order_node *first;
     struct kv_order_node *second; /* NULL unless the node was split. */
-    struct separator *separator;  /* Separator between first and second. */
+    struct separator *separator;  /* After a split, the key that separates the two nodes. */
 };
 
 /* The rows for a new node. Can hold one row too many, before a split. */
@@ -433,7 +433,8 @@ void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struc
     (void)set_row(order, from, to);
 }
 
-/* Remove the path's leaf, which has only holes. If out of memory, the leaf stays in the tree. */
+/* Remove the leaf at the end of @path, whose entries are all deleted. If out of memory, the leaf
+ * stays in the tree. */
 static void drop_leaf(struct kv_order *order, const struct path *path)
 {
     ASSERT(path->nodes[path->depth - 1]->live == 0);

@@ -78,7 +78,7 @@ static void free_retired(struct kv_epochs *epochs, uint8_t *memory)
     }
 }
 
-/* Return the oldest epoch that any reader may still reference. */
+/* Return the oldest reclamation epoch that any reader is still in. */
 static uint64_t oldest_reader_epoch(const struct kv_epochs *epochs)
 {
     uint64_t held = atomic_load_explicit(&epochs->now, memory_order_relaxed);

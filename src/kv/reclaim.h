@@ -28,7 +28,8 @@
  * A slot is used by one thread at a time, and has its own cache line.
  *
  * Invariants:
- *   KV-6  Retired memory is freed only when no reader references it or can reach it.
+ *   KV-6  Memory that has been removed from a table is freed only when no reader references it or
+ *         can still reach it.
  *
  * Reference: K. Fraser, "Practical lock-freedom", 2004, section 5.2.3.
  */
@@ -104,8 +105,8 @@ static inline bool kv_epochs_is_current(const struct kv_epochs *epochs,
            atomic_load_explicit(&slot->epoch, memory_order_relaxed);
 }
 
-/** End a lock-free read that began in @epoch. Its results stay valid, but memory returned by
- * earlier reads with @slot may now be freed. */
+/** End a read under epoch-based reclamation that began in @epoch. Its results stay valid, but the
+ * results of this reader's earlier reads may now be freed. */
 static inline void kv_epochs_read_end(struct kv_reader_slot *slot, uint64_t epoch)
 {
     if (atomic_load_explicit(&slot->epoch, memory_order_relaxed) != epoch) {

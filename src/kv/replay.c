@@ -163,7 +163,8 @@ enum pyr_err kv_map_replay(struct kv_map *map,
             continue;
         }
         if (record_is_null(record.value)) {
-            (void)kv_map_delete(map, record.key); /* The key may not exist. */
+            /* Deleting a key that does not exist is not an error. */
+            (void)kv_map_delete(map, record.key);
         } else {
             err = kv_map_put(map, record.key, record.value, record.offset, reterr);
         }

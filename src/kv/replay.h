@@ -18,8 +18,8 @@
  * offset.
  *
  * Invariants:
- *   KV-4  A replay gives the same map as applying the records one by one, however the batches are
- *         divided among calls.
+ *   KV-4  Replaying the log gives a table the same contents as applying the records one by one, no
+ *         matter how many batches are passed to each replay call.
  */
 #ifndef KV_REPLAY_H
 #define KV_REPLAY_H

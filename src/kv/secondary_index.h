@@ -26,7 +26,7 @@ struct kv_secondary {
     struct kv_field field;
     /* The index entries. Each value is the length of the indexed field within the entry's key. */
     struct kv_table *table;
-    uint8_t *scratch; /* Buffer for two index keys. */
+    uint8_t *scratch; /* Scratch space for building two secondary index keys. */
 };
 
 /* The index entries staged for one change. Either may be NULL. */

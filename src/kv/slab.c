@@ -169,7 +169,9 @@ void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes)
     size_t total_bytes = (size_t)align_up(bytes < space ? bytes : space, IO_LARGE_PAGE_BYTES);
     total_bytes -= total_bytes > space ? IO_LARGE_PAGE_BYTES : 0;
     for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
-        free_unit(pool, pool->fresh); /* Move the old chunk's unused units to the free list. */
+        /* Before allocating a new chunk of memory, move the unused rest of the current one to the
+         * free list. */
+        free_unit(pool, pool->fresh);
         pool->fresh += KV_UNIT_BYTES;
     }
     if (total_bytes > 0 && add_chunk(pool, total_bytes)) { /* KV-5 */

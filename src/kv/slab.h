@@ -17,9 +17,9 @@
  * thread-safe.
  *
  * Invariants:
- *   KV-5  `bytes` is the memory that the pool has allocated from io. Together with that of the
- *         pools sharing its limit, it never exceeds `bytes_max`, except that allocations from the
- *         reserve may add up to KV_POOL_URGENT_BYTES.
+ *   KV-5  A memory pool's `bytes` field counts the memory that it has allocated. The total of all
+ *         pools that share a limit never exceeds `bytes_max`, except that urgent allocations may
+ *         exceed it by up to KV_POOL_URGENT_BYTES.
  *
  * References: J. Bonwick, "The slab allocator", 1994; docs/internals/kv.md.
  */

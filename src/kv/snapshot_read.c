@@ -171,7 +171,8 @@ static enum pyr_err block_read(const struct kv_snapshot_reader *reader,
     }
     size_t bytes = (size_t)get_le32(header + 8) + 8;
     if ((int64_t)bytes > reader->header.bytes - position - 8) {
-        return PYR_ERR_CORRUPT; /* Never allocate more than the file's size. */
+        /* The block claims to extend past the end of the file; do not allocate that much. */
+        return PYR_ERR_CORRUPT;
     }
     if (buffer->count < bytes) {
         size_t wanted = bytes > KV_SAVED_BLOCK_BYTES ? bytes : KV_SAVED_BLOCK_BYTES;

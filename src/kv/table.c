@@ -278,7 +278,8 @@ void kv_table_confirm(struct kv_table *table, struct kv_entry *entry, int64_t ve
     if (MUTANT(kv_shows_confirmed)) {
         kv_table_publish(table, version + 1);
     }
-    /* While a reader holds a snapshot, keep all changes for kv_table_prev_change. */
+    /* While a reader holds a snapshot, queue every write, so that kv_table_prev_change can list
+     * what changed since the snapshot. */
     bool is_tracked = table->is_ordered && table->pinned > 0;
     if (entry->is_deleted || entry->has_older || is_tracked) {
         kv_queue_push(&table->prune_queue, entry, version);
@@ -346,7 +347,8 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
     struct kv_entry *older = kv_entry_previous(entry);
     if (older) {
-        ASSERT(!kv_entry_previous(older)); /* Entries are pruned in version order. */
+        /* Old versions are removed oldest first, so `older` has no predecessor left. */
+        ASSERT(!kv_entry_previous(older));
         atomic_store_explicit(kv_entry_older_link(entry), NULL, memory_order_release);
         kv_table_retire(table, older);
     }
@@ -359,7 +361,8 @@ static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 
 void kv_table_prune(struct kv_table *table)
 {
-    /* Rolling back a staged write would need the version that it replaced. */
+    /* No write may be staged: rolling it back would need the older version, which pruning may
+     * free. */
     ASSERT(table->staged == 0);
 
     int64_t offset = prune_horizon(table);
@@ -424,9 +427,10 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
-            /* The writer has just made this entry visible and dropped its older versions, so this
-             * reader holds no snapshot that needs them. The same batch may have overwritten the
-             * entry, so restart from the key's newest entry with the new visible offset. */
+            /* The older versions were just dropped because this entry became visible; a reader with
+             * a snapshot would have prevented that. The entry may itself have been overwritten in
+             * the same batch, so reload the visible offset and restart from the key's newest
+             * entry. */
             limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }

@@ -26,7 +26,8 @@
  * Invariants:
  *   KV-9  A reader sees the newest version of each key below the visible offset, or below the
  *         offset that it is pinned to.
- *   KV-10  The visible contents equal the result of replaying the log up to the visible offset.
+ *   KV-10  What readers see in a table equals the result of replaying its log up to the latest
+ *          offset that has been made visible to them.
  */
 #ifndef KV_TABLE_H
 #define KV_TABLE_H
@@ -63,7 +64,8 @@ struct kv_table_stat {
     uint64_t keys; /* Includes tombstones that have not been pruned. */
     uint64_t bytes;
     uint64_t bytes_max;
-    uint64_t unpruned;   /* Changes for which the replaced version or tombstone is still kept. */
+    /* Number of writes whose replaced value or tombstone has not been freed yet. */
+    uint64_t unpruned;
     uint64_t retired;    /* Unlinked allocations that await epoch-based reclamation. */
     int64_t visible_end; /* Versions below this are visible to readers. */
     /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
@@ -162,7 +164,7 @@ const struct kv_entry *kv_table_find_newer(const struct kv_table *table,
  * ordered, and a reader must still be pinned at @version. */
 bool kv_table_tracks_changes(const struct kv_table *table, int64_t version);
 
-/** Return the next of the recent changes, newest first, or NULL when there are no more. Zero
+/** Iterate over the table's recently written entries, newest first; return NULL at the end. Zero
  * @cursor before the first call. Writer only; the table must not be modified between calls. */
 const struct kv_entry *kv_table_prev_change(const struct kv_table *table,
                                             struct kv_queue_cursor *cursor);
@@ -195,8 +197,8 @@ struct kv_reader_slot *kv_table_add_reader(struct kv_table *table);
 /** Free a reader slot. */
 void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot);
 
-/** Pin the reader to the current visible offset until kv_table_unpin, and return that offset. Later
- * changes are not pruned while it is pinned. */
+/** Give the reader in @slot a snapshot at the table's current visible log offset, and return that
+ * offset. Until kv_table_unpin, the key versions that the snapshot needs are not freed. */
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot);
 
 /** Pin the reader to the same offset as @other, a pinned reader of this table or of its primary. */

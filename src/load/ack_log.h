@@ -57,7 +57,9 @@ struct ack_stream {
     struct ack_range *ranges;
     size_t range_count;
     size_t range_capacity;
-    size_t cursor; /* The range that contains seen_end, or the next one. */
+    /* Index of the acknowledged range that contains sequence `seen_end`, or else of the next
+     * range. */
+    size_t cursor;
 };
 
 /* A hash table of all streams. A zeroed struct is an empty table. */

@@ -42,7 +42,7 @@ struct load_options {
     const char *sizes_text;
     const char *preset;       /* A file of table options; see preset.h. */
     const char *baseline;     /* A saved result to compare this run with. */
-    const char *fail_over;    /* As given, such as "10%". */
+    const char *fail_over;    /* The --fail-over argument as typed, such as "10%". */
     struct args_list reports; /* Files to write. */
     const char *compared[2];  /* The two files of --compare. */
     const char *const *words; /* The command line, including the program name. */
@@ -55,7 +55,9 @@ struct load_options {
     bool must_exist; /* Do not create the store or topic. */
     bool use_mmap;
     bool without_cache;
-    int64_t table;       /* 0 for a log; otherwise the index into load_mixes, plus 1. */
+    /* The key-value workload to run, as an index into load_mixes plus 1; 0 to test a log
+     * instead. */
+    int64_t table;
     int64_t skew;        /* enum load_skew */
     int64_t mode;        /* enum load_mode */
     int64_t order;       /* enum load_order */

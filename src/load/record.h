@@ -15,7 +15,8 @@
  *   32     filler
  *
  * Invariants:
- *   LDR-1  A value in which one byte was changed is not accepted as valid.
+ *   LDR-1  A record value written by the load generator fails verification if one of its bytes is
+ *          changed.
  */
 #ifndef LOAD_RECORD_H
 #define LOAD_RECORD_H

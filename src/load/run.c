@@ -72,7 +72,7 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
         end = watch_run(&watch, &number, NULL);
     }
     if (end == WATCH_END_SIGNAL) {
-        watch_signal_die(number); /* A second signal ends the process like a crash. */
+        watch_signal_die(number); /* A second signal kills the process without cleanup. */
     }
     workers_join(&run->workers);
     load_stats_finish(run->stats, run->result);

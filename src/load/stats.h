@@ -61,7 +61,7 @@ enum { LOAD_SAMPLES_MAX = 3600 };
 
 /* One sample interval: a second, or 2, 4, 8... seconds in long runs. The last may be shorter. */
 struct load_sample {
-    uint64_t end_ns; /* Relative to the start of measurement. */
+    uint64_t end_ns; /* End of the interval, relative to the start of measurement. */
     uint64_t duration_ns;
     uint64_t records;
     uint64_t bytes;

@@ -13,7 +13,7 @@
 
 #include "load/options.h"
 
-/* A description of the target for the report. */
+/* Describes the store or cluster under test, for the report. */
 struct target_description {
     char place[256]; /* The target's location and storage settings. */
     /* When an append is acknowledged, such as "when it is on stable storage". */

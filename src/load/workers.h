@@ -110,7 +110,7 @@ void worker_fail(struct load_worker *worker,
                  uint32_t partition,
                  struct pyr_error *error);
 
-/* The size of the filler. Values are copied from varying positions in it. */
+/* Size of the buffer of filler bytes from which record values are copied, at varying positions. */
 #define WORKERS_FILLER_BYTES(record_bytes) ((size_t)(record_bytes) + 65536)
 
 #endif /* LOAD_WORKERS_H */

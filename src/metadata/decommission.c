@@ -21,7 +21,7 @@ uint32_t cluster_active_node_count(const struct metadata_image *meta)
 
 /* -- Node state -- */
 
-/* Check that @count nodes satisfy the replication factor of every topic. */
+/* Check that a cluster of @count nodes is large enough for every topic's replication factor. */
 static enum pyr_err check_replication_factors(const struct metadata_image *meta,
                                               uint32_t count,
                                               struct pyr_error *reterr)

@@ -153,7 +153,7 @@ static enum pyr_err replace(struct metadata_image *meta,
     return err;
 }
 
-/* Bound the number of stored requests, in case the log contains no tombstones for them. */
+/* Drop excess request results (kept to deduplicate retries), in case the log never deletes them. */
 static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;

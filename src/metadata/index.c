@@ -36,7 +36,8 @@ static int32_t host_count(const struct cluster_partition *partition)
            (partition->is_reassignment_done ? 0 : partition->removed_count);
 }
 
-/* Return the key of the row for host number @index of @partition. */
+/* Return the index key that links @partition to the node of its replica @index. Removed replicas
+ * are numbered after the current ones. */
 static struct index_key hosted_key(const struct cluster_partition *partition, int32_t index)
 {
     ASSERT(index < host_count(partition));

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 
-/* Maximum number of partitions that one batch reassigns to a new disk. */
+/* Maximum number of partitions that one metadata batch reassigns to a node's new disk. */
 enum { DISK_REASSIGNMENTS_MAX = 2000 };
 
 /* Build a result that contains @record, or an empty result if the metadata already has it

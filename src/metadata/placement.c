@@ -9,7 +9,7 @@
  * than this many replicas. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
-/* Ends a list of copysets. */
+/* Marks the end of a linked list of copysets (replica sets). */
 #define NO_COPYSET UINT32_MAX
 
 struct placed_node {

@@ -19,9 +19,9 @@
  *
  * Invariants:
  *   PLC-1  The replicas of a partition are on distinct nodes and on as many racks as possible.
- *   PLC-2  A new copyset (set of nodes that share a partition) is created only for a node with
- *          fewer partners than the scatter width, or if it would be clearly less loaded than the
- *          node's existing ones.
+ *   PLC-2  A new copyset (a set of nodes that share a partition) is created in only two cases: a
+ *          node shares partitions with fewer nodes than the scatter width requires, or the new
+ *          copyset would be clearly less loaded than that node's existing ones.
  *
  * Threads: one owner.   Memory: about 1 MiB.
  * Reference: A. Cidon and others, "Copysets: reducing the frequency of data loss in cloud storage",

@@ -11,7 +11,7 @@
 /* Adds the initial replicas of a partition and the initial quorums of a topic. */
 #define RECORD_VERSION_INITIAL_CONFIG 2
 
-/* Marks a node as being decommissioned. */
+/* Adds the flag that marks a node as being decommissioned. */
 #define RECORD_VERSION_DECOMMISSIONING 2
 
 /* Adds the reassignment state of a partition. */

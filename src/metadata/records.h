@@ -129,14 +129,16 @@ struct cluster_partition {
     struct topic_id topic;
     int32_t number;
     struct log_id log; /* Derived from the topic id and the partition number. */
-    /* The log has committed a batch, so an empty replica may no longer start as a voter. */
+    /* The partition has committed a batch, so a replica with an empty log may no longer start as a
+     * voter. */
     bool is_opened;
     int32_t replica_count;
     struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
     /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
      * no configuration starts with these (partition/replica/replica.h). */
-    int32_t initial_count; /* 0 if `replicas` has never changed. */
+    /* Number of replicas in `initial`; 0 if the partition was never reassigned. */
+    int32_t initial_count;
     struct replica_id initial[REPLICATION_FACTOR_MAX];
 
     /* Reassignment state; see metadata/reassignment.h. */

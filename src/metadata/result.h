@@ -21,8 +21,8 @@
  * therefore increase strictly, even while the log's clock is standing still.
  *
  * Invariants:
- *   DCN-1  The controller computes every batch that it appends to the metadata log from a state
- *          that includes all records before that batch.
+ *   DCN-1  Before the controller computes a new batch for the metadata log, it has applied all
+ *          records that precede that batch.
  *   DCN-2  Every batch that the controller appends has a later timestamp than all its earlier
  *          batches.
  *
@@ -34,13 +34,15 @@
 #include "metadata/image.h"
 #include "record/builder.h"
 
-/* The result of one operation. Callers may read its fields. */
+/* The result of one controller operation, with the metadata batch to append. Callers may read its
+ * fields. */
 struct controller_result {
     struct builder builder;
     bool is_retry; /* The request is a retry of one that already succeeded. */
     /* The batch to append. If it is empty, nothing changes and the caller can respond at once. */
     struct bytes_mut batch;
-    int64_t expected_end;       /* Append only if the log's data ends at this offset. */
+    /* Append the batch only if the metadata log's data still ends at this offset. */
+    int64_t expected_end;
     int64_t time_ms;            /* Timestamp of the records in `batch`; no two results share one. */
     struct cluster_topic topic; /* For the response: the topic after the operation. */
 };

@@ -134,9 +134,9 @@ MUST_CHECK enum pyr_err cluster_purge_expired_topics(const struct controller_ctx
                                                      struct controller_result *ret_result,
                                                      struct pyr_error *reterr);
 
-/** Add tombstones for the oldest stored requests to @result, if there are too many. Requests
- * expire by count rather than age, because the clock may jump while a client is waiting for its
- * response. */
+/** Add tombstones to @result for the oldest request results (kept to deduplicate retries), if there
+ * are too many. They expire by count rather than age, because the clock may jump while a client is
+ * waiting for its response. */
 MUST_CHECK enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
                                                 struct controller_result *result,
                                                 struct pyr_error *reterr);

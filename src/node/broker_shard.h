@@ -18,12 +18,12 @@
  *   NOD-2  produce responses for one log are sent in append order
  *   NOD-3  only committed records are acknowledged as committed
  *   NOD-4  a replica is opened only for a log id and storage id that appear in the metadata
- *   NOD-5  a replica keeps the identity it was created with: its disk and the number of the
- *          reassignment that added it (metadata/reassignment.h)
- *   NOD-6  a node whose metadata replica has halted reports no topics and serves no log of which it
- *          is the only voter
- *   NOD-7  in a cluster, the only voter of a log serves it only after current metadata has
- *          confirmed the assignment since startup
+ *   NOD-5  a replica's identity never changes. It consists of the replica's disk and the number of
+ *          the reassignment that added the replica (metadata/reassignment.h)
+ *   NOD-6  if a node's replica of the metadata log has halted, the node reports no topics. It also
+ *          stops serving every log for which it is the only voter
+ *   NOD-7  after a cluster node starts, it does not serve a log of which it is the only voter until
+ *          up-to-date metadata shows that the log is still assigned to it
  *
  * Threads: one owner thread. Memory: bounded by base/limits.h; the host owns the frames. See
  * docs/internals/node.md.
@@ -46,8 +46,9 @@ struct broker_frame {
 
 /* A buffer for an outgoing frame. */
 struct send_buffer {
-    struct bytes_mut bytes; /* When passed to a send callback, only the filled part. */
-    void *handle;           /* Opaque; identifies the buffer to the host. */
+    /* The buffer's memory. When passed to a send callback, it covers only the filled part. */
+    struct bytes_mut bytes;
+    void *handle; /* Opaque; identifies the buffer to the host. */
 };
 
 /* Send priority; lower values are sent first. */
@@ -85,7 +86,7 @@ struct broker_env {
     void (*log_event)(void *ctx, const char *event, const char *text);
 };
 
-/* A node listed in cluster_nodes. */
+/* A node listed in the cluster configuration. */
 struct seed_node {
     struct node_id node;
     /* The node's address for peer connections, as "host:port". */

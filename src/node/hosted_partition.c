@@ -73,7 +73,7 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     uint64_t slot = slot_of(due_ns);
 
     if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
-        return; /* Keep the earlier timer. When it fires, the caller sets the later one again. */
+        return; /* An earlier wakeup is already set; the caller will request this one again then. */
     }
     cancel_timer(hosted);
     struct hosted_partition **first = &broker->timers[slot % TIMER_SLOTS];
@@ -88,7 +88,8 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     broker->next_timer_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
 }
 
-/* Wake the expired partitions in @slot. The others belong to a later rotation of the wheel. */
+/* Wake the partitions in timer wheel @slot whose timers have expired. The others are due in a later
+ * rotation. */
 static void slot_wake(struct broker_shard *broker, uint64_t slot)
 {
     struct hosted_partition *hosted = broker->timers[slot % TIMER_SLOTS];

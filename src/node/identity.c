@@ -19,8 +19,8 @@ static const uint8_t magic[4] = {'P', 'N', 'O', 'D'};
 enum {
     IDENTITY_VERSION = 1,
     STATE_POSITION = 6,
-    /* The "has peers" flag is stored as 1 only if there is at most one initial voter; more voters
-     * imply peers. */
+    /* Position of the "has peers" byte. With several initial voters, peers are implied and the byte
+     * is 0. */
     HAS_PEERS_POSITION = 7,
     INCARNATION_POSITION = 8,
     CLUSTER_POSITION = 16,

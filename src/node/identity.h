@@ -34,8 +34,10 @@ enum identity_state {
 struct identity {
     _Atomic enum identity_state state;
     _Atomic uint64_t incarnation;
-    _Atomic bool is_metadata_stale; /* The metadata replica has halted (NOD-6). Not persisted. */
-    bool has_peers;                 /* The node has run in a multi-node configuration. */
+    /* This node's replica of the metadata log has halted, so its metadata is stale (NOD-6). Not
+     * persisted. */
+    _Atomic bool is_metadata_stale;
+    bool has_peers; /* The node has run in a multi-node configuration. */
     struct cluster_id cluster;
     struct storage_id proposer; /* Storage id of the node that proposed the cluster. */
     uint32_t initial_voter_count;

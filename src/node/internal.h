@@ -48,13 +48,14 @@ struct request {
         struct {
             struct wire_fetch args;
             struct replica_read *read; /* The pending quorum read, if any. */
-            /* How long the fetch waits for the corrupt data that it hit to be repaired; 0 if it is
-             * not waiting. */
+            /* Until when the fetch waits for corrupt data to be repaired; 0 if it is not
+             * waiting. */
             uint64_t repair_deadline_ns;
-            /* Offset up to which the leader had acknowledged unsynced writes when the request
-             * arrived. */
+            /* End offset of the writes that the leader had acknowledged before fsync when this
+             * fetch arrived. */
             int64_t relaxed_ack_end;
-            bool is_allowed; /* The requested consistency level has been satisfied. */
+            /* The fetch has met its consistency level, so it may return records. */
+            bool is_allowed;
         } fetch;
 
         struct wire_find_offset find;
@@ -134,7 +135,8 @@ struct hosted_partition {
     enum consensus_role role; /* Last observed role. */
     int32_t led_epoch;        /* Epoch in which this node last led. */
     uint64_t led_ns;          /* When this node was first seen to be the leader in `led_epoch`. */
-    uint32_t key;             /* Hash of the log name; see dir_shard_key. */
+    /* Hash of the log's name, which selects its shard on each node; see dir_shard_key. */
+    uint32_t key;
 };
 
 /* Number of buckets in the table of hosted partitions. */
@@ -197,14 +199,15 @@ struct broker_shard {
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
     struct metadata_manager *manager; /* NULL except on shard 0. */
-    bool needs_poll;                  /* Work is pending that no event will trigger. */
-    struct shard_msg *replica_ops;    /* Queued requests to start or stop replicas. */
+    /* The shard must poll, because it has pending work for which no event will wake it. */
+    bool needs_poll;
+    struct shard_msg *replica_ops; /* Queued requests to start or stop replicas. */
     struct shard_msg *replica_ops_last;
     uint32_t reassignment_count; /* Number of pending reassignments. */
     uint64_t reassignment_ns;    /* When to advance the pending reassignments next. */
     uint32_t creating_count;     /* Number of logs being created. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
-    uint32_t stray_at; /* Where an interrupted check for logs of deleted topics resumes. */
+    uint32_t stray_at; /* Index at which the scan for local logs of deleted topics resumes. */
     /* Counts the checks for logs of deleted topics. Logs that have a leader are included only every
      * few rounds. */
     uint32_t stray_round;
@@ -359,7 +362,7 @@ struct node_id hosted_leader(const struct hosted_partition *hosted);
  * confirm that this node hosts it (NOD-7). */
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted);
 
-/** Advance the parked work of @hosted. Return whether it must be polled again. */
+/** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */
 bool hosted_poll(struct hosted_partition *hosted);
 
 /* -- peer/rpc.c -- */

@@ -25,7 +25,7 @@ struct shard_msg {
     uint64_t retry_ns;      /* START_REPLICA, STOP_REPLICA: earliest retry after a failure. */
     struct log_id log;
     uint32_t from; /* CHECK_STRAY: the sending shard. */
-    bool is_gone;  /* STOP_REPLICA: the log can no longer be restored. */
+    bool is_gone;  /* STOP_REPLICA: the log is deleted permanently and cannot be restored. */
     /* STOP_REPLICA: the partition was reassigned away. Applies to local replicas up to
      * options.assignment_epoch. */
     bool has_moved;
@@ -38,7 +38,7 @@ struct shard_msg {
     struct quorum_config config; /* Initial configuration; the log may hold a newer one. */
     struct quorum_config wanted; /* Target replica set. */
     bool has_target;             /* `wanted` differs from the initial replica set in `config`. */
-    /* The message is based on up-to-date metadata, so a missing log may be created. */
+    /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;
     struct log_load *creation; /* Log creation in progress, or NULL. */
 

@@ -137,7 +137,7 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
     if (!deleted) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "delete log '%s'", partition->name);
     }
-    ASSERT(deleted->assignment_epoch == 0); /* deleted_add() just created this entry. */
+    ASSERT(deleted->assignment_epoch == 0);
     deleted->assignment_epoch = partition->assignment_epoch;
     err = rename_log(shard, partition->name, name, reterr);
     if (err != PYR_OK) {
@@ -145,7 +145,8 @@ static enum pyr_err delete_now(struct partition *partition, struct pyr_error *re
         return err;
     }
     delete_unlink(shard, partition); /* DEL-1 */
-    shard_checkpoint_request(shard); /* DEL-2: drops the log from the WAL and the checkpoint. */
+    /* DEL-2: the next checkpoint omits the deleted log and releases its WAL entries. */
+    shard_checkpoint_request(shard);
     return PYR_OK;
 }
 
@@ -164,8 +165,8 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         err = delete_now(partition, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        /* The delete failed and the log stays, so the next checkpoint must remove its
-         * deleted.state. */
+        /* The delete failed and the log stays, so the next checkpoint must remove any deleted.state
+         * file that the attempt wrote. */
         partition->has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);

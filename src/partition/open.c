@@ -124,7 +124,7 @@ static bool create_log_job(struct log_load *opening)
     ASSERT(!opening->partition);
 
     opening->err = log_create_dir(opening->shard, &opening->state, &opening->error);
-    /* Non-NULL means that this job created the directory. */
+    /* Use ctx as a flag: it is NULL if the directory already existed. */
     opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
     return opening->err == PYR_OK;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Every attempt uses a WAL generation number that no directory has, so the partial output of an
- * earlier attempt is never mistaken for the current one.
+ * Each attempt to reshard writes its WALs under an unused generation number, so the partial output
+ * of an earlier attempt is never mistaken for the current one.
  */
 #include "partition/reshard.h"
 
@@ -103,7 +103,8 @@ static enum pyr_err collect_shard(struct reshard *reshard,
         return err;
     }
     ASSERT(shard->pending_count == 0);
-    found.partitions = 0; /* The logs are counted when the new shards open them. */
+    /* Do not report these logs twice: the new shards count them when they open them. */
+    found.partitions = 0;
     found.segments = 0;
     shard_report_add(report, &found);
     err = shard_save(shard, reterr);
@@ -141,7 +142,7 @@ static enum pyr_err collect_shards(struct reshard *reshard,
     return PYR_OK;
 }
 
-/* -- Steps 2 and 5: remove unused WALs -- */
+/* -- Removing unused WALs (steps 2 and 5 of resharding) -- */
 
 /* Parse a WAL directory name, "<generation>.<shard>". */
 static bool parse_wal_name(const char *name, uint32_t *ret_generation)
@@ -235,7 +236,8 @@ void reshard_remove_old_wals(struct dir *dir)
     io_entries_free(dir->io, &entries);
     if (has_removed) {
         int error = io_sync_dir(dir->io, path);
-        (void)error; /* If a crash undoes the removal, the next startup repeats it. */
+        /* Harmless: if a crash brings an old WAL back, the next startup removes it again. */
+        (void)error;
     }
 }
 

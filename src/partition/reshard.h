@@ -19,8 +19,8 @@
  * Invariants:
  *   RSH-1  the data directory's marker file names a new set of WAL directories only after the whole
  *          set is durable
- *   RSH-2  a change of the shard count removes only WAL files, and only from sets of WAL
- *          directories that the durable marker file does not name
+ *   RSH-2  changing the shard count deletes only WAL files, and never those of the WALs that the
+ *          store's marker file on disk names as current
  *   RSH-3  every checkpoint entry is in the WAL of the shard that its log's name maps to
  *
  * Threads: the opening thread, which must be the only one running the event loop. Memory: the

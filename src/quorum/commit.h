@@ -41,8 +41,9 @@
  * End offsets are exclusive. -1 marks a voter whose position is not yet known in this epoch.
  *
  * Invariants:
- *   QUO-9  The commit offset advances only to an offset that is past the first offset of the
- *          leader's epoch and is durable on N - E + 1 (at least W) voters of each configuration.
+ *   QUO-9  The commit offset advances to an offset only if two conditions hold. The offset is past
+ *          the start of the leader's epoch. In each configuration, it is durable on N - E + 1 of
+ *          the N voters, where E is the election quorum; that is at least the write quorum W.
  *   QUO-10  The commit offset never decreases.
  *   QUO-15  Whatever its size, every election quorum contains a voter that has all committed
  *           entries.

@@ -21,8 +21,8 @@
  * could prevent all future elections.
  *
  * Invariants:
- *   QUO-1  Two nodes never use the same epoch, and a node's next epoch is above the epoch from
- *          which it is computed.
+ *   QUO-1  Two nodes never use the same epoch. When a node derives a new epoch from an existing
+ *          one, the new epoch is higher.
  *   QUO-2  A replica never adopts an epoch that is invalid or more than EPOCH_ROUNDS_AHEAD_MAX
  *          rounds above its own.
  *

@@ -62,7 +62,7 @@ struct quorum_half {
 
 /* The voters of the active configurations. */
 struct quorum_set {
-    int32_t half_count;   /* 1, or 2 during a membership change. */
+    int32_t half_count;   /* Number of active configurations: 1, or 2 during a membership change. */
     int32_t member_count; /* From 1 to QUORUM_MEMBERS_MAX. */
     struct quorum_half halves[QUORUM_CONFIGURATIONS_MAX];
     struct replica_id members[QUORUM_MEMBERS_MAX];

@@ -25,9 +25,10 @@
  * The caller applies the margin for clock drift.
  *
  * Invariants:
- *   QUO-14  A lease starts at a time such that at least N - E + 1 voters of each configuration have
- *           confirmed a heartbeat sent then or later (N voters, election quorum E). Check-quorum
- *           needs max(W, N - E + 1) such voters, for write quorum W.
+ *   QUO-14  With N voters and election quorum E, a lease runs from the time a heartbeat was sent.
+ *           At least N - E + 1 voters of each configuration must have confirmed that heartbeat or a
+ *           later one. To pass check-quorum, a leader needs such confirmations from max(W, N - E +
+ *           1) voters, where W is the write quorum.
  *
  * Threads: pure functions. They read no clock.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.

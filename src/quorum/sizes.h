@@ -36,8 +36,9 @@
  *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless the topic has
  *          unclean elections (quorum_may_lose()).
  *   QUO-4  Where quorum reads are allowed, every write quorum intersects every read quorum.
- *   QUO-5  Whatever the election quorum's size, it intersects every set of voters that suffices for
- *          a lease or for check-quorum.
+ *   QUO-5  Every election quorum, whatever its size, shares a voter with every set of voters that
+ *          is large enough to give a leader a lease or to keep it from stepping down
+ *          (check-quorum).
  *
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016; docs/internals/quorum.md.

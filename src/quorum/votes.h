@@ -31,9 +31,10 @@
  *
  * Invariants:
  *   QUO-11  In an election, only the response GRANTED counts as yes. When voters are asked whether
- *           they lack an entry, only NEVER_HAD_IT does. A voter counts once in each configuration.
- *   QUO-12  Once a tally of voters' responses is YES or NO, it stays so, unless a voter contradicts
- *           itself.
+ *           they lack an entry, only the response NEVER_HAD_IT counts as yes. Each voter is counted
+ *           once in each configuration that it belongs to.
+ *   QUO-12  Once the voters' responses have decided a question as YES or NO, further responses do
+ *           not change the result, unless a voter contradicts its earlier response.
  *
  * Threads: pure functions.   Memory: arrays owned by the caller, indexed by voter.
  */

@@ -10,8 +10,9 @@
  * This module only keeps the state and counters; the caller does the compression. Not thread-safe.
  *
  * Invariants:
- *   REC-7  A compressed batch is kept only if it saves at least 1/8. For an incompressible stream,
- *          the rate of attempts falls to one batch in 64, and no lower.
+ *   REC-7  A batch is stored compressed only if that saves at least 1/8 of its size. If the data
+ *          keeps failing to compress, compression is tried less often, but always on at least one
+ *          batch in 64.
  */
 #ifndef RECORD_ADAPTIVE_COMPRESS_H
 #define RECORD_ADAPTIVE_COMPRESS_H
@@ -36,7 +37,7 @@ struct adaptive_counters {
     uint64_t duration_ns; /* Time spent compressing. */
 };
 
-/* The state of one stream. Zero it to initialize. */
+/* Adaptive compression state for one stream of batches. Zero it to initialize. */
 struct adaptive {
     unsigned backoff;   /* Consecutive failures (k). */
     unsigned skip_left; /* Batches to skip before the next attempt. */

@@ -90,7 +90,7 @@ static void tally_votes(struct consensus *consensus, uint64_t now_ns)
     }
 }
 
-/* Choose the epoch to campaign for. Returns false if all rounds are used up. */
+/* Choose the epoch to campaign for. Returns false if epoch numbers are exhausted. */
 static bool choose_epoch(struct consensus *consensus)
 {
     ASSERT(peers_can_campaign(consensus));

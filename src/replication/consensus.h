@@ -24,8 +24,9 @@
  * README.md lists the source files.
  *
  * Invariants:
- *   RPL-1  A replica accepts nothing that could lead to a commit from an epoch below its promised
- *          epoch, and raises its promised epoch whenever it accepts from a higher one.
+ *   RPL-1  A replica's promised epoch is the highest epoch that it has agreed to. It rejects any
+ *          message from a lower epoch that could lead to a commit. When it accepts a message from a
+ *          higher epoch, it raises its promised epoch.
  *   RPL-2  No message that counts toward a vote or a commit is sent before the promised epoch and
  *          the data it depends on are durable.
  *   RPL-3  A follower acknowledges only the prefix known to match the leader's log, not its own log
@@ -41,12 +42,12 @@
  *   RPL-9  Each phase of a membership change starts only after the previous configuration is
  *          committed. A leader that is being removed keeps leading until the final configuration is
  *          committed.
- *   RPL-10  A follower's log is reset (emptied, to continue at the leader's log start) only if
- *           everything it held below the new start is either committed and below the leader's log
- *           start, or conflicts with committed data.
+ *   RPL-10  A follower's log is reset (emptied, to continue at the leader's log start) only if that
+ *           loses nothing needed. Each record that it held below the new start must either be a
+ *           committed record that the leader has already deleted, or conflict with committed data.
  *   RPL-11  After a restart, a replica neither votes nor acknowledges until its peers have reported
- *           what it told them earlier, and never does either again if it had told them of more than
- *           its disk now holds.
+ *           what it promised and acknowledged before. If that is more than its disk now holds, the
+ *           disk was rolled back, and the replica never votes or acknowledges again.
  *   RPL-12  A record acknowledged before fsync is in the log of every later leader, unless every
  *           replica that held it has lost it.
  *
@@ -114,7 +115,7 @@ struct consensus_start {
     /* A crash may have lost records that were acknowledged before fsync; see recovering.c. */
     bool is_recovering;
 
-    /* Memory that must outlive the replica. */
+    /* The arrays below belong to the caller and must outlive the replica. */
     /* Output array for each step, of CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread
      * may share it. */
     struct replica_effect *effects;
@@ -174,9 +175,9 @@ struct consensus_event {
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* CONFIG event, during the startup check for a rolled-back disk: the membership change is
-     * complete, but a removed voter may have been leader since. The voters of both configurations
-     * are queried, and only `config_next` needs a quorum. */
+    /* CONFIG event, only during the startup check for lost disk data: query the voters of both the
+     * old and the new configuration, because a removed voter may have been leader. Only
+     * `config_next` needs a quorum. */
     bool includes_removed_voters;
     bool
         /* CONFIG: the configuration lists this replica's storage id under another node id. */
@@ -200,8 +201,8 @@ enum consensus_effect_kind {
      * offset. Then report SENT. */
     CONSENSUS_EFFECT_SEND_BATCHES,
     CONSENSUS_EFFECT_COMMIT, /* The commit offset has advanced to `offset`. */
-    /* The joint configuration is committed. Append the final configuration, then report APPENDED
-     * and CONFIG. */
+    /* The joint configuration is committed. The caller must append the final configuration, then
+     * deliver an APPENDED and a CONFIG event. */
     CONSENSUS_EFFECT_CONFIG,
     CONSENSUS_EFFECT_ROLE, /* The role has changed. */
     /* The leader of `epoch` asked to truncate at `offset`, below the commit offset. An operator
@@ -235,10 +236,12 @@ struct consensus_progress {
     int64_t next;          /* The next offset to send. */
     bool is_probing;       /* Still checking whether the follower has the batch before `next`. */
     bool has_sent_request; /* A probe has been sent and awaits a response. */
-    bool is_reading;       /* Batches are being read for this follower; a SENT event will follow. */
+    /* Batches for this follower are being read; a SENT event will report the result. */
+    bool is_reading;
     uint64_t last_activity_ns; /* Time of the last request or response. */
     uint64_t bytes;            /* Total bytes in flight. */
-    int64_t buffered; /* Matching offset that the follower has in memory; 0 if not reported. */
+    /* The follower has the leader's log up to this offset, possibly unsynced; 0 if not reported. */
+    int64_t buffered;
     /* End offset of the batches whose latency is being measured, or 0; see slow_disk.c. */
     int64_t timed_end;
     uint64_t timed_ns;       /* Start time. */
@@ -257,7 +260,8 @@ struct consensus {
     struct consensus_envelope self;
     struct quorum_set set;
     uint64_t config_version; /* Number of times that the active configuration has changed. */
-    int64_t config_end;      /* End offset of the newest configuration batch. */
+    /* End offset of the batch that holds the newest membership configuration. */
+    int64_t config_end;
     int32_t number;  /* This replica's voter index; QUORUM_NO_MEMBER if it is not a voter. */
     bool is_removed; /* A voter reported that a configuration without this replica is committed. */
     /* The last CONFIG event listed this storage id under a different node id. */
@@ -269,7 +273,8 @@ struct consensus {
     struct replica_id non_members[2];
     enum consensus_role role;
     struct prng prng;
-    /* Identifies this replica's requests. It changes each time the replica is opened. */
+    /* Sent in this replica's requests to recognize their responses. It changes each time the
+     * replica is opened. */
     uint64_t request_nonce;
 
     struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
@@ -277,7 +282,7 @@ struct consensus {
      * has been deleted. */
     struct quorum_position log_start;
     int64_t durable;  /* The log is durable up to this offset. */
-    int64_t buffered; /* The log may be acknowledged before fsync up to this offset. */
+    int64_t buffered; /* Batches below this offset may be acknowledged before they are synced. */
     int64_t committed;
     int32_t promised_epoch;
     int32_t promised_epoch_durable;
@@ -286,7 +291,8 @@ struct consensus {
     uint64_t
         /* When a live leader was last heard from, or when the replica started. */
         leader_contact_ns;
-    /* Start of the election timer: `leader_contact_ns`, or the last step of an election. */
+    /* When the election timer last restarted: at contact with the leader, or at the latest step of
+     * an election. */
     uint64_t timer_start_ns;
     /* Added to the election timeout so that voters do not all campaign at once. */
     uint64_t jitter_ns;
@@ -313,8 +319,9 @@ struct consensus {
     struct quorum_position previous_log_end; /* See struct consensus_start. */
     /* Highest log position that peers have reported since startup. */
     struct quorum_position highest_peer_log;
-    uint64_t started_ns;      /* When the rollback check first queried the peers. */
-    bool has_peer_response;   /* At least one peer has responded. */
+    uint64_t started_ns; /* When the rollback check first queried the peers. */
+    /* At least one peer has responded to the startup check for a rolled-back disk. */
+    bool has_peer_response;
     bool has_stale_config;    /* A peer with a newer configuration has responded. */
     bool has_leader_response; /* A leader has responded. */
     /* The voter that sent batches while this replica was checking at startup for lost data. */
@@ -337,7 +344,7 @@ struct consensus {
     struct quorum_position recovering_highest;
     uint64_t recovering_ns; /* When this recovering replica last queried its peers. */
 
-    /* Follower state for the promised epoch. */
+    /* State as a follower in the current (promised) epoch. */
     int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
     /* The log is known to match the leader's up to this offset; -1 if not yet compared. */
     int64_t matched;
@@ -362,8 +369,9 @@ struct consensus {
     bool is_prevote;
     int32_t campaign_epoch; /* The epoch being campaigned for. */
     bool
-        has_sent_request; /* The promised epoch is durable, and the vote requests have been sent. */
-    bool is_fast_retry;   /* A pre-vote was rejected, and a fast retry is scheduled. */
+        /* The candidate has persisted its new epoch and sent the vote requests. */
+        has_sent_request;
+    bool is_fast_retry;     /* A pre-vote was rejected, and a fast retry is scheduled. */
     uint32_t fast_retries;  /* Number of fast retries since there was last a leader. */
     int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
     /* Each voter's response to the election, or to the startup check for a rolled-back disk. */
@@ -377,8 +385,10 @@ struct consensus {
     bool has_sent_timeout_now;
     /* The append of the configuration that ends joint consensus was requested. */
     bool is_final_config_pending;
-    int64_t slow_mark; /* A committed offset that is not yet durable locally; see slow_disk.c. */
-    uint64_t slow_ns;  /* When `slow_mark` was recorded. */
+    /* A sampled commit offset, used to detect a slow local disk by timing how long it takes to
+     * become durable; see slow_disk.c. */
+    int64_t slow_mark;
+    uint64_t slow_ns; /* When `slow_mark` was recorded. */
     /* For each peer, the offset up to which its log matches and is durable. */
     int64_t matches[CONSENSUS_PEERS_MAX];
     int32_t matches_epoch; /* The epoch that `matches` belongs to, which may have ended. */
@@ -412,7 +422,8 @@ void consensus_append_shortened(struct consensus *consensus, int64_t offset_end)
  * its durable offset in that epoch. The epoch is 0 if it has reported nothing. */
 struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member);
 
-/** Restore, after a restart, the durable state @reported that @member had reported earlier. */
+/** Restore @reported, the promised epoch and durable offset that @member had reported before this
+ * replica restarted. */
 void consensus_restore_peer_report(struct consensus *consensus,
                                    const struct replica_id *member,
                                    struct quorum_position reported);

@@ -266,8 +266,8 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
     follow(consensus, event->epoch, event->member,
            event->received_ns > 0 ? event->received_ns : event->now_ns);
     follower_update_commit(consensus, event->committed);
-    /* If this log is not known to match the leader's up to its commit offset, ask the leader to
-     * find where they match. */
+    /* If the local log is not known to match the leader's up to the leader's commit offset, ask the
+     * leader to probe for the matching offset. */
     consensus->is_unknown_pending =
         consensus->matched == QUORUM_END_UNKNOWN || consensus->matched < consensus->leader_commit;
     follower_send_responses(consensus);
@@ -331,7 +331,9 @@ void follower_send_responses(struct consensus *consensus)
         durable = consensus->leader_commit;
     }
     if (durable < consensus->log_start.end) {
-        return; /* The log reset is not yet durable in the WAL. */
+        /* The log was reset to a new start offset; acknowledge nothing until that is durable in the
+         * WAL. */
+        return;
     }
     int64_t buffered = relaxed_ack_offset(consensus, durable);
     if (durable > consensus->acked || buffered > consensus->acked_buffered ||

@@ -30,7 +30,7 @@ static inline bool peers_is_valid_index(const struct consensus *consensus, int32
 }
 
 /** Return whether this replica has always been the only voter, so that no other leader can hold a
- * lease. After a membership change, a removed leader may still be relying on this voter. */
+ * lease. Being the only voter now is not enough: a removed leader may still hold one. */
 static inline bool peers_is_sole_voter(const struct consensus *consensus)
 {
     return consensus->set.member_count == 1 && consensus->number == 0 && consensus->config_end == 0;
@@ -188,10 +188,11 @@ void rollback_check_restart(struct consensus *consensus);
  * it. */
 void rollback_check_query(struct consensus *consensus, int32_t member);
 
-/** Finish the check if enough peers have responded; otherwise query the remaining ones again. */
+/** Finish the startup check for a rolled-back disk if enough peers have responded; otherwise query
+ * the rest again. */
 void rollback_check_tick(struct consensus *consensus, uint64_t now_ns);
 
-/** Handle a message that arrives during the rollback check. */
+/** Handle a message that arrives during the startup check for lost (rolled-back) disk data. */
 void rollback_check_on_message(struct consensus *consensus,
                                const struct consensus_event *event,
                                int32_t member);
@@ -212,14 +213,14 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
 
-/** Return the log position to report to a restarted peer that is checking for lost data; for a
- * while, it will not vote for a log behind that position. This is the log end if this replica can
- * become leader, and otherwise its commit offset, which some voter also has. */
+/** Return the log position to report to a restarted peer that is checking whether it lost data.
+ * This is the log end if this replica can become leader, and otherwise its commit offset, which
+ * some voter also has. For a while, the peer will not vote for a candidate behind that position. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
-/** Return the log position to report to a quorum read: the highest of the log end, the peers' log
- * ends at startup, and the log end before a tail was lost. The missing records may have been
- * committed. */
+/** Return the log position to report to a quorum read. This replica may have lost committed
+ * records, so use the highest of its log end, its peers' log ends at startup, and its log end
+ * before any damaged tail was dropped. */
 struct quorum_position rollback_check_read_position(const struct consensus *consensus);
 
 /** Return whether a candidate whose log ends at @log must not be elected yet. That is the case if a
@@ -345,8 +346,8 @@ void progress_send(struct consensus *consensus);
 /** Initialize the progress of follower @peer and start probing it. */
 void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns);
 
-/** Reset the progress of follower @peer, which has restarted with less than it had acknowledged.
- * Its reported durable state is kept. */
+/** Reset the replication progress of follower @peer, which restarted with less data than it had
+ * acknowledged. The record of what it once reported as durable is kept. */
 void progress_reset_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns);
 
 /** Record the batches that were sent to followers, and send more. */

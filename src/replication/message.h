@@ -72,7 +72,7 @@ struct consensus_batches {
  * deleted. */
 struct consensus_install_snapshot {
     struct quorum_position
-        position;      /* The log start offset and the epoch of the batch before it. */
+        position;      /* The leader's log start offset, and the epoch of the batch before it. */
     uint64_t digest;   /* Digest of all batches before the log start offset. */
     int64_t committed; /* The leader's commit offset. */
 };
@@ -114,7 +114,7 @@ struct consensus_log_end {
      * epoch, and the durable offset in that epoch. */
     struct quorum_position reported;
     int32_t
-        /* The epoch of the last batch of `reported`, or EPOCH_NONE if unknown. */
+        /* The epoch of the batch just before the offset in `reported`, or EPOCH_NONE if unknown. */
         reported_batch_epoch;
     /* Upper bound on what the responder has acknowledged before fsync. */
     struct quorum_position upper_bound;

@@ -105,7 +105,8 @@ uint32_t peers_voters_of(const struct consensus *consensus, struct node_id node)
 
 /* -- Non-members -- */
 
-/* Return whether the node of @from, a non-member, is known under a different storage id. */
+/* Return whether the sender @from, a non-member, has a member's node id but a different storage id
+ * (disk). */
 static bool has_replaced_disk(const struct consensus *consensus, const struct replica_id *from)
 {
     ASSERT(consensus->peer_count <= CONSENSUS_PEERS_MAX);
@@ -220,8 +221,8 @@ static bool remains_peer(const struct consensus *consensus, const struct replica
     return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
 }
 
-/* Clear the per-peer array elements at the index of the new @peer. If they belong to a replica that
- * remains a peer, first move its state to an unused index; one always exists. */
+/* Reset the leader's replication state at index @peer for a new peer. If that index holds the state
+ * of a replica that is still a peer, first move it to an unused index; one always exists. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;

@@ -30,7 +30,8 @@
  *   QRD-1  A quorum read counts only responses to its own request, and only one from each voter.
  *   QRD-2  A quorum read completes only when the local commit position has reached the highest log
  *          position that a read quorum of replicas reported.
- *   QRD-3  A read never completes under a configuration older than one reported in a response.
+ *   QRD-3  If a response to a quorum read reports a newer configuration, the read cannot complete
+ *          using the quorums of an older one.
  *
  * Threads: the replica's owner.   Memory: the caller provides one struct per read in progress.
  * Reference: quorum/log_position.h, docs/internals/replication.md.

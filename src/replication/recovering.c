@@ -154,7 +154,7 @@ static void start_round(struct consensus *consensus)
     consensus->recovering_highest = (struct quorum_position){0};
 }
 
-/* Complete a round of querying all voters if all of them have responded. */
+/* Finish the current round of log end queries if all voters have responded. */
 static void finish_round_if_complete(struct consensus *consensus)
 {
     ASSERT(must_query_all(consensus));
@@ -199,7 +199,8 @@ void recovering_tick(struct consensus *consensus, uint64_t now_ns)
     ASSERT(!consensus->is_checking_rollback);
 
     if (must_query_all(consensus)) {
-        finish_round_if_complete(consensus); /* This replica may be the only voter. */
+        /* If this replica is the only voter, the round of queries is already complete. */
+        finish_round_if_complete(consensus);
     }
     uint32_t awaited = consensus_awaited_voters(consensus);
     for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {

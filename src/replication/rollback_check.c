@@ -69,7 +69,8 @@ enum {
     /* Election timeouts after which one peer's response is enough to end the disk rollback
      * check. */
     ANY_PEER_WAIT_TIMEOUTS = 12,
-    /* Election timeouts after startup during which votes are reserved for the longest log. */
+    /* For this many election timeouts after startup, reject candidates whose log is shorter than
+     * one that a peer has reported. */
     LONGEST_LOG_WAIT_TIMEOUTS = 16,
 };
 
@@ -257,8 +258,8 @@ void rollback_check_record_report(struct consensus *consensus,
     bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
                       message->promised_epoch == consensus->promised_epoch;
     if (member >= consensus->peer_count || is_matched) {
-        /* Non-members are not tracked, and APPEND responses of this epoch are already recorded in
-         * `matches`. */
+        /* Nothing to record: the sender is not a member, or this is a current-epoch APPEND
+         * response, whose offset is already in `matches`. */
         return;
     }
     ASSERT(member >= 0);
@@ -269,8 +270,8 @@ void rollback_check_record_report(struct consensus *consensus,
         *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
     if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        /* The message's offsets do not belong to the sender's promised epoch, so do not record
-         * them. */
+        /* The message's offsets refer to a different epoch than the sender has promised, so do not
+         * record them as its durable position. */
         return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
@@ -318,7 +319,8 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        /* The local log has no batch of the reported epoch, so it may differ from that leader's. */
+        /* The local log has no batch of the reported epoch, so it says nothing about the log of
+         * that epoch's leader. */
         return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;
@@ -395,7 +397,9 @@ void rollback_check_on_message(struct consensus *consensus,
         return;
     }
     if (!quorum_read_is_own_response(consensus, log_end) || log_end->reported.end < 0) {
-        return; /* A response to an earlier startup, or an invalid position. */
+        /* Ignore a response to a query sent before this node restarted, or one with an invalid
+         * position. */
+        return;
     }
     bool is_rolled_back = has_less(consensus, log_end->reported, log_end->reported_batch_epoch);
     if (is_rolled_back && !MUTANT(rolled_back_votes)) {

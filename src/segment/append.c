@@ -83,7 +83,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     }
     ASSERT(job->info.end.offset == segment_log_end_entry(log).offset);
     if (is_direct(log, parts, part_count)) {
-        /* NULL falls back to buffered I/O. */
+        /* If no direct I/O buffer is available (NULL), the append uses buffered I/O. */
         job->buffer.data = file_cache_acquire_buffer(log->files);
         job->buffer.count = log->files->direct_buffer_bytes;
     }

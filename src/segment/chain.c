@@ -113,8 +113,8 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
     return PYR_OK;
 }
 
-/* Return the kinds of digest entry due before @batch: at the index interval, at a new epoch, or
- * after a multiple of SEGMENT_STRIDE_OFFSETS offsets. */
+/* Return the reasons (a bitmask) to write a .digest entry before @batch: the index interval has
+ * passed, a new epoch starts, or the offset crossed a multiple of SEGMENT_STRIDE_OFFSETS. */
 static uint16_t entry_kinds_due(const struct segment_info *shape, const struct segment_batch *batch)
 {
     ASSERT(shape->end.position >= shape->index_position);

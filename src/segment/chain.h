@@ -9,8 +9,8 @@
  * returned to a reader.
  *
  * Invariants:
- *   SEG-4  A batch's base offset equals the previous batch's end offset (in a compacted segment, is
- *          not below it), and its epoch is not lower.
+ *   SEG-4  Each batch starts at the offset where the previous batch ends; in a compacted segment it
+ *          may start later. Its epoch is never lower than the previous batch's.
  */
 #ifndef SEGMENT_CHAIN_H
 #define SEGMENT_CHAIN_H

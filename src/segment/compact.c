@@ -225,8 +225,8 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect the digests that replicas use to compare their logs, from a segment that was never
- * compacted. The compacted output keeps them. */
+/* Collect the checksums (digests) that replicas use to compare their logs, from a segment that was
+ * never compacted, to keep them in the compacted output. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
@@ -253,8 +253,8 @@ static enum pyr_err collect_history(struct segment_compact *compact,
     return history.err;
 }
 
-/* Copy the original digests that an already compacted segment keeps for comparing replicas, except
- * the one for its end. */
+/* Copy the pre-compaction digests from an already compacted segment, except the one at its end.
+ * Replicas use them to compare their logs. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
     ASSERT(view->info.is_cleaned);
@@ -359,7 +359,7 @@ static enum pyr_err write_run(struct segment_compact *compact, struct bytes data
         if (kept.count > 0) {
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
-            ASSERT(!why); /* The input was verified, so the chain check cannot fail. */
+            ASSERT(!why); /* The input batches were verified, so the writer cannot reject them. */
         }
     }
     return err;
@@ -458,9 +458,10 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     ASSERT(false); /* Only steps prepared by segment_compact_next() may run. */
 }
 
-/* -- On the owner's thread -- */
+/* -- Steps that run on the event loop thread -- */
 
-/* Return the sealed segment that holds @offset and ends at or below the limit, or NULL. */
+/* Return the sealed segment that holds @offset, or NULL if there is none or it ends past the
+ * compaction's offset_limit. */
 static struct segment *eligible_segment(const struct segment_compact *compact, int64_t offset)
 {
     ASSERT(compact->log->is_compacting || compact->phase == PHASE_BUILD_MAP);
@@ -529,7 +530,8 @@ static void release_group(struct segment_compact *compact)
         ASSERT(segment->views > 0);
         segment_log_view_release(compact->log, &group->views[index]);
         if (group->is_swapping) {
-            continue; /* Files were renamed, so readers must keep using the pinned handle. */
+            /* The segment's files were already renamed, so keep its handle open for readers. */
+            continue;
         }
         segment->is_claimed = false;
         segment_handle_release(segment->pinned);
@@ -679,7 +681,7 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err != PYR_OK) {
         compact->phase = PHASE_FAILED;
     }
-    /* Follow up to two phase transitions that need no work. */
+    /* If a phase ends with no work to run, go straight on to the next, at most twice. */
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {

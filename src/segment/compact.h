@@ -9,13 +9,13 @@
  *       segment_compact_run(bytes)                          on any thread
  *   segment_compact_destroy
  *
- * It first builds an offset map of the dirty range, until the limit or until the map is full. It
- * then filters groups of segments into new files, syncs them and swaps them in (see remove.h). A
- * single segment with nothing to drop is left alone. Readers keep using the files that they have
- * open.
+ * It first maps each key in the uncompacted range to its latest offset, up to offset_limit or until
+ * the map is full. It then filters groups of segments into new files, syncs them and swaps them in
+ * (see remove.h). A single segment with nothing to drop is left alone. Readers keep using the files
+ * that they have open.
  *
- * A compacted segment has its own hash chain, and also keeps the original digests (history entries)
- * for replicas to compare.
+ * A compacted segment has its own hash chain, and also keeps its digests from before compaction for
+ * replicas to compare.
  */
 #ifndef SEGMENT_COMPACT_H
 #define SEGMENT_COMPACT_H
@@ -32,7 +32,7 @@ struct segment_compact_options {
     int64_t offset_limit;
     /* Drop tombstones below this offset, within the range scanned for keys; 0 drops none. */
     int64_t purge_horizon;
-    int64_t keyless_end; /* Drop records without a key below this; 0: none. */
+    int64_t keyless_end; /* Drop keyless records below this offset; 0 drops none. */
     uint64_t map_bytes;  /* Memory for the offset map. */
     uint64_t seed;       /* Random seed for the map's hash. */
 };

@@ -8,7 +8,8 @@ enum {
     BLOCK_ENTRIES = 64, /* Entries per read; under 4 KiB. */
     BAD_ENTRIES_MAX = 16,
     PROBE_ENTRIES = 4, /* Entries read per probe, in case the first is corrupt. */
-    GUESS_SLOTS = 4,   /* How many slots too high a caller's slot hint may be. */
+    /* How far, in index entries, a caller's guess of the search position may overshoot. */
+    GUESS_SLOTS = 4,
 };
 
 /* Consecutive encoded digest entries. */
@@ -92,7 +93,8 @@ struct search {
     struct digest_entry point;
     uint32_t slot; /* Slot of that entry. */
     struct digest_entry
-        /* First valid entry seen at or above slot `high`, or the entry for the segment's end. */
+        /* The search's upper bound: the first valid index entry seen at or above `high`, or else
+         * the segment's end. */
         after;
     uint32_t after_slot;
     uint32_t bad_count;

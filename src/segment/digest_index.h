@@ -43,8 +43,9 @@ MUST_CHECK enum pyr_err digest_index_floor(const struct digest_index *points,
                                            struct digest_range *ret_range,
                                            struct pyr_error *reterr);
 
-/** Find the first entry at or after @position, or the segment's end. *@slot is a hint (or 0) and
- * receives the slot found. A hint that is too high yields a later entry. */
+/** Find the first digest index entry at or after @position, or the segment's end. *@slot is the
+ * entry number to search from (0 if unknown), and receives the one found. Starting too high yields
+ * a later entry. */
 MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
                                              uint32_t position,
                                              uint32_t *slot,

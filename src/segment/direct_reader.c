@@ -110,12 +110,13 @@ enum pyr_err segment_view_read_uncached(struct segment_view *view,
                    segment_view_read(view, want, ret_run, NULL) == PYR_OK;
     direct_reader_close(&stage, view->io);
     view->direct_reader = NULL;
-    /* The direct reader opens by name, and the file may have been deleted or replaced since the
-     * view opened it. Only errors from the view's own descriptors count. */
+    /* If the direct read failed, retry with the files already open in @view: direct I/O reopens the
+     * segment by name, and it may have been deleted or replaced. */
     return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);
 }
 
-/* Check residency through a mapping, because a non-blocking read would trigger readahead. */
+/* Return whether the range is in the page cache. Uses a mapping, because probing with a
+ * non-blocking read would trigger readahead. */
 static bool is_cached(const struct segment_view *view, int64_t position, size_t count)
 {
     const uint8_t *map = NULL;

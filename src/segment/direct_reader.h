@@ -15,8 +15,8 @@
 
 #include "segment/read.h"
 
-/* Extra buffer space that lets one fill serve a read: a block before it and a batch header after
- * it. */
+/* Extra buffer space so that one disk read covers a whole request: a block before the requested
+ * data and a batch header after it. */
 #define DIRECT_READER_SLACK_BYTES ((size_t)2 * BLOCK_BYTES)
 
 struct direct_reader {

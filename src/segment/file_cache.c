@@ -200,7 +200,8 @@ struct segment_handle *file_cache_get(struct file_cache *files,
         return NULL;
     }
     if (handle->log_map && handle->log_map_bytes < segment->info.end.position) {
-        return NULL; /* The mapping predates later appends, and mmap has since been disabled. */
+        /* The cached mapping is too short: the segment grew after mmap was disabled. */
+        return NULL;
     }
     list_remove(files, segment);
     list_append(files, segment);

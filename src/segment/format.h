@@ -62,7 +62,7 @@ enum {
     /* Position in the .digest file of two copies of the .log's partial last block, which repair a
      * torn write. */
     SEGMENT_TAIL_AT = 4096,
-    SEGMENT_TAIL_BYTES = 8192, /* Size of each tail block copy. */
+    SEGMENT_TAIL_BYTES = 8192, /* Size of each saved copy of the .log's partial last block. */
     DIGEST_ENTRIES_AT = 20480, /* Position of the second and later entries. */
     SEGMENT_METADATA_BYTES_MAX = 256,
     SEGMENT_NAME_DIGITS = 20,
@@ -100,7 +100,7 @@ enum segment_suffix {
     SEGMENT_SUFFIX_COUNT,
 };
 
-/* Flags that say why a digest entry was written. */
+/* Flags that say why an entry was written to the .digest file. */
 enum digest_entry_kind {
     DIGEST_ENTRY_INDEX = 1 << 0, /* The .index has an entry for the batch that starts here. */
     DIGEST_ENTRY_EPOCH = 1 << 1, /* The batch that starts here is the first of its epoch. */
@@ -138,8 +138,8 @@ struct segment_identity {
 struct segment_digest_header {
     struct segment_identity identity;
     bool is_cleaned;
-    /* Compacted segments only: the number of pre-compaction digest entries stored before the
-     * segment's own. */
+    /* Compacted segments only: how many entries at the start of the .digest file were kept from
+     * before compaction. */
     uint32_t history_count;
 };
 

@@ -33,8 +33,8 @@ struct segment_log {
     size_t epoch_count;
     size_t epoch_capacity;
 
-    /* Segments past the log end that recovery renamed to *.deleted. The next removal job unlinks
-     * them, which keeps startup fast. */
+    /* Segments past the log end that recovery renamed to *.deleted. Unlinking them is left to the
+     * next removal job, to keep startup fast. */
     int64_t retired[SEGMENT_REMOVE_MAX];
     uint32_t retired_count;
 
@@ -47,10 +47,11 @@ struct segment_log {
 
     bool epochs_dirty; /* The epoch file is out of date. */
     bool dir_dirty;    /* The directory needs an fsync. */
-    bool has_prepared; /* The preallocated file next.prepared exists. */
+    bool has_prepared; /* A preallocated file for the next segment (next.prepared) exists. */
     bool has_failed;   /* SEG-6. */
 
-    bool is_appending; /* Each flag is set between its job's plan and apply. */
+    /* Each of these flags is set while a background job of that kind is in progress. */
+    bool is_appending;
     bool is_syncing;
     bool is_preparing;
     bool is_truncating;

@@ -9,8 +9,9 @@
  * collected record was overwritten. Not thread-safe.
  *
  * Invariants:
- *   SEG-14  Unless a batch of live records collected for compaction is marked stale, none of its
- *           keys has a newer record in the part of the log scanned so far (below `scanned_end`).
+ *   SEG-14  Compaction collects live records into a batch. If the part of the log scanned so far
+ *           (below `scanned_end`) has a newer record for any key in that batch, the batch is marked
+ *           stale.
  */
 #ifndef SEGMENT_LIVE_RECORDS_H
 #define SEGMENT_LIVE_RECORDS_H
@@ -58,17 +59,19 @@ void segment_gather_deinit(struct segment_gather *gather);
  * PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_gather_scan(struct segment_gather *gather, struct bytes batches);
 
-/** Return an upper bound on the live records below `end`. */
+/** Return an upper bound on the number of records below gather->end that compaction must keep. */
 uint64_t segment_gather_live_count(const struct segment_gather *gather);
 
-/** Return whether at most half of the records below `end` are live. */
+/** Return whether compaction is worthwhile: at most half of the records below gather->end are
+ * live. */
 bool segment_gather_is_worth_it(const struct segment_gather *gather);
 
 /** Start a new output batch at @offset. From then on gather->end no longer advances. */
 void segment_gather_start_batch(struct segment_gather *gather, int64_t offset);
 
-/** Collect live records below `end` from the verified @batches, which continue from `offset`. Sets
- * `is_full` when the output is full. Fails only with PYR_ERR_NO_MEMORY. */
+/** Copy the live records below gather->end from the verified @batches into the output batch.
+ * @batches must continue from gather->offset. Sets gather->is_full when the output is full. Fails
+ * only with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err segment_gather_collect(struct segment_gather *gather, struct bytes batches);
 
 /** Finish the output batch, which may be empty and is valid until the next one starts. Fails only

@@ -23,8 +23,8 @@
  *   SEG-6  After a failed write or sync, the log rejects all appends, syncs and truncations. Reads
  *          continue.
  *   SEG-7  Each segment starts at the offset and digest where the previous one ends.
- *   SEG-8  The offset up to which segments count as synced never passes the log end, or a segment
- *          that is full but not yet sealed.
+ *   SEG-8  The offset up to which a log's segments count as synced is never beyond the log end. It
+ *          also never moves past a full segment until that segment is sealed.
  */
 #ifndef SEGMENT_LOG_H
 #define SEGMENT_LOG_H
@@ -50,9 +50,10 @@ struct segment_log_options {
     struct log_id log;        /* The expected log id. */
     /* Maximum segment size. 0 or a value above SEGMENT_BYTES_MAX means SEGMENT_BYTES_MAX. */
     int64_t segment_bytes_max;
-    int64_t segment_age_max_ms;        /* Measured on the clock passed to append; 0: unlimited. */
-    bool use_mmap;                     /* Read through mmap. */
-    const struct segment_guard *guard; /* Optional; must outlive the log. */
+    int64_t segment_age_max_ms; /* Measured on the clock passed to append; 0: unlimited. */
+    bool use_mmap;              /* Read through mmap. */
+    /* Optional SIGBUS protection for reads of mapped files; must outlive the log. */
+    const struct segment_guard *guard;
 };
 
 /* The recovery point: the range that the checkpoint or WAL says is durable, and recovery
@@ -96,7 +97,7 @@ struct segment_report {
 /* The end of a log, as saved in a checkpoint to serve as the recovery point. */
 struct segment_end {
     int64_t segment; /* Base offset of the segment. */
-    uint32_t bytes;  /* Size of that segment's .log. */
+    uint32_t bytes;  /* Size of the last segment's .log file. */
     int64_t offset;  /* One past the last record. */
     uint64_t digest; /* Running hash of every batch ever appended. */
     int32_t epoch;   /* Epoch of the last batch; -1 if none. */
@@ -142,8 +143,8 @@ void segment_log_configure(struct segment_log *log,
                            int64_t segment_age_max_ms,
                            bool use_mmap);
 
-/** Return whether the directory can be renamed: no job is running and every view has opened its
- * files. */
+/** Return whether the log's directory can be renamed: no job is running and no reader has yet to
+ * open a segment file by name. */
 bool segment_log_is_idle(const struct segment_log *log);
 
 /** Stop all writes to the directory, including at close, because it is being renamed. Open files
@@ -273,8 +274,9 @@ void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 /* A sync job. Only `end` is public. */
 struct segment_sync {
     struct io *io;
-    const char *dir;                                      /* Owned by the log. */
-    struct segment_info infos[SEGMENT_SYNC_SEGMENTS_MAX]; /* FULL segments, then the OPEN one. */
+    const char *dir; /* Owned by the log. */
+    /* The segments to sync: the full ones, then the active one. */
+    struct segment_info infos[SEGMENT_SYNC_SEGMENTS_MAX];
     struct segment_handle *handles[SEGMENT_SYNC_SEGMENTS_MAX];
     uint32_t count;
     uint32_t full_count; /* Number of FULL segments. */
@@ -286,7 +288,7 @@ struct segment_sync {
     size_t epoch_count;
     enum pyr_err err;
     struct pyr_error error;
-    struct segment_end end; /* Result: synced up to here. */
+    struct segment_end end; /* Result: the position up to which the log is synced. */
 };
 
 /** Plan to fsync all written data and seal FULL segments. Returns PYR_ERR_FAILED, PYR_ERR_BUSY or
@@ -315,8 +317,9 @@ struct segment_truncate {
     struct segment_info info; /* Metadata of the partially truncated segment. */
     /* Selects which of the two saved copies of the last log block to overwrite. */
     uint32_t tail_sequence;
-    bool has_partial_segment; /* A segment is cut short; false if only whole ones are deleted. */
-    int64_t *bases;           /* Base offsets of segments to delete, newest first. */
+    /* The truncation cuts into a segment, rather than only deleting whole ones. */
+    bool has_partial_segment;
+    int64_t *bases; /* Base offsets of segments to delete, newest first. */
     size_t base_count;
     struct segment_epoch *epochs;
     size_t epoch_count;

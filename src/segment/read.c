@@ -168,7 +168,8 @@ static enum pyr_err step_over(struct reader *reader,
         return report_corruption(reader, why); /* SEG-4 */
     }
     if ((int64_t)position - reader->slot_before > SEGMENT_INDEX_INTERVAL_BYTES) {
-        reader->slot++; /* The writer added an index entry at this batch; see segment/chain. */
+        /* Count the index entry that the segment writer added for this batch; see segment/chain. */
+        reader->slot++;
         reader->slot_before = position;
     }
     return PYR_OK;

@@ -8,8 +8,8 @@
  * cursor lets sequential readers skip the index search.
  *
  * Invariants:
- *   SEG-9  Batches are returned only if each has a valid CRC and the hash chain matches between the
- *          digest entries around them.
+ *   SEG-9  A read returns batches only if each has a valid CRC, and hashing them from the preceding
+ *          entry of the .digest file gives the hash stored in the following entry.
  *
  * A view or cursor must be used by one thread at a time.
  */

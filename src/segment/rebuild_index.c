@@ -46,7 +46,7 @@ enum pyr_err segment_file_open(struct io *io,
 /* An .index or .timeindex file and a buffer of its expected entries. */
 struct index_file {
     struct io *io;
-    struct io_file *file; /* NULL if missing during a dry run. */
+    struct io_file *file; /* The index file; NULL if it is missing during a dry run. */
     size_t entry_bytes;
     uint8_t expected[ENTRIES_BUFFERED * SEGMENT_TIME_ENTRY_BYTES];
     uint32_t expected_count;
@@ -269,7 +269,8 @@ enum pyr_err segment_rebuild_index(struct io *io,
 struct walk {
     struct segment_rebuild *rebuild;
     struct io_file *log;
-    struct io_file *digest; /* In a dry run, the scan is compared with this file. */
+    /* The existing .digest file, which a dry run compares with the scanned batches. */
+    struct io_file *digest;
     int64_t log_bytes;
     struct bytes_mut buffer;
     uint32_t buffer_position; /* File position of the buffer. */
@@ -433,8 +434,8 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
            on_disk.offset == point->offset;
 }
 
-/* Advance @clock_ms if the batch is a clock record, a timestamp stored in the log for retention.
- * Ignoring these would make the segment look older and expire too soon. */
+/* Return @clock_ms, advanced if the batch is a control record that stores a later time. Ignoring
+ * these records would make retention expire the segment too soon. */
 static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
 {
     struct batch_header header;

@@ -20,9 +20,11 @@ struct segment_rebuild {
     int64_t offset_trusted;   /* Existing digest entries below this offset may be kept. */
     int64_t offset_end;       /* Valid batches must reach this offset. */
     bool may_scan_past_end;   /* Continue past offset_end while batches are valid. */
-    bool is_sealed;           /* Also write the END entry, trim and sync. */
-    bool is_dry_run;          /* Check only; write nothing. */
-    uint64_t batches;         /* Out: batches scanned. */
+    /* The segment is closed to appends: also write the final .digest entry, trim the files and sync
+     * them. */
+    bool is_sealed;
+    bool is_dry_run;  /* Check only; write nothing. */
+    uint64_t batches; /* Out: batches scanned. */
     uint64_t records;
     uint64_t bytes_scanned;
     uint64_t bytes_trailing; /* Out: bytes after the last valid batch, unless only preallocated. */

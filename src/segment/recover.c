@@ -8,8 +8,9 @@
  * point cannot be reached, recovery returns PYR_ERR_CORRUPT. See docs/internals/segment.md.
  *
  * Invariants:
- *   SEG-10  Recovery truncates no batch below the recovery point (the checkpointed end of the
- *           synced segments), and keeps none beyond it unless the caller sets may_scan.
+ *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
+ *           segment data according to the checkpoint. It discards all later batches, unless the
+ *           caller sets may_scan.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -91,10 +92,12 @@ struct recovery {
     struct segment_report *report;
     struct pyr_error *reterr;
     struct segment_bases bases;
-    size_t next;             /* Index in `bases` of the next segment. */
-    struct digest_entry end; /* End of the recovered segments, with the pre-compaction digest. */
-    bool has_end;            /* At least one segment was recovered. */
-    bool found_end;          /* The log end was found. */
+    size_t next; /* Index in `bases` of the next segment. */
+    /* End of the segments recovered so far. Its digest covers the original batches, even after
+     * compaction. */
+    struct digest_entry end;
+    bool has_end;   /* At least one segment was recovered. */
+    bool found_end; /* Recovery has reached the end of the log. */
 };
 
 static enum pyr_err no_memory(struct recovery *recovery)
@@ -639,7 +642,8 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
     }
 }
 
-/* Collect epochs from the pre-compaction digest entries that a compacted segment preserves. */
+/* Collect the leader epochs of a compacted segment from the entries that its .digest file keeps
+ * from before compaction. */
 static enum pyr_err visit_history(struct segment_log *log,
                                   const struct segment_info *shape,
                                   struct io_file *digest,

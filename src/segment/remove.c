@@ -333,8 +333,8 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
     return false;
 }
 
-/* Create an empty .log for each orphaned .digest below the recovery point. Leftovers of a deletion
- * would be below the log start offset, so this file was lost. */
+/* Create an empty .log for each .digest below the recovery point that has none. Such a .log was
+ * lost, not deleted: deletion only happens below the log start offset. */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
                                           const struct recovery_point *claim,

@@ -102,15 +102,16 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
 
 /** Plan to remove the segments entirely below the log start offset, which must be durable. They
- * leave the in-memory list immediately. Files that recovery already renamed go first and need only
- * one run. Returns false if there is nothing to remove or another job is in the way. */
+ * leave the in-memory list immediately. Files that recovery already renamed to *.deleted are
+ * handled first, and only need unlinking. Returns false if there is nothing to remove or a
+ * conflicting job is running. */
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
 
 /** Rename the files to *.deleted or, on the second run, unlink them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
 
-/** Finish the first phase. After the grace period, run the job again to unlink the files; otherwise
- * recovery does it. */
+/** Record that the job has renamed the segment files to *.deleted. After the grace period, run the
+ * job again to unlink them; otherwise recovery does it. */
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);

@@ -42,7 +42,7 @@ MUST_CHECK enum pyr_err segment_repair_write(struct segment_view *view,
                                              struct pyr_error *reterr);
 
 /** Return whether the last disk block before @end, in a segment that is not open, matches its
- * digest. If so, the copy saved against torn writes must not replace it: that copy may predate a
+ * digest. If so, recovery must not overwrite it with its torn-write backup, which may predate a
  * repair. */
 bool segment_tail_is_intact(struct io *io,
                             const char *dir,

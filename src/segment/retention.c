@@ -12,7 +12,8 @@
 #include "segment/internal.h"
 #include "segment/remove.h"
 
-/* Return the earliest clock value in @log. Segments without one are assumed to be no older. */
+/* Return the earliest retention timestamp among the segments of @log. Segments that have none are
+ * assumed to be no older. */
 static int64_t first_clock_ms(const struct segment_log *log)
 {
     for (size_t index = 0; index < log->count; index++) {

@@ -43,14 +43,16 @@ struct segment_info {
     struct digest_entry start; /* Offset, epoch and digest before the first batch. */
     /* Offset and digest after the last batch; `position` is the valid size of the .log. */
     struct digest_entry end;
-    /* End digest of the original batches; equals end.digest unless compacted. */
+    /* Running hash after the segment's last batch as originally written. Equals end.digest unless
+     * the segment was compacted. */
     uint64_t history_digest;
     /* The last batch crossed a multiple of SEGMENT_STRIDE_OFFSETS offsets, so a digest entry is
      * due. */
     bool is_stride_due;
     /* Number of .digest entries kept from before compaction; compacted segments only. */
     uint32_t history_count;
-    uint32_t entry_count;    /* Slots of the .digest in use, including pre-compaction entries. */
+    /* Number of entries in the .digest file, including those kept from before compaction. */
+    uint32_t entry_count;
     uint32_t index_count;    /* Entries of the .index. */
     uint32_t time_count;     /* Entries of the .timeindex. */
     int64_t time_last;       /* Last .timeindex timestamp; -1 if none. */

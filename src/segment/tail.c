@@ -133,7 +133,9 @@ static int restore_if_different(struct io *io,
     bool is_same = true;
     int error = io_bytes(io, log, &log_bytes);
     if (error != 0 || log_bytes < position + (int64_t)bytes.count) {
-        return error; /* A torn write never shortens a file, so this is other corruption. */
+        /* If the file is too short, leave it alone: a torn write never shortens a file, so the
+         * cause is something else. */
+        return error;
     }
     for (size_t at = 0; at < bytes.count && is_same; at += sizeof on_disk) {
         size_t got = 0;

@@ -235,7 +235,7 @@ static void apply_result(struct segment_log *log, struct segment_truncate *job)
     struct segment *last = segment_log_last(log);
     if (job->has_partial_segment) {
         ASSERT(last->info.identity.offset_base == job->info.identity.offset_base);
-        /* The handle may be read-only or map past the new end. */
+        /* Drop the cached file handle: it may be read-only, or map data past the new end. */
         file_cache_evict(log->files, last);
         last->info = job->info;
         last->serial = ++log->serial_last; /* Invalidate existing cursors. */

@@ -19,7 +19,7 @@
 #include "server/load_config.h"
 #include "server/server.h"
 
-/* Limits on generated settings and on all settings per node. */
+/* Maximum settings per node: those that this file generates, and the total. */
 enum { OWN_MAX = 10, ASSIGNMENTS_MAX = 128 };
 
 /* Range searched for free ports, below the kernel's ephemeral range. */
@@ -42,7 +42,7 @@ struct dev_cluster_node {
     struct settings *settings;
     struct logger *logger;
     struct server *server;
-    pthread_t thread; /* Used while the node starts or stops. */
+    pthread_t thread; /* The thread that starts or stops this node. */
     bool is_stopped;
     enum pyr_err err;
     struct pyr_error error;
@@ -287,7 +287,8 @@ static bool teardown(struct dev_cluster *dev_cluster)
         node->logger = NULL;
     }
     if (!is_stopped) {
-        return false; /* Running threads may still use the remaining state. */
+        /* A node did not stop, so do not free memory that its threads may still use. */
+        return false;
     }
     for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
         settings_free(dev_cluster->nodes[index].settings);

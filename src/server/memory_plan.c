@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "stats/snapshot.h"
 
-/* Three snapshots plus the live counters. */
+/* Copies of the statistics in memory: three snapshots plus the live counters. */
 #define STATS_COPIES 4U
 
 /* Code, stacks and tables. Measured as an idle node's resident memory without its WAL buffers. */

@@ -21,7 +21,7 @@ enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
 
 /* A cgroup controller. */
 struct controller {
-    const char *line; /* Prefix of the path in /proc/self/cgroup. */
+    const char *line; /* The text that precedes this controller's path in /proc/self/cgroup. */
     const char *dir;  /* Mount point. */
     const char *file;
     const char *period_file; /* File with the CPU period; NULL if it follows the quota. */

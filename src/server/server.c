@@ -520,7 +520,8 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     err = start_all(server, reterr);
     if (err != PYR_OK) {
-        (void)server_teardown(server); /* On failure the process exits anyway. */
+        /* Ignore a teardown failure: the process is about to exit. */
+        (void)server_teardown(server);
         return err;
     }
     LOG(options->logger, LOGGER_INFO, "node_started",

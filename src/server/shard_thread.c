@@ -275,7 +275,8 @@ static void worker_close(struct worker *worker)
 /* Run the shard until it is halted. */
 static void work(struct worker *worker)
 {
-    start_network_reads(worker); /* Must happen before the first connection is opened. */
+    /* Network reads must start before the first connection is opened. */
+    start_network_reads(worker);
     set_state(worker, WORKER_RUNNING);
     run_until(worker, WORKER_QUIET);
     broker_stop(worker->broker);

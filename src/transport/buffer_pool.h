@@ -77,8 +77,9 @@ static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer
     return container_of(buffer, struct pool_buffer, shared);
 }
 
-/** Drop a reference to @buffer. If it was the last, set *@ret_bytes to the charged size and return
- * the connection that it arrived on, if any. Otherwise return NULL. */
+/** Drop a reference to @buffer. If it was the last, set *@ret_bytes to the size counted against the
+ * pool's limit, and return the connection that received the buffer, if any. Otherwise return
+ * NULL. */
 struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes);
 
 #endif /* TRANSPORT_BUFFER_POOL_H */

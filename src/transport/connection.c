@@ -292,7 +292,8 @@ enum pyr_err connection_send(struct connection *connection,
     bool must_write = err == PYR_OK && !connection->is_writing && !is_deferred;
     bool must_list = err == PYR_OK && !connection->is_writing && is_deferred;
     if (must_write) {
-        /* Assign the flag only when it is false: the writing thread reads it without the lock. */
+        /* Do not store to is_writing if it is already set: the writing thread reads it without the
+         * lock. */
         connection->is_writing = true;
     }
     connection_unlock(connection);
@@ -311,7 +312,8 @@ void connection_flush(struct connection *connection)
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->send_queue.count > 0;
     if (must_write) {
-        /* Assign the flag only when it is false: the writing thread reads it without the lock. */
+        /* Do not store to is_writing if it is already set: the writing thread reads it without the
+         * lock. */
         connection->is_writing = true;
     }
     connection_unlock(connection);
@@ -406,7 +408,8 @@ void connection_on_buffer_released(struct connection *connection, uint32_t bytes
     }
 }
 
-/* Start the next read, or pause if the window is full. The caller owns is_reading. */
+/* Start the next socket read, or pause if too many received bytes are still unreleased. The caller
+ * has set is_reading. */
 static void connection_read(struct connection *connection)
 {
     ASSERT(connection->is_reading); /* CON-2 */

@@ -54,7 +54,7 @@ struct connection {
     /* Set on open. For an inbound peer connection, the handshake sets `node`. */
     enum transport_kind kind;
     struct node_id node;
-    struct link *link; /* The peer's link, for PEER_OUT. */
+    struct link *link; /* For TRANSPORT_PEER_OUT: the peer's address and reconnect state. */
     char address[TRANSPORT_ADDRESS_BYTES_MAX];
     struct stream stream;
 
@@ -62,12 +62,13 @@ struct connection {
     _Atomic uint64_t reads;       /* Number of successful reads. */
     _Atomic uint64_t writes;
 
-    /* Membership in the list of connections that transport_flush must write. */
+    /* The connection is in the list that transport_flush must write. */
     _Atomic bool is_listed;
     struct connection *listed_next;
 
     pthread_mutex_t lock;
-    _Atomic uint64_t id; /* 0 while free. Changed under the lock, like `state`. */
+    /* Connection ID; 0 while this slot is unused. Changed under the lock, like `state`. */
+    _Atomic uint64_t id;
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
@@ -77,12 +78,12 @@ struct connection {
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
 
-    /* Owned by the reading thread. */
+    /* The next two fields belong to the thread that is reading the connection. */
     /* The handshake has succeeded or is not needed, so on_open is called. */
     _Atomic bool is_established;
     struct frame_reader reader;
 
-    /* Owned by the writing thread. */
+    /* The frames being written; owned by the writing thread. */
     struct batch batch;
 
     /* Activity last seen by the housekeeper thread, for timeouts. */

@@ -68,7 +68,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
 /* Housekeeper passes per idle timeout. */
 #define ROUNDS_PER_IDLE 16
 
-/* Retry interval for blocked work. */
+/* Retry interval for work that could not proceed, such as a read waiting for memory. */
 #define RETRY_NS (20 * NS_PER_MS)
 
 void transport_check_connections(struct transport *transport, uint64_t now_ns)

@@ -10,7 +10,8 @@
  * held. The only lock taken under it is that of a connection being freed.
  *
  * Invariants:
- *   KEEP-1  only the transport's housekeeper thread starts and ends attempts to connect to a peer
+ *   KEEP-1  only the transport's background (housekeeper) thread starts and ends attempts to
+ *           connect to a peer
  */
 #ifndef TRANSPORT_INTERNAL_H
 #define TRANSPORT_INTERNAL_H
@@ -43,18 +44,19 @@ enum link_state {
 struct link {
     struct node_id node;
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
-    _Atomic bool is_refused;     /* The last attempt was refused. */
+    _Atomic bool is_refused;     /* The last connection attempt was refused. */
     _Atomic bool
         has_peer_connected; /* The peer has connected to us since this link was last open. */
 
-    /* The desired state of the connection to the peer. Written under the transport's lock. */
+    /* A connection to this peer should be kept open. Written under the transport's lock. */
     _Atomic bool is_wanted;
-    uint32_t generation; /* Incremented on each change of the desired state. */
+    /* Incremented whenever the peer is added or removed, or its connection settings change. */
+    uint32_t generation;
     struct address address_wanted;
     struct transport_buffer *handshake;
 
-    /* The link's actual state, as opposed to the desired one. Only the housekeeper thread uses
-     * it. */
+    /* The fields from here on are the peer connection's actual state, not the requested one. Only
+     * the housekeeper thread uses them. */
     uint32_t generation_used;
     struct address address;
     struct transport_buffer *handshake_used;
@@ -63,7 +65,8 @@ struct link {
     uint32_t failures; /* Consecutive failures. */
     bool is_reported;  /* on_connect_failed has been called for the current outage. */
     bool is_timed_out; /* The attempt timed out. */
-    uint64_t due_ns;   /* Time of the next attempt, or the current one's deadline. */
+    /* Time of the next connection attempt, or the deadline of the one in progress. */
+    uint64_t due_ns;
     uint64_t opened_ns;
     struct dial dial;
 
@@ -84,7 +87,8 @@ struct listener {
     struct stream_listener stream;
     struct address address;
     _Atomic bool is_open;
-    _Atomic bool is_stuck; /* An accept failed; the housekeeper restarts it. */
+    /* Accepting a connection failed; the transport's background thread will retry. */
+    _Atomic bool is_stuck;
 };
 
 /* An entry in the connection table. */
@@ -168,8 +172,8 @@ MUST_CHECK enum pyr_err dial_start(struct dial *dial,
                                    enum transport_kind kind,
                                    const char *url);
 
-/** Finish or abandon @dial and return its socket, whose ops is NULL on failure. Blocks; must not be
- * called on a backend thread. */
+/** Finish or abandon the connection attempt @dial and return its socket. On failure, the socket's
+ * `ops` is NULL. Blocks; must not be called on a backend thread. */
 struct stream_socket dial_end(struct dial *dial);
 
 /** Advance every peer link and return the next due time. Housekeeper only. */

@@ -59,7 +59,7 @@ static void watch_kick(struct watch *watch)
     struct poller *poller = watch->poller;
 
     if (atomic_exchange(&watch->is_kicked, true)) {
-        return; /* The watch is already queued, and the polling thread will see its new state. */
+        return; /* Already queued for the polling thread, which will see the latest state. */
     }
     struct watch *next = atomic_load(&poller->kicked);
     do {
@@ -270,7 +270,7 @@ bool poller_poll_once(struct poller *poller)
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
         poller_serve(poller, false);
-        /* From here on, queuing a watch wakes the thread that took over the polling. */
+        /* From here on, new work for the poller must wake the thread that polls in its place. */
         atomic_store(&poller->is_asleep, true);
         if (atomic_load(&poller->kicked)) {
             poller_wake(poller);

@@ -73,8 +73,8 @@ int poller_borrow(struct poller *poller);
  * again. Only for the thread that called poller_borrow. */
 bool poller_poll_once(struct poller *poller);
 
-/** Hand polling back to the poller's thread, if it was borrowed. Waits for a running
- * poller_poll_once, so it must not be called from `ready`. */
+/** Undo poller_borrow, if it was called: the poller's own thread polls again. Waits for a running
+ * poller_poll_once, so it must not be called from a `ready` callback. */
 void poller_return(struct poller *poller);
 
 /** Register @fd with @watch, whose poller and ready must be set. Return 0 or an errno value. */
@@ -94,8 +94,8 @@ void watch_want(struct watch *watch, enum watch_direction direction);
  * during it is not lost. Return the previous state for watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
-/** Mark the socket as ready again after a read or write that did not block, if that transferred
- * everything (@is_all) or @previous_state shows a hangup. */
+/** Report a read or write that did not block. The socket is marked ready again if the whole buffer
+ * was transferred (@is_all) or @previous_state shows a hangup. */
 void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,

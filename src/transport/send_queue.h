@@ -12,8 +12,9 @@
  *
  * Invariants:
  *   OUT-1  frames of one priority are sent whole and in the order in which they were queued
- *   OUT-2  queued bytes never exceed the limit, except for a single frame on an empty queue and the
- *          reserve of higher priorities
+ *   OUT-2  the bytes in a send queue never exceed its limit, with two exceptions: an empty queue
+ *          accepts one frame of any size, and higher-priority frames may use extra space that is
+ *          set aside for them
  *
  * The connection's lock guards the queues. The writing thread owns the batch and uses it without
  * the lock. Frames must not be released under the lock, because releasing a frame that arrived on

@@ -147,7 +147,8 @@ static void close_socket(struct stream *stream)
 
 static void cancel(struct stream *stream)
 {
-    ASSERT(stream->stream_socket.ops); /* Nothing to do: shutdown completes all operations. */
+    /* Nothing to cancel: shutdown() on the socket completes all pending operations. */
+    ASSERT(stream->stream_socket.ops);
 }
 
 static void free_socket(const struct stream_socket *socket)

@@ -46,7 +46,7 @@ struct stream {
     stream_done *on_write;
     void *ctx;
 
-    /* For nng: operations, allocated on first use. */
+    /* For the nng backend: asynchronous I/O handles, allocated on first use. */
     struct nng_aio *read;
     struct nng_aio *write;
     struct nng_aio *write_now;
@@ -184,7 +184,7 @@ void stream_listener_close(struct stream_listener *listener);
  * result. Call stream_dialer_close afterward, outside the callback. */
 MUST_CHECK enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url);
 
-/** Abort the attempt, if any; on_dialed reports the result. */
+/** Abort the connection attempt, if any; the on_dialed callback reports the result. */
 void stream_dialer_abort(struct stream_dialer *dialer);
 
 /** Free the attempt's resources and wait for its callback. Must not be called on a backend

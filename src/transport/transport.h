@@ -59,12 +59,12 @@ struct connection_id {
     uint64_t value;
 };
 
-/* The role of a connection, seen from this end. */
+/* Who is at the other end of a connection, and which side opened it. */
 enum transport_kind {
     TRANSPORT_PEER_OUT, /* To a peer added with transport_peer_add. */
     TRANSPORT_PEER_IN,  /* Accepted by the peer listener. */
     TRANSPORT_CLIENT,   /* Accepted by the client listener. */
-    TRANSPORT_SERVER,   /* To a node, opened with transport_connect. */
+    TRANSPORT_SERVER, /* A client's outbound connection to a node, opened with transport_connect. */
 };
 
 /* Send priority, highest first. */

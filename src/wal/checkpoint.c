@@ -188,7 +188,8 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
             return;
         }
     }
-    /* The table can fill up only if files_max was lowered. Replay then starts a little earlier. */
+    /* The table of replay start points fills up only if files_max was lowered. Omitting a point
+     * just makes replay start a little earlier. */
     if (wal->resume_point_count < wal->resume_points_max) {
         wal->resume_points[wal->resume_point_count++] = *link;
     }

@@ -23,7 +23,8 @@
  * are kept in memory, and a checkpoint uses the last one at or below its caller's position.
  *
  * Invariants:
- *   CHK-1  A checkpoint never makes replay start above the WAL position that its caller gave.
+ *   CHK-1  Replay from a checkpoint starts at or before the WAL position that was requested when
+ *          the checkpoint was written.
  *   CHK-2  A new checkpoint has a higher number than the previous one and does not make replay
  *          start earlier.
  *
@@ -51,7 +52,7 @@ struct wal_run {
     /* A random number chosen at each start. It exposes a rolled-back disk even if the start count
      * (`run`) reaches the same value again. */
     uint64_t random;
-    uint64_t files; /* Finding fewer files at startup means that some are missing. */
+    uint64_t files; /* Number of WAL files. Finding fewer at startup means that some are missing. */
 };
 
 /* A checkpoint in progress. */

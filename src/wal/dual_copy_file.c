@@ -120,8 +120,8 @@ static int write_new_file(struct io *io, const char *path, struct bytes image)
     return error;
 }
 
-/* Reserve @bytes at @path_new for the next replacement, using the space that the old file freed.
- * Best effort. */
+/* Preallocate @bytes at @path_new, so that the file can be replaced again even on a full disk. Uses
+ * the space that the old file freed. Best effort. */
 static void reserve_next_file(struct io *io, const char *path_new, int64_t bytes)
 {
     struct io_file *file = NULL;

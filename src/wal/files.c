@@ -584,8 +584,8 @@ void wal_prepare_grow(struct wal_prepare *prepare)
 {
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
-    /* Linux reports a writeback error once per descriptor. With the WAL's own descriptor, this job
-     * could consume the error that a concurrent flush must see. */
+    /* Open a separate descriptor. Linux reports a writeback error once per descriptor, so with a
+     * shared one this job could consume an error that a concurrent WAL write must see. */
     int error = file_open(prepare->io, path, IO_OPEN_WRITE, &prepare->is_direct, &prepare->file);
     error = error == 0 ? file_extend(prepare) : error;
     bool is_extended = error == 0;

@@ -22,7 +22,8 @@
  * PYR_ERR_DISK_FULL. An I/O error fails the WAL.
  *
  * Invariants:
- *   WALX-1  The name and both headers of a READY or USED file are on stable storage.
+ *   WALX-1  If a WAL file is ready for use or already used (state READY or USED), its name and both
+ *           copies of its header are on stable storage.
  *   WALX-2  A generation is never used twice, even across crashes.
  *
  * Threads: the WAL's owner. wal_prepare_run() and wal_prepare_grow() run on a pool thread.
@@ -53,7 +54,7 @@ struct wal_file {
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
     bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
-    bool is_sync_due;         /* The sync round in progress has not synced this file yet. */
+    bool is_sync_due;         /* The WAL sync in progress has yet to fsync this file. */
     bool has_stale_header;    /* A crash interrupted a header update. */
     uint8_t headers_bad;      /* Header copies that failed validation. */
 };
@@ -77,7 +78,9 @@ struct wal_files_options {
     struct io *io;
     const char *dir;
     const struct wal_identity
-        *identity;     /* file_bytes may be 0 if unknown. NULL accepts any identity. */
+        /* The WAL that the files must belong to, or NULL for any. Its file_bytes may be 0 if
+         * unknown. */
+        *identity;
     uint32_t rows_max; /* Table capacity; raised if more files exist. */
     bool is_read_only; /* Inspection: sync nothing, change nothing. */
     bool without_direct;
@@ -142,7 +145,7 @@ struct wal_prepare {
     uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
     uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
     int64_t zeros_end;       /* This job fills the file with zeros up to here. */
-    int64_t zeros_done;      /* Result: bytes filled so far. */
+    int64_t zeros_done;      /* Result: bytes of the file filled with zeros so far. */
     enum pyr_err err;        /* Result. */
     struct pyr_error reason; /* Result. */
 };
@@ -167,7 +170,8 @@ bool wal_prepare_begin(struct wal_files *files, uint64_t new_bytes, struct wal_p
 /** Create or recycle the file. Touches nothing but @prepare. Blocks; any thread. */
 void wal_prepare_run(struct wal_prepare *prepare);
 
-/** Record the result in the table: the file becomes READY unless the job failed. */
+/** Finish creating or recycling a WAL file: mark it READY in @files, unless the job @prepare
+ * failed. */
 void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
 
 /** Extend the file in prepare->header.slot from prepare->zeros_done to prepare->header.bytes, then

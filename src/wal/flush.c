@@ -67,7 +67,7 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
     wal->order_last = flush;
 }
 
-/* -- Placing a flush -- */
+/* -- Choosing the file and position of a flush -- */
 
 /* Return whether an entry of @class may use the active file or, if @is_roll, the next one. */
 static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool is_roll)
@@ -118,7 +118,8 @@ static void file_roll(struct wal *wal, struct wal_file *next)
         next->generation * wal->identity.file_bytes + (uint64_t)WAL_FILE_DATA_POSITION;
 }
 
-/* Reject a flush of @bytes for now, and request that the files grow enough to hold it. */
+/* Start extending the WAL files to fit a write of @bytes, and return an error so that the caller
+ * retries later. */
 static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
 {
     struct wal_growth *growth = &wal->growth;
@@ -267,7 +268,7 @@ void wal_flush_close(struct wal *wal)
 
 /* -- Appending -- */
 
-/* Return whether @bytes more fit into the gathering flush. */
+/* Return whether @bytes more fit into the flush that is collecting entries. */
 static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_class class)
 {
     ASSERT(bytes >= WAL_ENTRY_HEADER_BYTES);
@@ -312,7 +313,8 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        flush->state = WAL_FLUSH_STATE_WRITTEN; /* The state that pool_release() expects. */
+        /* pool_release() accepts only flush buffers in this state. */
+        flush->state = WAL_FLUSH_STATE_WRITTEN;
         pool_release(wal, flush);
         return err;
     }
@@ -505,7 +507,8 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     }
 }
 
-/* Return whether the gathering flush is due. If it is not, set the timer to its deadline. */
+/* Return whether the flush that is collecting entries must be written now. If not, set the timer to
+ * its deadline. */
 static bool gathering_is_due(struct wal *wal)
 {
     ASSERT(wal->gathering->state == WAL_FLUSH_STATE_GATHERING);

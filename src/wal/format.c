@@ -251,7 +251,8 @@ void wal_entry_encode(const struct wal_entry *entry,
     ASSERT(bytes <= UINT32_MAX);
     ASSERT(entry->kind != WAL_ENTRY_APPEND || entry->checked_bytes <= payload_bytes);
 
-    /* Only a batch carries a checksum of its own. */
+    /* The entry checksum covers the whole payload, except for an append, whose batch has its own
+     * checksum. */
     uint32_t checked =
         entry->kind == WAL_ENTRY_APPEND ? entry->checked_bytes : (uint32_t)payload_bytes;
     uint8_t *data = flush + at;

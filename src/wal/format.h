@@ -73,8 +73,8 @@
 #define WAL_GROWTH_UNIT_BYTES  (64 * KIB)
 
 enum wal_flush_flag {
-    /* No new entries; only records the durable position and repeats the previous flush's truncate,
-     * promised-epoch and reset entries. */
+    /* This WAL write has no new entries. It only records the durable position and repeats the
+     * previous write's truncate, promised-epoch and reset entries. */
     WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last flush of a clean shutdown. */
     /* Filled entry by entry through the page cache; the next flush's header records where the
@@ -84,7 +84,8 @@ enum wal_flush_flag {
 };
 
 enum wal_entry_flag {
-    /* A redundant copy of a truncate, promised-epoch or reset entry of the previous flush. */
+    /* A redundant copy of an entry in the previous flush that records a truncation, an epoch
+     * promise or a log reset. */
     WAL_ENTRY_REPEAT = 1 << 0,
 };
 
@@ -139,7 +140,7 @@ struct wal_mark {
     uint64_t resume_position;
 };
 
-/** Return the generation of the file that holds the WAL position @position. */
+/** Return the generation (sequence number) of the WAL file that holds @position. */
 static inline uint64_t wal_generation_of(const struct wal_identity *identity, uint64_t position)
 {
     return position / identity->file_bytes;
@@ -204,7 +205,8 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
 
-/** Return the payload bytes of @entry, an indirect append's reference included. */
+/** Return the payload size of @entry, including the segment reference if its batch is stored in a
+ * segment instead of the WAL. */
 uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);
 
 /** Return the bytes that @entry takes in a flush, or UINT64_MAX if it can never fit. */

@@ -39,11 +39,11 @@ uint64_t wal_new_file_bytes(const struct wal *wal)
 static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
 {
     uint64_t full = wal->identity.file_bytes;
-    /* WAL positions start at one file size (generation 1), so position - full is the total written
-     * so far. */
+    /* WAL positions start at `full` (one file's size), so position - full is the total written so
+     * far. */
     uint64_t ahead = smaller(wal->link.position - full, full / 2);
-    /* Allow twice the size of the waiting flush, which may not fit in the rest of this file and
-     * then moves to the next. */
+    /* Keep space for twice the largest waiting entry: if it does not fit in the rest of this file,
+     * that rest is skipped. */
     uint64_t needed = 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
     uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
                    (ahead > needed ? ahead : needed);
@@ -110,8 +110,8 @@ void wal_growth_start(struct wal *wal)
         .block = wal->zeros + wal_zero_bytes(&wal->identity),
         .zeros_done = (int64_t)file->bytes,
     };
-    /* Growing and recycling share one job, so the file cannot be recycled while its headers are
-     * rewritten. */
+    /* Growing and recycling WAL files share one background job, so a file cannot be recycled while
+     * growing rewrites its headers. */
     wal->is_preparing = true;
     wal->prepare_job = (struct io_job){.run = step_run, .done = step_done, .ctx = wal};
     io_job_start(wal->loop, &wal->prepare_job);

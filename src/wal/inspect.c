@@ -215,7 +215,7 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* True if replay gave no specific error. Otherwise its message is more precise and is kept. */
+    /* Whether replay gave no specific error. If it gave one, its more precise message is kept. */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
@@ -295,7 +295,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
 
 /* -- Repair -- */
 
-/* Scan every flush header past the end of the chain, so that the repair can choose a run number
+/* Scan every flush header past the end of the valid WAL, so that the repair can choose a run number
  * (count of WAL starts) above them all. */
 static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
@@ -335,8 +335,8 @@ static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", inspect->dir);
 }
 
-/* Return the file and position for the repair's flush: after the last good flush, or at the start
- * of the next file if that one is full. */
+/* Return the file and position at which a WAL repair writes its flush: after the last good flush,
+ * or at the start of the next file if the current one is full. */
 static const struct wal_file *find_repair_position(const struct wal_inspect *inspect,
                                                    uint64_t *ret_position)
 {

@@ -107,14 +107,14 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */
 void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *ret_end);
 
-/** Return the next flush past the end of the chain that a repair would discard, or NULL if there
- * are no more. Blocks. */
+/** Return the next WAL flush past the point where replay stops, which a repair would discard, or
+ * NULL if there are no more. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
                                               const struct wal_flush_header **ret_header,
                                               struct pyr_error *reterr);
 
-/** Truncate the WAL at the end of its chain (INSP-2), after wal_inspect_flush() has reached it.
- * Does nothing if startup would accept the WAL. Blocks. */
+/** Truncate the WAL after the last flush that replay can reach (INSP-2). wal_inspect_flush() must
+ * have read that far. Does nothing if startup would accept the WAL. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr);
 
 #endif /* WAL_INSPECT_H */

@@ -26,7 +26,8 @@
 
 enum wal_flush_state {
     WAL_FLUSH_STATE_FREE,
-    WAL_FLUSH_STATE_GATHERING, /* Accepts entries; its position is fixed. */
+    /* The flush is collecting entries in memory; its WAL position is already assigned. */
+    WAL_FLUSH_STATE_GATHERING,
     WAL_FLUSH_STATE_QUEUED,    /* Closed and ready to submit. */
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
     WAL_FLUSH_STATE_OPEN,      /* Being filled by small blocking writes; see buffered_append.c. */
@@ -50,7 +51,7 @@ struct wal_flush {
      * redundancy. */
     uint32_t state_count;
     uint32_t written;     /* For buffered appends: bytes already in the page cache. */
-    bool needs_durable;   /* Some entry needs stable storage. */
+    bool needs_durable;   /* An entry in this flush must reach stable storage. */
     bool is_due;          /* Submit as soon as possible. */
     uint64_t deadline_ns; /* Submit by this time. */
     uint64_t start_ns;    /* Submission time, if latency is measured. */
@@ -68,10 +69,12 @@ struct wal_repeat {
 enum wal_class {
     WAL_CLASS_DATA,  /* Leaves two. */
     WAL_CLASS_STATE, /* Leaves one. */
-    WAL_CLASS_MARK,  /* A checkpoint's entry may use the last file, since it frees files. */
+    /* The entry that records a checkpoint may use the last spare WAL file, since a checkpoint frees
+     * files. */
+    WAL_CLASS_MARK,
 };
 
-/* A sync round: syncs, one by one, the files that have non-durable writes. */
+/* State for syncing, one by one, the WAL files that have non-durable writes. */
 struct wal_sync {
     bool is_running;
     struct io_op op;
@@ -83,10 +86,11 @@ struct wal_sync {
  * job as file creation (prealloc.c). */
 struct wal_growth {
     struct wal_prepare step;
-    struct wal_file *file;       /* The WAL file that is being extended. */
-    uint64_t entry_bytes_max;    /* Largest flush that had to wait for a file to be extended. */
+    struct wal_file *file; /* The WAL file that is being extended. */
+    /* Size of the largest WAL write that had to wait for a file to be extended. */
+    uint64_t entry_bytes_max;
     bool is_disk_full;           /* The last attempt to extend a file failed for lack of space. */
-    struct io_timer retry_timer; /* Delays the next growth step after a failure. */
+    struct io_timer retry_timer; /* Delays the next attempt to extend a WAL file after a failure. */
 };
 
 enum wal_checkpoint_state {
@@ -114,12 +118,14 @@ struct wal {
     struct wal_files files;
     struct wal_file *active; /* The file that the next flush goes to, if it fits. */
     uint64_t run;
-    /* A WAL file reserved for state entries was used; appends wait until it is replaced. */
+    /* The spare WAL file reserved for non-data entries is in use; data appends wait until there is
+     * a new spare. */
     bool is_reserve_taken;
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
-    /* How many appends had waited for a spare file when the current file was started. */
+    /* The count of appends that had waited for a spare WAL file, as of when the current file was
+     * started. */
     uint64_t waits_spare_before;
     struct io_job prepare_job;
     struct wal_prepare prepare;
@@ -129,13 +135,13 @@ struct wal {
 
     /* Opening. */
     struct wal_dual_file checkpoint_file; /* The loaded checkpoint file. */
-    struct bytes body;                    /* The caller's part of the checkpoint file. */
+    struct bytes body;            /* The body of the checkpoint file, which is opaque to the WAL. */
     uint64_t replay_durable_upto; /* How far the WAL was durable, according to the checkpoint. */
     struct wal_replay replay;
 
     /* Flushes. */
     struct wal_link link; /* The end of the last closed flush. */
-    uint64_t entries_end; /* The end of the last entry. */
+    uint64_t entries_end; /* WAL position after the last entry. */
     struct wal_flush *flushes;
     /* Number of flush buffers: gather_count, plus one for oversized entries. */
     uint32_t flush_count;
@@ -148,8 +154,12 @@ struct wal {
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
     struct wal_flush *open; /* The flush that buffered appends are filling, or NULL. */
-    uint32_t extent_bytes; /* Space reserved for the current buffered appends; doubles each time. */
-    uint64_t tail_end;     /* End of the last closed flush, as reported to callers. */
+    /* WAL space reserved for the current run of appends through the page cache; doubles with each
+     * run. */
+    uint32_t extent_bytes;
+    /* WAL position, as callers see it, at the end of the last flush that no longer accepts
+     * entries. */
+    uint64_t tail_end;
     uint32_t in_flight;
     bool is_last_empty; /* The last flush closed is an empty one. */
     /* Copies of non-append entries for the next flush to repeat: two alternating lists of
@@ -157,14 +167,16 @@ struct wal {
     struct wal_repeat *repeats;
     /* Which list in `repeats` collects entries for the flush that is being filled. */
     uint32_t repeat_list;
-    /* Non-append entries of the previous flush, which the next one repeats. */
+    /* Number of entries in the previous flush, other than appends, that the next flush copies for
+     * redundancy. */
     uint32_t repeat_count;
 
     /* Positions. */
     uint64_t written_position;
     uint64_t durable_position;
     uint64_t durable_wanted; /* A caller is waiting for this position to be durable. */
-    uint64_t unsynced_end;   /* End of the last non-durable flush; 0 if all are synced. */
+    /* WAL position after the last write that still needs a sync; 0 if there is none. */
+    uint64_t unsynced_end;
     struct wal_sync sync;
 
     /* Timers. */

@@ -23,7 +23,7 @@
  * rounding. */
 enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 
-/* Buffer space needed in addition to the first entry's payload. */
+/* Space that a WAL flush needs besides its first entry's payload. */
 #define FLUSH_OVERHEAD_BYTES                                                                 \
     (WAL_FLUSH_HEADER_BYTES + WAL_ENTRY_HEADER_BYTES + WAL_SEGMENT_REF_BYTES + BLOCK_BYTES + \
      INT64_C(1) * WAL_STATE_ENTRIES_MAX * (WAL_ENTRY_HEADER_BYTES + WAL_STATE_PAYLOAD_BYTES_MAX))
@@ -366,7 +366,8 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
                               reterr);
     if (err != PYR_OK) {
-        /* The checkpoint is created before `run`, so it must exist. */
+        /* A new WAL writes its checkpoint file before the file named `run`, which exists, so a
+         * missing checkpoint is corruption. */
         return err == PYR_ERR_NOT_FOUND
                    ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir)
                    : err;
@@ -464,8 +465,8 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* A replay start point needs a bound on the run number (count of WAL starts). The previous
-     * flush's number is not available, so use this flush's. */
+    /* Record this flush as a point where replay can start. That needs an upper bound on the
+     * previous flush's run number (count of WAL starts), so use this flush's. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,

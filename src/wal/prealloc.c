@@ -59,8 +59,8 @@ static void prepare_done(struct io_job *job)
 
     wal->is_preparing = false;
     if (wal_prepare_is_partial(prepare)) {
-        /* Between chunks of the new file, let the active file grow. Both use the same background
-         * job, so growth would otherwise starve. */
+        /* Between the writes that zero-fill a new WAL file, extend the active file if needed. Both
+         * tasks share one background job, so the extension would otherwise starve. */
         wal_growth_start(wal);
         if (wal->state == WAL_STATE_OPEN) {
             io_timer_start(wal->loop, &wal->retry_timer,

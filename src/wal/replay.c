@@ -115,8 +115,8 @@ static bool entries_are_good(struct wal_replay *replay)
     return is_open || (at == flush.count && count == replay->header.entry_count);
 }
 
-/* Validate the flush at @position of @file, and make it current if its header continues the
- * chain. */
+/* Validate the flush at @position of @file. If its header shows that it follows the previous flush,
+ * make it the one being replayed. */
 static enum pyr_err validate_flush(struct wal_replay *replay,
                                    const struct wal_file *file,
                                    int64_t position,
@@ -183,7 +183,7 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
     return err;
 }
 
-/* -- The end of the chain -- */
+/* -- Scanning past the last valid flush -- */
 
 /* Results of the scan past the last good flush. */
 struct scan {
@@ -191,7 +191,7 @@ struct scan {
     uint64_t good_end;     /* End of the last good flush. Anything durable past it has been lost. */
     /* Highest WAL position that any scanned flush header records as durable; 0: none. */
     uint64_t proof_upto;
-    /* Position of the flush that recorded proof_upto; 0: the checkpoint did. */
+    /* Position of the flush whose header supplied proof_upto; 0 if the checkpoint supplied it. */
     uint64_t proof_where;
     /* Size of the discarded flushes, excluding stale ones from before the WAL was last
      * restarted. */
@@ -398,7 +398,8 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
 
 /* -- Iteration -- */
 
-/* Accept the current, verified flush as the one that the next must follow. */
+/* Accept the current, verified flush, and record its position and checksum to validate the next
+ * one. */
 static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;

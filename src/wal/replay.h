@@ -28,11 +28,11 @@
  *
  * Invariants:
  *   REPL-1  Replay returns a prefix of the appended entries, in order and without gaps.
- *   REPL-2  Replay discards nothing that a valid flush header or the checkpoint records as durable
- *           (durable_upto).
+ *   REPL-2  WAL replay never discards data that is known to have been durable, according to the
+ *           checkpoint or to the durable_upto field of a valid flush header.
  *   REPL-3  Replay writes nothing.
- *   REPL-4  Replay reads from the device, never from the page cache, to find the last valid flush
- *           and the length of a flush that was still being appended to.
+ *   REPL-4  Replay bypasses the page cache and reads the device when it determines which flush is
+ *           the last valid one, and how much of an unfinished flush was written.
  *
  * Threads: the caller's; blocks.
  */
@@ -55,11 +55,14 @@ struct wal_replay_options {
 
 struct wal_replay {
     struct wal_replay_options options;
-    struct wal_link link; /* What the next flush must follow, given the last valid one. */
+    /* The end and identity of the last valid flush, which the next flush must name as its
+     * predecessor. */
+    struct wal_link link;
     /* End of the last valid flush, or of its valid entries if it was still being appended to. */
     uint64_t good_end;
     bool is_ended;
-    bool is_last_empty; /* The last valid flush has no new entries. */
+    /* The last valid flush holds no entries except copies from the flush before it. */
+    bool is_last_empty;
     struct wal_window window;
     /* The flush being replayed, whose bytes are in the read buffer `window`. */
     struct wal_flush_header header;
@@ -88,11 +91,11 @@ MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
                                          const struct wal_flush_header **ret_header,
                                          struct pyr_error *reterr);
 
-/** Read the next entry of the current flush, including repeats and checkpoint marks. Return false
- * if there is none. */
+/** Read the next entry of the current flush, even if it only repeats an earlier entry or records a
+ * checkpoint. Return false if there is none. */
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view);
 
-/** Return the next entry that was appended with wal_append(), or NULL at the end of the chain.
+/** Return the next entry that was appended with wal_append(), or NULL after the last valid flush.
  * Errors as for wal_replay_next(). Blocks. */
 MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                               const struct wal_replay_entry **ret_entry,

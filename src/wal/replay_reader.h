@@ -40,7 +40,7 @@ struct wal_piece {
     const struct wal_file *file;
     struct io *io;
     struct io_file *device;
-    struct io_file *view; /* Buffered descriptor; NULL forces a direct read. */
+    struct io_file *view; /* The file opened for buffered I/O; NULL forces a direct read. */
     const uint8_t *map;
     int64_t position;
     struct bytes_mut span;
@@ -65,7 +65,7 @@ struct wal_window {
     int64_t position;
     size_t count;
     bool is_cached;      /* Some of the buffered data came from the page cache. */
-    bool bypasses_cache; /* All bytes come from the device. */
+    bool bypasses_cache; /* Read from the device only, never from the page cache. */
     uint64_t bytes_read;
     /* Read-ahead: the next piece of the file, in the second buffer. */
     bool has_ahead;

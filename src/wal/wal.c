@@ -101,7 +101,8 @@ static void idle_fire(struct io_timer *timer)
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
         return;
     }
-    (void)wal_flush_empty(wal, 0); /* Best effort: skipped if the WAL has no space. */
+    /* Best effort: the empty flush is skipped if the WAL has no space. */
+    (void)wal_flush_empty(wal, 0);
     wal_poll(wal);
 }
 
@@ -225,7 +226,7 @@ static void need_apply(struct wal_flush *flush, struct wal_need need)
         flush->is_due = flush->is_due || flush->used >= WAL_WRITTEN_BYTES_MAX;
         break;
     case WAL_NEED_WRITTEN_NOW:
-        /* Reached only for state entries (such as truncations), which are flushed at once. */
+        /* Only non-append entries (such as truncations) get here; they are flushed at once. */
         flush->is_due = true;
         break;
     }

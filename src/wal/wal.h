@@ -53,8 +53,8 @@
  *          with that number is written.
  *   WAL-8  Two files stay reserved for truncations, epoch changes and checkpoint markers; data
  *          appends never use them.
- *   WAL-9  Replay returns a gapless prefix of the appended entries, and discards nothing that a
- *          flush header or the checkpoint records as durable (durable_upto).
+ *   WAL-9  Replay returns a gapless prefix of the appended entries. It never discards an entry that
+ *          a flush header or the checkpoint records as durable (durable_upto).
  *
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
@@ -103,9 +103,9 @@ static inline bool wal_kind_is_state(enum wal_entry_kind kind)
 /* The location of an indirect append's batch in a segment file. */
 struct wal_segment_ref {
     int64_t segment_base; /* The segment's first offset, which names its file. */
-    int64_t position;     /* First byte in the file. */
+    int64_t position;     /* Byte position of the batch in the segment file. */
     uint32_t count;       /* Length in bytes. */
-    uint32_t crc;         /* CRC32C of those bytes, computed by the caller. */
+    uint32_t crc;         /* CRC32C of the referenced segment bytes, computed by the caller. */
 };
 
 /* An entry to append. Fields that its kind does not use are zero. */
@@ -121,8 +121,8 @@ struct wal_entry {
      * wal_entry_commit(). */
     uint32_t commit_lag;
     struct bytes parts[2]; /* The payload's header and body; borrowed. */
-    /* Append only: length of the payload prefix that the entry checksum covers. The rest has its
-     * own checksum. */
+    /* For append entries: length of the payload prefix that the entry checksum covers. The rest has
+     * its own checksum. */
     uint32_t checked_bytes;
     struct wal_segment_ref segment; /* Indirect appends only. */
 };
@@ -210,7 +210,8 @@ enum wal_cut {
 };
 
 struct wal_replay_report {
-    uint64_t flushes; /* Good flushes from the checkpoint on, empty ones included. */
+    /* Number of valid WAL writes since the checkpoint, including those without entries. */
+    uint64_t flushes;
     uint64_t entries; /* Entries returned. */
     uint64_t bytes_scanned;
     uint64_t bytes_truncated; /* Bytes of the discarded flushes. */
@@ -219,16 +220,18 @@ struct wal_replay_report {
     bool was_clean;           /* The last flush marks a clean shutdown. */
     enum wal_cut cut;
     char truncate_reason
-        [160]; /* A message with file and position; empty if nothing was discarded. */
+        /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
+        [160];
 };
 
 struct wal_usage {
     uint64_t position_oldest; /* Replay would begin here. */
     uint64_t position_end;    /* The next flush goes here. */
     uint64_t file_bytes;
-    uint32_t files_used;  /* Files that a replay would read. */
-    uint32_t files_ready; /* Preallocated files, including the two reserved. */
-    uint32_t files_max;   /* As opened. */
+    uint32_t files_used; /* Files that a replay would read. */
+    /* Preallocated files, including the two that appends may not use (WAL_FILES_RESERVED). */
+    uint32_t files_ready;
+    uint32_t files_max; /* As opened. */
 };
 
 struct wal_counters {
@@ -241,8 +244,9 @@ struct wal_counters {
     uint64_t short_writes;
     uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
     uint64_t waits_gather; /* Appends refused because all flush buffers were in use. */
-    uint64_t waits_growth; /* Appends refused because a file had not grown far enough. */
-    uint64_t disk_full;    /* Times a file could not be created or grown on a full disk. */
+    /* Appends refused because the WAL file had not yet been extended far enough. */
+    uint64_t waits_growth;
+    uint64_t disk_full; /* Times a file could not be created or grown on a full disk. */
     uint64_t files_created;
     uint64_t files_recycled;
     uint64_t growth_steps;
@@ -349,8 +353,8 @@ const char *wal_describe(const struct wal *wal);
  * Start a checkpoint that replaces every entry ending at or below @position.
  *
  * Those entries must be in synced segments or in @body, which is copied. Older files are recycled
- * once the checkpoint and its mark are durable. Errors: PYR_ERR_BUSY (a checkpoint is running),
- * PYR_ERR_TOO_LARGE, PYR_ERR_NO_MEMORY, PYR_ERR_FAILED, PYR_ERR_CLOSED.
+ * once the checkpoint and the WAL entry that records it are durable. Errors: PYR_ERR_BUSY (a
+ * checkpoint is running), PYR_ERR_TOO_LARGE, PYR_ERR_NO_MEMORY, PYR_ERR_FAILED, PYR_ERR_CLOSED.
  */
 MUST_CHECK enum pyr_err wal_checkpoint_begin(struct wal *wal,
                                              struct bytes body,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A row is defined before the bodies that use it, so no type is recursive and every walk
- * terminates.
+ * A nested struct is defined before the messages that use it, so no type is recursive and iterating
+ * over a message's fields always ends.
  */
 #include "wire/schema.h"
 
@@ -168,7 +168,8 @@ static bool row_next(struct wire_walk *walk)
     return true;
 }
 
-/* Return the next field of the current row, entering parts, or NULL. */
+/* Return the next field of the current struct, descending into embedded structs, or NULL at its
+ * end. */
 static const struct wire_field *field_next(struct wire_walk *walk, const char **ret_value)
 {
     struct wire_level *level = &walk->levels[walk->depth];

@@ -110,8 +110,8 @@ void wire_walk_begin(struct wire_walk *walk,
                      const void *value,
                      uint8_t version);
 
-/** Return the next field when that needs a change of row or level. This is the slow path of
- * wire_walk_next. */
+/** Return the next field when that means entering or leaving a nested struct or array element. This
+ * is the slow path of wire_walk_next. */
 const struct wire_field *wire_walk_next_slow(struct wire_walk *walk, const char **ret_value);
 
 /** Return the next field and store its address in @ret_value, or return NULL at the end. For an

@@ -178,8 +178,9 @@ static uint32_t unavailable_nodes(const struct view *view, const struct view_par
 
 enum trouble {
     TROUBLE_NONE,
-    TROUBLE_LEADER,  /* No leader. */
-    TROUBLE_APPENDS, /* Fewer replicas than the write quorum. */
+    TROUBLE_LEADER, /* No leader. */
+    /* Appends cannot commit: fewer replicas are available than the write quorum. */
+    TROUBLE_APPENDS,
 };
 
 static enum trouble trouble_of(const struct view *view, const struct view_partition *partition)
@@ -204,8 +205,8 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_response && !its->is_joining && is_available(view, its)) {
-            /* This node is available, so return it only if no replica waits for an unavailable
-             * one. */
+            /* The awaited node is available, so it is only a fallback: prefer an awaited node that
+             * is down. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;

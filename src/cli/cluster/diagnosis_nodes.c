@@ -14,7 +14,7 @@
 #define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is hung. */
 #define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
 #define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
-#define FLUSHES_MIN   20                 /* Minimum sample count for FLUSH_NS. */
+#define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
 #define CACHE_PERCENT 90
 #define CLOCK_MS      UINT64_C(60000) /* Skew from the median clock. */
 
@@ -120,7 +120,8 @@ static bool report_unreachable_peers(const struct view *view,
         has_unreachable_peer = true;
         bool is_mutual = back && !back->is_live;
         if (is_mutual && other < node) {
-            continue; /* Already reported for the other node. */
+            /* A link that is down in both directions is reported only once, for the first node. */
+            continue;
         }
         struct finding *finding = finding_add(findings, "peer_unreachable");
         (void)snprintf(finding->what, sizeof finding->what,

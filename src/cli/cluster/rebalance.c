@@ -118,7 +118,8 @@ static uint32_t plan_step(struct cli_session *reach,
         }
         over += row_is_finished(row, *is_late);
     }
-    /* No reassignment is in progress; the plan counts as stuck only if this persists. */
+    /* If no reassignment is in progress, the rebalance may be stuck. It counts as stuck only if
+     * that persists. */
     *is_late = moving == 0;
     return over;
 }

@@ -67,7 +67,8 @@ static void *sampler_run(void *ctx)
     return NULL;
 }
 
-/* Shift the latest snapshot, if any, into @views. Return whether the screen needs redrawing. */
+/* If there is a new cluster snapshot, store it in views[1] and move the previous one to views[0].
+ * Return whether the screen needs redrawing. */
 static bool take_snapshot(struct sampler *sampler,
                           struct view *views[2],
                           struct pyr_error *ret_error)

@@ -111,7 +111,8 @@ static void request_transfer(struct cli_session *reach, const struct view *view,
     ASSERT(move->error.code == PYR_OK);
 
     if (!partition || partition->leader.value == 0) {
-        return; /* Retry after the next poll. */
+        /* No leader is known to send the transfer request to; retry after the next status poll. */
+        return;
     }
     enum pyr_err err =
         client_transfer_leadership(reach->client, partition->row->log, dir_shard_key(move->name),

@@ -16,7 +16,7 @@ void completion_bash_options(const struct args_command *command, FILE *out)
     (void)fprintf(out, "--help --version");
 }
 
-/* Print the case for the values of a choice. */
+/* Print the shell `case` branch that completes the allowed values of @option. */
 static void print_choice(const struct args_option *option, FILE *out)
 {
     (void)fprintf(out, "    --%s) words=\"", option->name);

@@ -17,7 +17,7 @@
 #include "cli/commands.h"
 #include "io/io.h"
 
-#define PAUSE_MS 10 /* Sleep when no partition has records. */
+#define PAUSE_MS 10 /* How long to sleep when no partition has records. */
 
 enum {
     TURN_RECORDS = 1000, /* Records to print from one partition before moving to the next. */

@@ -37,8 +37,10 @@ struct cursor {
     const struct offline *offline;
     const struct offline_log *log;
     char directory[PATH_BYTES_MAX];
-    int64_t segments_end; /* The segments must hold everything below this offset. */
-    int64_t *bases;       /* Base offsets of the segments, ascending. */
+    /* Batches below this offset must be in segment files; later ones come from the checkpoint or
+     * WAL. */
+    int64_t segments_end;
+    int64_t *bases; /* Base offsets of the segments, ascending. */
     size_t base_count;
     size_t base_next;
     size_t batch_next; /* Index into log->batches. */

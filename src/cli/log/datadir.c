@@ -169,7 +169,7 @@ static enum pyr_err scan_log_dirs(struct offline *offline, struct pyr_error *ret
 
 /* -- Checkpoint and WAL -- */
 
-/* Load the checkpoint row @state of @shard. */
+/* Load @state, one log's entry in the checkpoint of @shard. */
 static enum pyr_err load_checkpoint_row(struct offline *offline,
                                         uint32_t shard,
                                         const struct log_state *state,
@@ -300,7 +300,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     if (err != PYR_OK && err != PYR_ERR_CORRUPT) {
         return err;
     }
-    /* Corruption is not an error here; it is recorded in `end`. */
+    /* A corrupt WAL does not fail this call; the corruption is recorded in wal->end. */
     wal_inspect_end(wal->inspect, &wal->end);
     return PYR_OK;
 }

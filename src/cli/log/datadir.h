@@ -36,7 +36,7 @@ struct offline_log {
     bool is_deleted;   /* Its directory is awaiting removal. */
     bool has_row;      /* Has saved state in a checkpoint or in a deleted log's directory. */
     bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */
-    /* The name in its checkpoint row, if different from `name`. */
+    /* The log's name according to the checkpoint, if it differs from `name`. */
     char name_wanted[LOG_NAME_BYTES_MAX];
     char name_deleted[LOG_NAME_BYTES_MAX]; /* The original name of a deleted log, or empty. */
     int64_t offset_start;
@@ -66,7 +66,8 @@ struct offline_log {
     struct offline_batch *batches; /* In offset order. */
     size_t batch_count;
     size_t batch_capacity;
-    struct bytes_mut checkpoint_batches; /* A copy of the batches in the log's checkpoint row. */
+    /* A copy of the batches that the checkpoint stores for this log. */
+    struct bytes_mut checkpoint_batches;
 };
 
 /* The result of reading one shard's WAL. */

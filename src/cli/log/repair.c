@@ -36,9 +36,10 @@ struct repair_options {
 
 struct outcome {
     uint32_t damaged; /* Number of corrupt WALs. */
-    bool moves_aside; /* Move the data aside instead of truncating. */
+    /* The repair moves the data to another directory instead of truncating the WAL. */
+    bool moves_aside;
     bool is_done;
-    char aside[PATH_BYTES_MAX]; /* Where the data was moved. */
+    char aside[PATH_BYTES_MAX]; /* Path to which the damaged data was moved. */
 };
 
 /* What one log loses by the truncation. */
@@ -50,8 +51,9 @@ struct loss {
     uint64_t batches; /* Readable batches after the corruption. */
     uint64_t records;
     uint64_t unreadable; /* Missing entries, inferred from gaps in the entry numbers. */
-    uint64_t number;     /* Number of the last entry seen after the corruption. */
-    uint64_t truncates;  /* Number of lost WAL entries that recorded a truncation. */
+    /* Sequence number of this log's last readable WAL entry after the corruption. */
+    uint64_t number;
+    uint64_t truncates; /* Number of lost WAL entries that recorded a truncation. */
 };
 
 /* Account for one entry after the corruption. */

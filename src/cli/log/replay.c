@@ -77,7 +77,7 @@ static enum pyr_err batch_keep(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Copy the @batches of a checkpoint row, which the caller may free. */
+/* Copy the @batches that the checkpoint stores for @log, so that the caller may free them. */
 static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
                                             struct bytes batches,
                                             struct pyr_error *reterr)

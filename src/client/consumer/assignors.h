@@ -27,7 +27,8 @@
 
 struct assign_topic {
     struct bytes name;
-    uint32_t first; /* Index of its first partition in `owners`. */
+    /* Index of the topic's first partition in the `owners` array of struct assign. */
+    uint32_t first;
     uint32_t count; /* Number of partitions. */
 };
 

@@ -168,7 +168,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Move the already assigned @source to @place. */
+/* Seek the already assigned partition @source to the position @place. */
 static enum pyr_err source_seek(struct pyr_consumer *consumer,
                                 struct source *source,
                                 const struct position *place,
@@ -184,7 +184,7 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     source->offset_to_commit = -1;
     source->is_started = false;
     if (!source->reader) {
-        return PYR_OK; /* The next poll starts at the new position. */
+        return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */
     }
     enum pyr_err err =
         position_resolve_offset(consumer->client->client, partition, place, &offset, reterr);

@@ -25,7 +25,7 @@ struct client_reader {
     bool
         /* A local read found the offset past the log end; confirm with the leader. */
         needs_leader_check;
-    bool is_resolving; /* The offset of `position` is not resolved yet. */
+    bool is_resolving; /* A seek to `position` is pending: its offset has not been looked up yet. */
     enum client_position position;
     int64_t timestamp_ms;
 
@@ -222,7 +222,8 @@ static bool divergence_check(struct client_reader *reader)
 
     reader->diverged_at = -1;
     if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
-        /* Work on a copy, so that the divergence is reported again until the caller rewinds. */
+        /* Truncate a copy of the epoch history, so that the log divergence is reported again until
+         * the caller seeks back. */
         struct epoch_history history = reader->history;
         reader->diverged_at = epoch_history_truncate(
             &history, reader->offset_next, response->divergence.epoch, response->divergence.end);
@@ -275,7 +276,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     return err;
 }
 
-/* Fetch until `rest` holds at least one batch. */
+/* Fetch until @reader has at least one unread batch. */
 static enum pyr_err batches_fill(struct client_reader *reader,
                                  uint64_t deadline_ns,
                                  struct pyr_error *reterr)
@@ -328,7 +329,8 @@ static enum pyr_err records_decompress(struct client_reader *reader,
     return err;
 }
 
-/* Verify and open the first batch of `rest`. A corrupt batch is not consumed. */
+/* Verify the next unread batch of the fetch response, and start iterating over its records. A
+ * corrupt batch is not consumed. */
 static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct batch_header header;

@@ -43,8 +43,9 @@ enum client_assignor {
 struct client_assignment {
     const char *topic;
     uint32_t number;
-    struct client_partition *partition; /* Valid until the revoke callback returns. */
-    int64_t offset;                     /* Committed offset; -1: none. */
+    /* The partition's handle; valid until the on_revoked callback returns. */
+    struct client_partition *partition;
+    int64_t offset; /* Committed offset; -1: none. */
 };
 
 /* Zero selects the default from base/limits.h. */
@@ -147,7 +148,7 @@ MUST_CHECK enum pyr_err client_group_commit_start(struct client_group *group,
 
 /* A group's coordinator: the leader of `partition`. Reach it with CLIENT_LEADER. */
 struct client_coordinator {
-    struct client_topic *topic; /* The caller must close it. */
+    struct client_topic *topic; /* The offsets topic. The caller must close it. */
     struct client_partition *partition;
     struct log_id log; /* Log ID to put in group requests. */
 };

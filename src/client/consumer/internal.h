@@ -43,7 +43,7 @@ struct pyr_consumer {
     struct source *sources;
     uint32_t source_count;
     uint32_t source_capacity;
-    uint32_t next_source;          /* The source that the next poll tries first. */
+    uint32_t next_source; /* Index of the assigned partition that the next poll tries first. */
     struct membership *membership; /* NULL: not in a group. */
     /* The last poll result had is_end set (all partitions were read to the end). */
     bool is_end_reported;

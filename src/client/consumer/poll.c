@@ -180,7 +180,8 @@ static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
     return err;
 }
 
-/* Poll @source without blocking. PYR_ERR_TIMEOUT: it has nothing to report. */
+/* Poll the assigned partition @source without blocking. Returns PYR_ERR_TIMEOUT if it has nothing
+ * to report. */
 static enum pyr_err source_poll(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_batch *ret_batch,
@@ -217,7 +218,7 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     return PYR_OK;
 }
 
-/* Poll the sources round-robin and return the first result. */
+/* Poll the assigned partitions round-robin and return the first result. */
 static enum pyr_err sources_poll(struct pyr_consumer *consumer,
                                  struct pyr_batch *ret_batch,
                                  struct pyr_error *reterr)
@@ -225,8 +226,8 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* If the last partition with unread records was paused or unassigned, another partition must
-     * report is_end. */
+    /* If the last partition with unread records was paused or unassigned, the application must
+     * still be told that it has read everything, so another partition reports its end again. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;

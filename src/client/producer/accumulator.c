@@ -254,8 +254,8 @@ void accumulator_on_timer(struct client_timer *timer)
             continue;
         }
         queue_send_ready(queue);
-        /* Re-arm for a batch that is still lingering, because no completion may come to send it.
-         * Batches that were already due were sent above, or will be at the next completion. */
+        /* Restart the linger timer for a batch that is not due yet, since nothing else may trigger
+         * its send. Due batches were sent above, or will be when an in-flight batch completes. */
         const struct producer_batch *last = queue->last;
         if (last && !last->is_closed && last->due_ns > now_ns && last->due_ns < next_ns) {
             next_ns = last->due_ns;

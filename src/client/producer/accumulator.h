@@ -47,8 +47,10 @@ struct producer_batch {
     uint64_t due_ns; /* When its linger time expires. */
     uint64_t bytes;  /* Buffer capacity. */
     int64_t expected_end;
-    bool is_closed;      /* Accepts no more records. */
-    bool has_unreported; /* Has records without a callback, so a flush reports its error. */
+    bool is_closed; /* Accepts no more records. */
+    /* The batch has records without a delivery callback, so a producer flush must report its
+     * error. */
+    bool has_unreported;
     struct listener *listeners;
     uint32_t listener_count;
     uint32_t listener_capacity;
@@ -102,7 +104,7 @@ struct append_args {
     size_t bytes; /* Upper bound on the encoded batch size. */
     int32_t partition;
     int64_t expected_end;
-    bool needs_own_batch; /* Needs a batch of its own. */
+    bool needs_own_batch; /* These records must not share a batch with those of other appends. */
     bool is_blocking;     /* The caller blocks, so do not linger. */
     struct listener listener;
     uint64_t deadline_ns;

@@ -8,8 +8,8 @@
 
 #define REPEAT_NS UINT64_C(500000000)
 
-/* A node that joins an existing cluster takes the Unix time divided by this period as its first
- * incarnation number. */
+/* A node that joins an existing cluster initializes its incarnation (start count) to the Unix time
+ * divided by this period. */
 #define START_MS 8000
 
 /* -- Persistent state -- */

@@ -25,8 +25,8 @@
  * that the proposal can never succeed.
  *
  * Invariants:
- *   FRM-1  a cluster is formed only from data directories that were empty or held the proposal to
- *          form this same cluster
+ *   FRM-1  a cluster is formed only from data directories that were empty, or that had stored an
+ *          earlier proposal to form the same cluster
  *   FRM-2  no node opens the metadata log before all initial voters have persisted the proposal to
  *          form the cluster
  *

@@ -46,14 +46,15 @@ static int64_t applied_end(void *ctx)
     return metadata_image_end(manager->meta);
 }
 
-/* Discard the in-memory metadata and resume at @offset. Shards learn of any topic deletions that
- * this skips by sending SHARD_MSG_CHECK_STRAY. */
+/* Discard the in-memory metadata and resume applying the log at @offset. This may skip topic
+ * deletions; shards find those by periodically asking whether their logs still exist
+ * (SHARD_MSG_CHECK_STRAY). */
 static void reset_image(void *ctx, int64_t offset)
 {
     struct metadata_manager *manager = ctx;
 
-    /* At startup, the local metadata log holds everything that this node knew. A running node that
-     * fell behind the log start must catch up before it serves metadata again. */
+    /* A nonempty image means that a running node fell behind the log start, and must catch up
+     * before it serves metadata again. At startup, the local log is enough. */
     bool was_behind = metadata_image_end(manager->meta) > 0;
     manager->known_end = was_behind ? INT64_MAX : manager->log->partition->offset_committed;
     metadata_image_reset(manager->meta, offset);
@@ -88,7 +89,7 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
     return broker->env.post_shard_msg(broker->env.ctx, index, msg);
 }
 
-/* Return whether @partition's target configuration differs from its initial one. */
+/* Return whether the replicas or quorums of @partition were changed after its creation. */
 static bool is_moved(const struct cluster_topic *topic, const struct cluster_partition *partition)
 {
     return partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
@@ -121,7 +122,7 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* Use a replica that is being removed only if there is no other. */
+        /* Count a replica that is being removed as a voter only if no other voter was found. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -182,7 +183,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     bool is_here = holder && storage_id_same_disk(&holder->storage, &self->storage);
 
     if (!holder || (!is_here && (is_alive || is_over))) { /* NOD-4 */
-        return NULL; /* Not assigned here, or assigned to a replaced disk. */
+        /* The partition is not assigned to this node, or only to a disk that it no longer has. */
+        return NULL;
     }
     struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
     if (!msg) {
@@ -267,7 +269,7 @@ static bool image_is_current(const struct metadata_manager *manager)
     return (is_leader || follows) && metadata_image_end(manager->meta) >= committed;
 }
 
-/* Start handling the next change. Return false if there is none. */
+/* Start notifying the shards of the next metadata change. Return false if there is none. */
 static bool start_next_change(struct metadata_manager *manager)
 {
     ASSERT(manager->walk == MANAGER_WALK_NONE);

@@ -10,8 +10,8 @@
  * Invariants:
  *   OFC-1  only committed metadata records are acted on
  *   OFC-2  a metadata change is retried until every affected shard has received its message
- *   OFC-3  no log is created from a metadata record that may be outdated, since a deleted replica
- *          would come back empty under its old identity
+ *   OFC-3  a node never creates a log from metadata that may be out of date. Otherwise it could
+ *          recreate a replica that it had deleted, with the old identity but none of the data
  *
  * Threads: shard 0's thread only.
  */
@@ -36,11 +36,12 @@ struct known_leader {
     int32_t node;
 };
 
-/* The set of partitions being scanned for changes. */
+/* Which partitions are being scanned to tell the shards which replicas to start or stop. */
 enum manager_walk {
     MANAGER_WALK_NONE,
-    MANAGER_WALK_TOPIC, /* All partitions of a changed topic. */
-    MANAGER_WALK_HELD,  /* All partitions assigned to this node, after changes were missed. */
+    MANAGER_WALK_TOPIC, /* Scanning all partitions of a topic that has changed. */
+    /* Scan all partitions assigned to this node, because metadata changes were missed. */
+    MANAGER_WALK_HELD,
 };
 
 struct metadata_manager {
@@ -52,8 +53,8 @@ struct metadata_manager {
     struct kv_map leaders;        /* Maps a log id to its struct known_leader. */
 
     /* Progress of notifying the shards (OFC-2). */
-    /* Number of the next metadata change to tell the shards about, once the scan in progress
-     * ends. */
+    /* Sequence number of the next metadata change to send to the shards, after any full metadata
+     * scan in progress. */
     uint64_t seen;
     enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
@@ -76,9 +77,9 @@ struct metadata_manager {
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
     /* The times in `unreachable_ns` were recorded since this node became controller. */
     bool has_down_timers;
-    uint64_t producers;            /* Producer ids allocated since startup. */
-    uint64_t periodic_ns;          /* When periodic tasks run next. */
-    bool was_periodic;             /* The last change came from a periodic task. */
+    uint64_t producers;   /* Producer ids allocated since startup. */
+    uint64_t periodic_ns; /* When periodic tasks run next. */
+    bool was_periodic;    /* The last metadata change came from a periodic task, not a request. */
     uint32_t completed_move_count; /* Completed reassignments not yet recorded. */
     struct cluster_reassignment_done completed_moves[COMPLETED_MOVES_MAX];
     uint64_t open_ns; /* Earliest retry after the log failed to open. */

@@ -10,7 +10,8 @@
 /* Number of deviations tolerated. */
 #define DEVIATIONS 6
 
-/* Window for the longest interval. Two windows cover 30 to 60 s at 20 heartbeats per second. */
+/* The longest heartbeat interval is tracked over two windows of this many heartbeats: the last 30
+ * to 60 s at 20 per second. */
 #define WINDOW_HEARTBEATS 600U
 
 static uint64_t max_of(uint64_t left, uint64_t right)
@@ -29,7 +30,8 @@ void failure_detector_init(struct failure_detector *failure_detector,
         (struct failure_detector){.bounds = *bounds, .heard_ns = now_ns, .polled_ns = now_ns};
 }
 
-/* Treat an unusually long gap since the last poll as a local pause. */
+/* Treat an unusually long gap since the last poll as a stall of this process, not as silence from
+ * the peer. */
 static void account_for_pause(struct failure_detector *suspicion, uint64_t now_ns)
 {
     ASSERT(now_ns >= suspicion->polled_ns);

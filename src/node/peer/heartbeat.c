@@ -11,8 +11,8 @@ enum { ROWS_MAX = BROKER_ROWS_BYTES / 2 / sizeof(struct wire_leadership) };
  * leader is alive. */
 enum { STEADY_TIMEOUTS = 4 };
 
-/* Responses are deferred only if the timeout spans SPARE_HEARTBEATS heartbeats. Every
- * RTT_SAMPLE_PERIOD-th response is immediate, to measure the round trip. */
+/* A heartbeat response may be delayed only if the election timeout spans SPARE_HEARTBEATS
+ * heartbeats. Every RTT_SAMPLE_PERIOD-th response is immediate, to measure the round trip. */
 enum { SPARE_HEARTBEATS = 5, RTT_SAMPLE_PERIOD = 16 };
 
 /* Return whether all recent heartbeats were on time. */
@@ -181,7 +181,7 @@ static bool is_peer(const struct hosted_partition *hosted, const struct replica_
     return number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER;
 }
 
-/* Add the log to, or remove it from, the outgoing list for @peer. */
+/* Update whether heartbeats to @peer list @hosted as a log that this node leads. */
 static void lead_update(struct hosted_partition *hosted, struct peer *peer)
 {
     struct heartbeats_out *out = &pair_of(hosted, peer)->out;
@@ -365,7 +365,7 @@ static void notify_follower(struct broker_shard *broker,
                          replica_consensus(hosted->replica)->promised_epoch_durable);
 }
 
-/* Return the state for the shard that sent @message, or NULL. */
+/* Return the heartbeat state kept for the peer shard that sent @message, or NULL. */
 static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
                                           const struct wire_message *message)
 {
@@ -379,8 +379,8 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
     return is_there ? &peer->pairs[message->correlation] : NULL;
 }
 
-/* Wake the replicas whose leader stepped down in @heartbeat, because their next timer may be far
- * off. */
+/* Step the local replicas of the logs that the sender of @heartbeat no longer leads, because their
+ * next timer may be far off. */
 static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
 {
     for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
@@ -464,7 +464,8 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
     for (uint32_t row = 0; row < response.exception_count; row++) {
         struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
-        if (hosted) { /* The leader may have to step down. */
+        /* The peer does not follow the local leader of this log, which may have to step down. */
+        if (hosted) {
             replica_step(hosted->replica);
         }
     }

@@ -36,7 +36,8 @@ struct heartbeat_pair {
     uint64_t heard_ns; /* When the peer shard's last heartbeat arrived. */
     /* Sequence number of the heartbeat whose response is deferred; 0 if none. */
     uint64_t deferred_sequence;
-    uint64_t deferred_sent_ns; /* Send time of the heartbeat whose response is deferred. */
+    /* Send time of the received heartbeat that this shard has not responded to yet. */
+    uint64_t deferred_sent_ns;
 };
 
 /** Start tracking a new or restarted peer. Return false if out of memory. */
@@ -67,8 +68,8 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
 /** Implement replica_options.confirmed_ns for the hosted partition @ctx. */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
-/** Return whether the hosted partition @ctx is woken as soon as a node that it depends on goes
- * silent. Implements replica_options.is_watched. */
+/** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it
+ * depends on goes silent. Implements replica_options.is_watched. */
 bool heartbeats_are_steady(void *ctx);
 
 /** Return whether heartbeats from @peer are arriving within the timeout. */

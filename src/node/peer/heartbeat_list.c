@@ -102,8 +102,8 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        /* Logs that are no longer led keep their rows until the peer acknowledges that. The peer is
-         * unresponsive, so restart the list to free them. */
+        /* A log that this node no longer leads stays in the list until the peer acknowledges its
+         * removal. The peer is unresponsive, so restart the list to free those rows. */
         restart_list(out);
         return PYR_OK;
     }
@@ -223,7 +223,8 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
         return;
     }
     if (out->version_sent == out->version_first) {
-        /* The peer has not been sent any row yet, so it need not be told of the removal. */
+        /* The peer has not been sent any of the list of led logs yet, so it need not be told of
+         * this removal. */
         unchain(out, number);
         free_row(out, number);
         return;
@@ -268,7 +269,7 @@ void heartbeats_out_build(struct heartbeats_out *out,
     while (number != 0) {
         const struct heartbeats_out_row *row = &out->rows[number];
         if (heartbeat.led_count == count_max || heartbeat.unled_count == count_max) {
-            /* This heartbeat is full; the remaining rows go into the next one. */
+            /* This heartbeat is full; the remaining leadership changes go into the next one. */
             heartbeat.list_version = out->rows[row->previous].version;
             out->whole_first = UINT64_MAX;
             break;
@@ -390,7 +391,8 @@ static void drop_list(struct heartbeats_in *in)
     in->version = 0;
 }
 
-/* Ensure capacity for one more entry in the array of logs whose leader is not followed. */
+/* Ensure capacity for one more exception: a log that the peer claims to lead, but whose local
+ * replica does not follow it. */
 static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
 {
     ASSERT(in->exception_count <= in->exception_capacity);

@@ -57,13 +57,14 @@ struct heartbeat {
     uint64_t sent_ns;
     /* Version of the sender's list of logs that it leads, after these changes. */
     uint64_t list_version;
-    uint64_t list_before; /* List version that the changes apply to. */
+    /* Version of the sender's list of logs that it leads, before these changes. */
+    uint64_t list_before;
     /* The heartbeat carries the full list of logs that the sender leads, not just changes. */
     bool is_full;
     uint32_t led_count;
     uint32_t unled_count;
     const struct heartbeat_led *leds; /* Added or changed rows. */
-    const struct log_id *unleds;      /* Logs that the sender no longer leads. */
+    const struct log_id *unleds;      /* Logs that the heartbeat's sender no longer leads. */
 };
 
 /* A log that a heartbeat's sender claims to lead, but for which the receiver does not follow it. */
@@ -84,11 +85,12 @@ struct heartbeat_response {
 
 /* -- Sender: one per peer shard -- */
 
-/* A log in the list; the fields are private. */
+/* A log that this shard's heartbeats report as led by it. The fields are private. */
 struct heartbeats_out_row {
     struct heartbeat_led led;
-    uint64_t version; /* Version of the last change; rows are linked in this order. */
-    uint64_t since;   /* List version at which the log's leader epoch last changed. */
+    /* Version of the list of led logs when this row last changed; rows are linked in this order. */
+    uint64_t version;
+    uint64_t since; /* List version at which the log's leader epoch last changed. */
     /* Sequence number of the last heartbeat response in which the peer reported not following this
      * log. */
     uint64_t excepted;
@@ -111,8 +113,8 @@ struct heartbeats_out {
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
     /* The peer knows all leader epoch changes up to this version of the list of led logs. */
     uint64_t covered;
-    /* List version of the first heartbeat that carried all pending changes, counting from the last
-     * one that could not fit them; UINT64_MAX if there is none yet. */
+    /* Version of the list of led logs in the first complete heartbeat since the last one that was
+     * too small for all pending changes; UINT64_MAX if none yet. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -169,7 +171,8 @@ struct heartbeats_in_row {
     struct heartbeat_led led;
     int32_t promise; /* The local replica's promised epoch, if it rejects this leader. */
     bool is_followed;
-    /* Index in `exceptions`, the array of logs whose leader is not followed. */
+    /* This log's index in `exceptions`, which lists the logs whose local replica does not accept
+     * the peer as leader. */
     uint32_t exception_index;
 };
 
@@ -226,8 +229,9 @@ void heartbeats_in_follow(struct heartbeats_in *in,
  * last to first, because heartbeats_in_follow may remove the current entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
-/** Build the response to @heartbeat. It lists the logs whose leader is not followed; if there are
- * more than @count_max, it confirms no lease at all. */
+/** Build the response to @heartbeat. It lists the logs for which this node does not follow the
+ * sender. If there are more than @count_max, the response renews none of the sender's leader
+ * leases. */
 void heartbeats_in_build_response(const struct heartbeats_in *in,
                                   const struct heartbeat *heartbeat,
                                   struct heartbeat_exception *exceptions,

@@ -50,8 +50,9 @@ static bool has_diverged(const struct hosted_partition *hosted, const struct req
     }
     const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
     if (args->offset > committed) {
-        /* At the `leader` and `quorum` consistency levels, this replica has everything that any
-         * consumer can have read, so a higher offset means divergence. */
+        /* The fetch offset is past the commit offset. At `leader` and `quorum` consistency, this
+         * replica has everything a consumer can have read, so the consumer must have read a
+         * divergent log. */
         return args->level != WIRE_LEVEL_LOCAL || epochs_before(epochs, committed) > args->epoch;
     }
     int32_t epoch = epochs_before(epochs, args->offset);

@@ -230,7 +230,7 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     return err == PYR_OK;
 }
 
-/* Append the records of changed groups, up to GROUP_SAVES_MAX at a time. */
+/* Append the membership of changed consumer groups to the log, up to GROUP_SAVES_MAX at a time. */
 static void start_saves(struct groups *groups)
 {
     while (groups->save_count < GROUP_SAVES_MAX) {
@@ -247,7 +247,7 @@ static void start_saves(struct groups *groups)
     }
 }
 
-/* Notify the coordinator of records that are committed and applied. */
+/* Tell the coordinator which writes of group state are now committed and applied. */
 static void complete_saves(struct groups *groups)
 {
     struct hosted_partition *hosted = groups->hosted;
@@ -445,7 +445,8 @@ bool groups_poll(struct groups *groups)
         }
         expire_idle_group(groups);
         schedule_poll(groups, groups->waiting_ns);
-        /* While commits are paused, the partition is polled anyway and needs no timer. */
+        /* Set a timer for the next group expiry check, unless offset commits are paused: then the
+         * partition is polled anyway. */
         if (groups->pause_ns == 0) {
             schedule_poll(groups, groups->expiry_ns);
         }

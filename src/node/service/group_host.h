@@ -8,7 +8,8 @@
  * in-memory state. Requests for a group whose record is being written wait in order.
  *
  * Invariants:
- *   GRP-6  An offset response includes everything that was committed when the request arrived
+ *   GRP-6  A response to a request for a consumer group's offsets includes every offset that had
+ *          been committed when the request arrived.
  *
  * Threads: the shard's thread only. See src/group/README.md.
  */
@@ -18,7 +19,7 @@
 #include "group/offsets.h"
 #include "node/applier.h"
 
-/* A group whose record is being committed. */
+/* A consumer group whose membership record is appended and awaiting commit. */
 struct group_save {
     struct group *group;
     struct replica_response response;

@@ -309,7 +309,8 @@ static void group_row_fill(const struct groups *groups,
                group_record_head(record, &head, NULL) == PYR_OK) {
         row->type = head.type;
         row->state = head.state;
-        /* Normally 0: a group with members is loaded in the coordinator, unless memory ran out. */
+        /* The stored member count is normally 0 here: a group with members would be loaded in the
+         * coordinator, unless memory ran out. */
         row->members = head.members;
     }
 }
@@ -403,9 +404,9 @@ static bool group_delete(struct groups *groups, struct request *request, struct 
     return is_handled;
 }
 
-/* -- Dispatch; handlers return false to be retried -- */
+/* -- Request dispatch; a handler returns false to retry the request later -- */
 
-/* Load group @name into the coordinator if it has a record. */
+/* Load group @name into the coordinator if `__offsets` holds a membership record for it. */
 static void load_group(struct groups *groups, struct bytes name)
 {
     struct bytes record;

@@ -140,7 +140,8 @@ static void topic_add(const struct metadata_manager *manager,
     partitions_add(manager, row, rows);
 }
 
-/* Add or count the requested topics; an empty list means all. */
+/* Add the requested topics to @rows, or only count them if @rows is not allocated yet. An empty
+ * list requests all topics. */
 static void topics_add(const struct metadata_manager *manager,
                        const struct wire_metadata *args,
                        struct rows *rows)

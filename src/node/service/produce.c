@@ -59,8 +59,8 @@ static void produce_respond(struct hosted_partition *hosted, struct request *req
         return;
     }
     bool is_rejected = request->kind == WIRE_PRODUCE && response->result == REPLICA_REFUSED;
-    /* The batch failed its condition but, unlike an out-of-order batch, used up its sequence
-     * numbers. */
+    /* A conditional append was refused. Unlike an out-of-order batch, it still used up its producer
+     * sequence numbers. */
     if (is_rejected && err == PYR_ERR_CONDITION) {
         struct wire_message refusal = {
             .kind = WIRE_PRODUCE_RESPONSE,

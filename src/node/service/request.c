@@ -26,7 +26,7 @@ static void send_response(struct broker_shard *broker,
     struct send_buffer buffer;
     size_t head = wire_head_bytes(response);
     if (!broker->env.buffer_acquire(broker->env.ctx, head + response->payload.count, &buffer)) {
-        return; /* The client will time out and retry. */
+        return; /* No send buffer: drop the response. The client will time out and retry. */
     }
     struct pyr_error error;
     enum pyr_err err = wire_encode(response, buffer.bytes, &head, &error);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Searches walk the free lists linearly. The lists hold at most one block per unit, and a search
- * happens at most once per unit of appended data.
+ * The arena allocator searches its free lists linearly. That is cheap: they hold at most one block
+ * per ARENA_UNIT_BYTES of memory, and are searched at most once per ARENA_UNIT_BYTES appended.
  */
 #include "partition/cache/arena.h"
 
@@ -116,7 +116,8 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
 
 /* -- Splitting and merging -- */
 
-/* Split the free block down to the range @unit_range. The other halves stay free. */
+/* Halve the free block that contains @unit_range until exactly that range is left. The other halves
+ * stay free. */
 static struct arena_block *split_block(struct arenas *arenas, const struct unit_range *unit_range)
 {
     struct arena_block *block = unit_range->block;
@@ -298,8 +299,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* An unsplittable arena is one block that the caller writes at once, so count it as paged
-     * in. */
+    /* An unsplittable arena is used whole and written immediately, so count its memory as
+     * resident. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {

@@ -20,9 +20,10 @@
  * Invariants:
  *   ARN-1  the blocks of an arena cover it without overlap, and each is aligned to its size
  *   ARN-2  two free buddies are always merged
- *   ARN-3  an arena is released only if it is entirely free and free memory exceeds the amount to
- *          keep
- *   ARN-4  a block being prefaulted is neither free nor used, and its bytes count as free
+ *   ARN-3  the write cache releases an arena (a region of memory) only if none of its blocks is in
+ *          use and the cache has more free memory than it is set to keep
+ *   ARN-4  while a memory block's pages are being faulted in ahead of use, the block is marked
+ *          neither free nor in use, but its size is included in the count of free bytes
  *
  * Threads: the shard's thread; a prefault job touches only its own block. Block descriptors are
  * embedded in the arena, so allocating and freeing a block never calls the heap.

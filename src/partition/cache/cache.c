@@ -133,7 +133,8 @@ static enum pyr_err block_alloc(struct cache *cache,
     ASSERT(needed >= CACHE_CHUNK_BYTES_MAX);
 
     struct arenas *arenas = &cache->arenas;
-    size_t halved = block_bytes(needed); /* The size of the buddy block for this batch. */
+    /* The size of the buddy allocator block that would hold this batch. */
+    size_t halved = block_bytes(needed);
     bool is_unsplittable = halved > arenas->arena_bytes;
     wanted = is_unsplittable || wanted > halved ? wanted : halved;
     size_t fits = 0;
@@ -331,15 +332,16 @@ void cache_chunk_release(struct cache_chunk *chunk)
     }
 }
 
-/* Add @chunk to the eviction list if it is fully flushed and has no reservation, or else remove it
- * (CCH-2). */
+/* Add @chunk to the eviction list if it is fully flushed and no batch is being built in it;
+ * otherwise remove it from the list (CCH-2). */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
 
     struct cache *cache = chunk->cache;
     bool should_be = chunk->log && chunk->bytes_written == chunk->bytes_used && !chunk->is_reserved;
-    /* An empty chunk, left by a rejected append, waits until its predecessors are evicted. */
+    /* An empty chunk, left by a rejected append, becomes evictable only after the log's earlier
+     * chunks are evicted. */
     should_be = should_be && (chunk->bytes_used > 0 || chunk->log->first == chunk);
     if (should_be == chunk->is_evictable) {
         return;
@@ -750,7 +752,8 @@ static bool chunk_holds(const struct cache_chunk *chunk, int64_t offset)
 
 struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
 {
-    /* Most reads are near the end or before the cached range. */
+    /* Search backward, since most reads are near the log end. Skip the search for offsets below the
+     * cached range. */
     struct cache_chunk *chunk = log->first && offset >= log->first->offset_first ? log->last : NULL;
     while (chunk && !chunk_holds(chunk, offset)) {
         chunk = chunk->prev;

@@ -19,17 +19,19 @@
  * large, chunks are evicted until free blocks merge.
  *
  * Invariants:
- *   CCH-1  the write cache's chunks never exceed its size limit, except for one batch when only
- *          readers still hold chunks. The limit is raised, until the extra bytes are flushed, for
- *          uncommitted batches loaded at startup or restore, and for batches without which nothing
- *          could commit (partition/shard/backpressure.c)
- *   CCH-2  a write cache chunk is evictable if and only if it is fully flushed and has no
- *          reservation; an empty chunk must also be the first of its log
+ *   CCH-1  the write cache stays within its size limit, with two exceptions. It may exceed the
+ *          limit by one batch when all its remaining chunks are held only by readers. The limit is
+ *          also raised temporarily for uncommitted batches loaded at startup or restore, and for
+ *          batches that must be accepted before anything can commit
+ *          (partition/shard/backpressure.c)
+ *   CCH-2  a chunk of the write cache can be evicted exactly when all its data is flushed to
+ *          segments and no space in it is reserved. An empty chunk can be evicted only if it is
+ *          also its log's first chunk
  *   CCH-3  bytes below a chunk's `bytes_used` never change while a reference is held
- *   CCH-5  a saved read position (cursor) is used only in the write cache chunk that it was taken
- *          in, and only if that chunk has not been truncated
- *   CCH-6  the write cache's chunks plus its free memory never exceed its size limit plus
- *          CACHE_FREE_BYTES_MAX, except for one batch when nothing can be evicted
+ *   CCH-5  a saved read position (cursor) belongs to one chunk of the write cache. It is never used
+ *          with another chunk, or after its chunk has been truncated
+ *   CCH-6  the memory that the write cache holds, in use or free, is at most its size limit plus
+ *          CACHE_FREE_BYTES_MAX. If nothing can be evicted, it may exceed that by one batch
  *   CCH-7  only the last chunk of a log can be empty, so chunks are evicted in offset order
  *
  * Threads: the shard's thread. Any thread that holds a reference may read committed bytes.
@@ -160,7 +162,7 @@ struct arena_block *cache_prefault_start(struct cache *cache);
 /** Return the prefaulted @block to the cache. */
 void cache_prefault_finish(struct cache *cache, struct arena_block *block);
 
-/** Return the number of pooled bytes that no chunk uses. */
+/** Return the bytes that the cache's arenas hold but no chunk uses. */
 static inline uint64_t cache_free_bytes(const struct cache *cache)
 {
     return arena_free_bytes(&cache->arenas);

@@ -174,7 +174,8 @@ static void compaction_end(struct partition *partition, bool is_done)
     partition->shard->progress++;
 }
 
-/* Prepare the next compaction step in the free slot @work. Returns false if there is none. */
+/* Set up the unused job @work to run the next compaction step. Returns false if no step can run
+ * now. */
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);

@@ -94,8 +94,9 @@ void hints_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
-    shard->hints.may_list_live_logs =
-        shard->hints.may_exist; /* Assume that it lists live logs until it has been read. */
+    /* Until the file is read, assume that it has deletion timers for logs that are no longer
+     * deleted. */
+    shard->hints.may_list_live_logs = shard->hints.may_exist;
     if (error != 0) {
         return;
     }

@@ -16,7 +16,8 @@
  * the WAL directory, whose name is never reused after a reshard, so a stale file cannot reappear.
  *
  * Invariants:
- *   NTE-1  no elapsed time in the hints file exceeds the time since that log was deleted
+ *   NTE-1  the hints file records how long ago each deleted log was deleted, and never overstates
+ *          that time
  *
  * Threads: the shard's thread; hints_write_file runs on the thread pool.
  */

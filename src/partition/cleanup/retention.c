@@ -60,8 +60,8 @@ int64_t retention_limit(uint64_t limit)
 /* Return the age past which @partition's segments expire, in milliseconds. */
 static int64_t retention_age_ms(const struct partition *partition)
 {
-    /* A record is dated by the last time stored in the log before it, so it may be up to
-     * CLOCK_RECORD_INTERVAL_MS younger than it appears. */
+    /* The log stores the time only periodically, and a record's age counts from the last stored
+     * time before it. So it may be up to CLOCK_RECORD_INTERVAL_MS younger than it appears. */
     int64_t age_ms = retention_limit(partition->options.retention_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);

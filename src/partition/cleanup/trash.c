@@ -22,7 +22,8 @@
 enum {
     ID_DIGITS = 2 * LOG_ID_BYTES,
     SUFFIX_BYTES = sizeof DELETED_SUFFIX - 1,
-    TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES, /* The part after the log name. */
+    /* Length of what follows the log name in a deleted log's directory name. */
+    TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES,
     CRC_BYTES = 4,
     SHORT_NAME_BYTES = 200, /* Length of a shortened log name. */
     KEY_DIGITS = 8,
@@ -51,7 +52,8 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
                    SHORT_NAME_BYTES, name, dir_shard_key(name), digits);
 }
 
-/* Return the hash that assigns the log @name to a shard. A truncated name stores it after a '~'. */
+/* Return the hash that assigns the log @name to a shard. A name that was shortened on deletion
+ * stores the hash after a '~'. */
 static uint32_t key_of(const char *name)
 {
     ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
@@ -390,7 +392,8 @@ enum pyr_err deleted_find(struct shard *shard,
 
 /* -- Removal -- */
 
-/* Remove the regular files in @path, keeping the metadata file unless @is_inner. */
+/* Remove the regular files in @path. Keep partition.metadata, unless @path is a subdirectory of the
+ * log (@is_inner). */
 static int remove_files(struct io *io, const char *path, bool is_inner)
 {
     struct io_entries entries;
@@ -419,7 +422,7 @@ static int remove_entry(struct io *io, const char *path, const char *name)
     return error == ENOENT ? 0 : error;
 }
 
-/* Remove the directory. Runs on the thread pool. */
+/* Remove a deleted log's directory. Runs on the thread pool. */
 static void trash_remove_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;

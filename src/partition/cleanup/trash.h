@@ -40,16 +40,19 @@ struct shard_report;
 /* One deleted log of a shard. */
 struct deleted {
     struct log_id id;
-    /* The value that the log's struct partition had when it was deleted. */
+    /* Distinguishes repeated assignments of the partition to this node; copied from the log at
+     * deletion. */
     uint32_t assignment_epoch;
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];
     uint64_t since_ns; /* Time of deletion, or of the startup that found it. */
     /* Part of the deletion grace period that had elapsed before since_ns, in earlier runs. */
     uint64_t waited_ns;
-    /* The directory may be removed only after this many checkpoints have completed. */
+    /* The deleted log's directory may be removed only once the shard's checkpoint count reaches
+     * this. */
     uint64_t checkpoint;
-    /* Removal also waits until WAL replay starts at or after this position (DEL-2). */
+    /* The directory may be removed only once WAL replay would start at or after this position
+     * (DEL-2). */
     uint64_t position;
     bool is_expired; /* The log may be removed without waiting out its grace period. */
     bool is_removing;

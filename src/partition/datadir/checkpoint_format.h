@@ -68,7 +68,9 @@ struct log_state {
     int64_t cleaned_to;
     int64_t purged_to;
     const struct segment_epoch
-        *epochs; /* Borrowed when encoding. NULL after decoding; use checkpoint_entry_epoch(). */
+        /* The log's leader epochs, borrowed for encoding. NULL after decoding; use
+         * checkpoint_entry_epoch(). */
+        *epochs;
     uint32_t epoch_count;
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;

@@ -582,8 +582,8 @@ static int entry_move(struct dir *dir, const char *name, const char *path)
     return bytes < (int)sizeof to ? io_rename(dir->io, from, to) : ENAMETOOLONG;
 }
 
-/* Move the store into the new directory @path. The marker file goes first: without it the old
- * directory cannot be opened, since quarantine/ makes it non-empty (FLD-5). */
+/* Move the store into the new directory @path. Move the marker file first, so that a half-moved
+ * store cannot be opened: a non-empty directory without a marker is rejected (FLD-5). */
 static int store_move(struct dir *dir, const char *path)
 {
     char quarantine[PATH_BYTES_MAX];

@@ -19,8 +19,8 @@
  *   FLD-2  at most one process holds the lock
  *   FLD-3  an unexpected file is moved to quarantine, never removed
  *   FLD-4  the marker file is durable before anything depends on it
- *   FLD-5  a store that is partly moved to quarantine cannot be opened, as either the old store or
- *          a new one
+ *   FLD-5  if moving a store's files to quarantine is interrupted, the directory can be neither
+ *          opened as the old store nor used for a new one
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
  */
@@ -44,8 +44,9 @@ struct dir {
     uint32_t shards;         /* One WAL per shard. */
     uint32_t wal_generation; /* The current WAL generation; raised when the shard count changes. */
     bool is_new; /* Not all WALs have been created yet, so a missing one is not an error. */
-    uint64_t quarantined;        /* Entries quarantined since opening. */
-    uint64_t quarantined_before; /* Entries that were already in quarantine. */
+    uint64_t quarantined; /* Entries quarantined since opening. */
+    /* Entries already in the quarantine directory when the data directory was opened. */
+    uint64_t quarantined_before;
 };
 
 struct dir_options {

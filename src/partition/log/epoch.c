@@ -75,8 +75,8 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* A checkpoint may already hold the promised epoch without covering this log's first WAL entry.
-     * Write the current promised epoch, so that replaying the entry cannot lower it. */
+    /* Make the log's first WAL entry record the current promised epoch. Recovery may replay it on
+     * top of a checkpoint that already holds that epoch, and must not lower it. */
     const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                                     .log = partition->id,
                                     .epoch = partition->epoch,

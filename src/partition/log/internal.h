@@ -73,15 +73,16 @@ void clock_start(struct partition *partition, bool accepts_step);
 /** Return the time to store in the log now. It is never below the newest time stored there. */
 int64_t clock_now_ms(struct partition *partition);
 
-/** Return whether @partition uses clock records and its newest is over a second old. */
+/** Return whether @partition stores the time in control records, for retention, and the newest is
+ * over a second old. */
 bool clock_is_due(struct partition *partition);
 
 /** Append a control record that stores the current time. No cache space may be reserved for another
  * batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Note that the control batch just appended at @offset holds no user data, so that it does not
- * cause another clock record (a timestamp stored in the log for retention). */
+/** Note that the control batch just appended at @offset holds no user data. An idle log then does
+ * not keep appending timestamp records for retention. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */

@@ -14,8 +14,9 @@
  *   PAR-1  offset_start <= offset_written <= offset_end, and no offset is used twice in an epoch
  *   PAR-2  a reader sees nothing at or past the commit offset
  *   PAR-3  the commit offset never decreases
- *   PAR-4  under sync policy `always`, an unreplicated log commits only what is durable in the WAL;
- *          a replica may commit more, because its quorum may consist of other nodes
+ *   PAR-4  under sync policy `always`, an unreplicated log commits only records that are durable in
+ *          its WAL. A replica may commit records that are not yet durable locally, because other
+ *          nodes can form the write quorum
  *   PAR-5  after the checkpoint, a log's WAL entry numbers have no gaps
  *   PAR-6  no two logs of a shard have the same id or the same name
  *   PAR-8  a replicated log accepts no batch whose epoch is above its promised epoch or below its
@@ -54,11 +55,11 @@ MUST_CHECK enum pyr_err partition_reserve(struct partition *partition,
 void partition_unreserve(struct partition *partition);
 
 /**
- * Append the sealed batch of @bytes that was built in the reserved space: assign its offsets and
- * epoch, and add it to the WAL. *@ret_offset receives its first offset.
+ * Append the sealed batch of @bytes that was built in the space from partition_reserve(): assign
+ * its offsets and epoch, and add it to the WAL. *@ret_offset receives its first offset.
  *
  * @since_ns is the monotonic arrival time of its first record (0 means now); the sync interval
- * counts from then. On error nothing is appended and the reservation remains. PYR_ERR_BUSY is as
+ * counts from then. On error nothing is appended and the space stays reserved. PYR_ERR_BUSY is as
  * for partition_reserve().
  */
 MUST_CHECK enum pyr_err partition_append(struct partition *partition,

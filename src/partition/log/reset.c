@@ -18,9 +18,9 @@
 
 enum { RESTART_BYTES = 16 };
 
-/* -- Shared with recovery -- */
+/* -- Reset steps shared with crash recovery -- */
 
-/* Drop the cached data of @partition and position the empty log at @head. */
+/* Drop the cached data of @partition and make it an empty log that starts at @head. */
 static void reset_now(struct partition *partition, const struct partition_reset_point *head)
 {
     struct shard *shard = partition->shard;
@@ -70,7 +70,7 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
 }
 
 /* Clear the end offsets of @partition's WAL entries that are not yet durable, keeping their
- * promised epochs. If @is_new, the last entry is the reset's own and is skipped. */
+ * promised epochs. If @is_new, skip the last entry, which records the log reset itself. */
 static void pending_clear_offsets(struct partition *partition, bool is_new)
 {
     struct shard *shard = partition->shard;

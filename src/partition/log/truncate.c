@@ -88,8 +88,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     if (partition->offset_durable > offset) {
         partition->offset_durable = offset;
     }
-    /* The truncation cuts into the range known to hold only clock records (stored timestamps).
-     * Forget that range; at worst one needless clock record is written. */
+    /* The truncation cuts into the offset range known to hold only retention timestamps and no
+     * data. Forget that range; at worst one extra timestamp is appended. */
     if (partition->clock_only_end > offset) {
         partition->clock_only_start = 0;
         partition->clock_only_end = 0;

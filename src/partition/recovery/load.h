@@ -13,8 +13,9 @@
  * have been truncated to their recovery points, which is harmless.
  *
  * Invariants:
- *   PAR-7  a load job touches only one directory and its own struct log_load; logs are added to the
- *          shard on its thread, in request order
+ *   PAR-7  a background job that loads a log touches only that log's directory and its own struct
+ *          log_load. The shard's thread then adds the loaded logs in the order in which they were
+ *          requested
  *
  * Threads: the shard's thread; load_run runs on the thread pool.
  */
@@ -26,7 +27,8 @@
 /* One log being opened. */
 struct log_load {
     struct shard *shard;
-    struct log_state state; /* The checkpoint entry to open it with; its tail is borrowed. */
+    /* The log's checkpoint entry. The memory of its `tail` field is borrowed. */
+    struct log_state state;
     /* Optional callback, run on the thread pool before the log is opened. It may fill in the rest
      * of `state`, and returns whether to open the log. */
     bool (*prepare)(struct log_load *load);
@@ -82,11 +84,11 @@ MUST_CHECK enum pyr_err log_load_add_to_shard(struct log_load *load,
  * log_loader_finish(). */
 MUST_CHECK enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr);
 
-/** Return a free slot with only its shard set, waiting for one if necessary. Returns NULL once a
- * job has failed. */
+/** Return a struct for the next log to open, with only its shard set. Waits if all are in use.
+ * Returns NULL once opening a log has failed. */
 struct log_load *log_loader_next(struct log_loader *loader);
 
-/** Start the slot that log_loader_next returned. */
+/** Start opening the log described in the struct that log_loader_next returned. */
 void log_loader_submit(struct log_loader *loader);
 
 /** Wait for all jobs and return the first error. */

@@ -50,7 +50,8 @@ static enum pyr_err dir_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Check whether the directory @path has a valid deleted.state, as a restored log does. */
+/* Check whether @path has a valid deleted.state file, which marks a log that was deleted and then
+ * restored. */
 static enum pyr_err dir_has_state(struct io *io,
                                   const char *path,
                                   const struct log_id *id,

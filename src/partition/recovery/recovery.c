@@ -248,7 +248,8 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     return batch_verify(batch, &header, NULL) == PYR_OK;
 }
 
-/* Find the log of a WAL entry, in the shard or among the orphans. */
+/* Find the log of a WAL entry, in the shard or among the log directories that the checkpoint does
+ * not list. */
 static enum pyr_err recover_log(struct shard *shard,
                                 const struct wal_replay_entry *entry,
                                 struct shard_report *report,

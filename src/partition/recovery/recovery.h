@@ -42,8 +42,8 @@ MUST_CHECK enum pyr_err recovery_load_uncommitted(struct partition *partition,
                                                   struct bytes batches,
                                                   struct pyr_error *reterr);
 
-/** Add headroom to a cache whose limit recovery has raised. A new leader must append before the
- * cached batches can be committed and flushed. */
+/** If recovery had to raise the cache limit, raise it a little further: a new leader must append a
+ * batch before the cached ones can be committed and flushed. */
 void recovery_add_cache_headroom(struct shard *shard);
 
 #endif /* RECOVERY_RECOVERY_H */

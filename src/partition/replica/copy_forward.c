@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Jobs scan committed data from the cache or a segment. The shard's thread scans the remaining
- * cached tail itself, immediately before each append, so that no write can slip in between.
+ * Compacts a replicated log by copying its live records to the log end. Background jobs scan the
+ * committed data. The shard's thread scans the newest, cached records itself just before appending
+ * the copies, so that no write can slip in between.
  */
 #include "partition/replica/copy_forward.h"
 
@@ -100,7 +101,7 @@ static void job_begin(struct copy_forward *copy, int64_t offset)
 
     copy->err = partition_view_acquire(partition, offset, &cursor, &copy->view, NULL);
     if (copy->err != PYR_OK) {
-        return; /* The log start may have advanced meanwhile. */
+        return; /* The offset may have been deleted from the log meanwhile. */
     }
     copy->has_view = true;
     copy->offset = offset;
@@ -111,7 +112,8 @@ static void job_begin(struct copy_forward *copy, int64_t offset)
 
 /* -- The phases, on the shard's thread -- */
 
-/* Add the rest of the log to the key map, from the cache. Returns false if it is not all cached. */
+/* Add the keys of the batches not yet scanned to compaction's key-to-offset map. Returns false if
+ * some of those batches are not in the write cache. */
 static bool catch_up(struct copy_forward *copy)
 {
     struct partition *partition = copy->replica->partition;
@@ -179,8 +181,8 @@ static void take_step(struct copy_forward *copy)
         return;
     }
     copy->err = segment_gather_seal(gather, &copy->batch);
-    /* CMP-3: if collection stopped early, a record fits in no batch, and the log start must not
-     * pass it. */
+    /* CMP-3: if collecting live records stopped early, one is too large to copy to the log end, so
+     * the log start must not advance past it. */
     bool is_all = gather->offset >= gather->end;
     copy->phase = is_all ? COPY_MOVE : COPY_DONE;
     copy->phase = copy->batch.count > 0 ? COPY_APPEND : copy->phase;
@@ -225,15 +227,16 @@ static void append_step(struct copy_forward *copy)
     if (copy->phase == COPY_TAKE) {
         segment_gather_start_batch(gather, gather->offset);
     } else if (err == PYR_OK) {
-        /* Reserving space also appended a control record with the current time; replicate it. */
+        /* replica_reserve() may have appended a control batch with the current time, which must be
+         * replicated. */
         replica_schedule(replica);
     } else if (err != PYR_ERR_BUSY) {
         copy->err = err;
-    } /* On PYR_ERR_BUSY, the next commit or poll retries. */
+    } /* After PYR_ERR_BUSY, the append is retried at the replica's next commit or poll. */
 }
 
-/* Advance the log start past the range whose live records compaction has copied to the log end, as
- * soon as the voters' progress allows. */
+/* Advance the log start past the records that compaction has copied to the log end, once the voters
+ * have replicated far enough. */
 static void move_step(struct copy_forward *copy)
 {
     struct replica *replica = copy->replica;

@@ -20,7 +20,8 @@
  * leader changes.
  *
  * Invariants:
- *   CMP-2  a copied record never follows a newer record of its key
+ *   CMP-2  when compaction copies a record to the end of the log, the copy never lands after a
+ *          newer record with the same key
  *   CMP-3  the log start never passes a live record that has not been copied
  *
  * Threads: the shard's thread; reading and filtering run as jobs. See

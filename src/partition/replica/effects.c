@@ -37,7 +37,8 @@ void replica_send_to(struct replica *replica,
     const struct peer_msg msg = {.envelope = replica->consensus.self,
                                  .message = *message,
                                  .batches = batches};
-    /* The target is a replica on this node's previous disk, which no longer exists. */
+    /* A recipient with this node's id is a replica from its previous disk, which no longer
+     * exists. */
     bool is_former = node_id_equal(to->node, replica->options.self.node);
     if (!replica->is_stopping && !is_former) {
         replica->options.send(replica->options.ctx, to, &msg);
@@ -99,8 +100,8 @@ static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct
     ASSERT(offset >= 0);
     ASSERT(replica->partition->is_replicated);
 
-    replica_unreserve(
-        replica); /* A caller that is building a batch gets an error when it appends. */
+    /* Cancel any space reserved at the log end; the append that reserved it will fail. */
+    replica_unreserve(replica);
     uint64_t records = 0;
     enum pyr_err err = quarantine_tail(replica, offset, &records, reterr);
     if (err == PYR_OK) {
@@ -212,8 +213,8 @@ static enum pyr_err effect_run(struct replica *replica,
 
 /* -- Deferred effects -- */
 
-/* If an append is deferred for lack of space, apply the commit offset queued behind it now, capped
- * at the current log end. */
+/* If an append is waiting for space and a commit is queued behind it, apply the commit now, up to
+ * the current log end. Committing frees space. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -242,8 +243,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    /* While an append is waiting for space, the log is known to match the leader's in this epoch
-     * (RPL-5). */
+    /* A deferred append has already passed the log-matching check, so the same leader's commit
+     * offset can be applied (RPL-5). */
     bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
                     epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
@@ -253,8 +254,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     }
 }
 
-/* Raise the cache limit if an append failed with @err for lack of space and the log cannot commit
- * without it. Returns whether to retry the append. */
+/* Raise the cache limit if an append failed with @err for lack of space and nothing more can commit
+ * until that append succeeds. Returns whether to retry it. */
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;
@@ -310,8 +311,8 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     commit_early(replica);
 }
 
-/* If the log cannot commit without the deferred consensus actions, force cache space for them and
- * retry at once. */
+/* If commits depend on log writes that were postponed for lack of cache space, force the cache to
+ * make space and retry them at once. */
 static void resume_if_forced(struct replica *replica, enum pyr_err err)
 {
     ASSERT(is_retryable(err));

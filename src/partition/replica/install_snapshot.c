@@ -38,7 +38,8 @@ void install_snapshot_send(struct replica *replica,
         data = partition_state_encode(&replica->state, &partition->id, &replica->consensus.epochs,
                                       &count);
     }
-    if (data) { /* If no snapshot could be built, the follower's next rejection triggers a retry. */
+    /* If no snapshot could be built, try again when the follower next rejects an append. */
+    if (data) {
         head.as.install_snapshot.digest = base.digest;
         replica->counts.snapshots_sent++;
         replica_send(replica, number, &head, (struct bytes){data, count});

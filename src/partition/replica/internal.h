@@ -61,34 +61,39 @@ struct replica {
     struct consensus_progress *progress;
     struct follower_stream *streams; /* Indexed by peer number, like `progress`. */
     int32_t peers_max;
-    struct peer_read *orphaned_reads; /* Reads for followers that have been removed. */
-    struct quorum_config config;      /* The initial configuration. */
-    struct membership membership;     /* The configurations found in the log. */
-    /* The value of membership.changes last reported to the consensus state machine. */
+    /* Segment reads that were started for followers that have since been removed. */
+    struct peer_read *orphaned_reads;
+    struct quorum_config config;  /* The initial configuration. */
+    struct membership membership; /* The configurations found in the log. */
+    /* The configuration change count (membership.changes) last reported to the consensus state
+     * machine. */
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     uint64_t
-        catch_up_ns; /* When catch_up_end was set; 0 if no learner is awaited. See reconfigure.c. */
+        /* When the learners were given catch_up_end as their target offset; 0 if none is catching
+         * up. See reconfigure.c. */
+        catch_up_ns;
     struct io_timer timer;
     /* The replica's status as last reported to the code that opened it. */
     struct replica_observed observed;
     int64_t
-        /* Leader: the highest offset that it may have acknowledged before fsync. */
+        /* On the leader: the highest offset that it may have acknowledged before fsync. */
         relaxed_ack_max;
     struct pyr_error failure;
     bool is_stopping;
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
-    /* Consensus actions (effects) deferred for lack of space, and since when. */
+    /* When consensus actions (effects) were first deferred for lack of space. */
     uint64_t deferred_ns;
     uint32_t deferred_first;
     uint32_t deferred_count;
     struct replica_effect deferred[REPLICA_DEFERRED_MAX];
-    uint8_t *deferred_data; /* A copy of the batches of the deferred consensus actions, or NULL. */
+    /* A copy of the received batches whose append is waiting for space, or NULL. */
+    uint8_t *deferred_data;
     struct bytes deferred_batches;
 
     uint32_t reads;        /* Segment reads in flight. */
-    uint32_t streams_busy; /* One bit per follower with pending work. */
+    uint32_t streams_busy; /* One bit per follower, set while sending to it has pending work. */
     int64_t timed_end;     /* Leader: the offset whose commit latency is being measured, or 0. */
     uint64_t timed_ns;     /* When the commit latency measurement started. */
     struct replica_read *quorum_reads; /* Quorum reads in progress. */
@@ -96,8 +101,8 @@ struct replica {
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
     int64_t snapshot_offset;           /* Offset of the snapshot on stable storage. */
-    /* The position that the log must reach before `state` can be rebuilt from a snapshot; its end
-     * is 0 if no snapshot is waiting. */
+    /* The log position of a saved snapshot that is ahead of the log, and cannot be loaded until the
+     * log reaches it. Its end is 0 if there is none. */
     struct quorum_position snapshot_awaited;
     enum pyr_err state_failure; /* Why `state` could not be rebuilt from the log. */
     uint32_t state_failures;    /* Consecutive failures. */
@@ -112,7 +117,7 @@ struct replica {
     bool lacks_snapshot;
     /* The peer, presumably the leader, that sends batches while the configuration is unknown. */
     struct replica_id presumed_leader;
-    int64_t damage;     /* An unreadable offset, or -1. */
+    int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
     struct replica_repair *repair;
     struct peer_read *repair_source;
@@ -148,7 +153,7 @@ void replica_poll_heartbeats(struct replica *replica);
 /** Notify the owner if the status of @replica has changed. */
 void replica_notify_owner(struct replica *replica);
 
-/** Return whether effects are deferred for lack of space. */
+/** Return whether actions of the consensus state machine are waiting for cache or WAL space. */
 static inline bool replica_has_deferred(const struct replica *replica)
 {
     return replica->deferred_count > 0;
@@ -167,11 +172,12 @@ static inline bool replica_accepts_events(const struct replica *replica)
 /** Store in @partition the encoded log positions that its peers have acknowledged, @peer_acks. */
 void peer_acks_store(struct partition *partition, struct bytes peer_acks);
 
-/** Copy the positions that peers have acknowledged to @replica into its partition, from where the
- * WAL and the checkpoint persist them. */
+/** Copy the log positions that peers have acknowledged to @replica into its struct partition, to be
+ * saved in the WAL and the checkpoint. */
 void peer_acks_collect(struct replica *replica);
 
-/** Load the peer acknowledgements saved before the last restart into the core. */
+/** Give the consensus state machine the positions that peers had acknowledged before the last
+ * restart. */
 void peer_acks_restore(struct replica *replica);
 
 /* -- epoch_cache.c -- */
@@ -206,20 +212,22 @@ MUST_CHECK enum pyr_err config_admit(struct replica *replica,
  * machine. */
 bool config_has_changed(const struct replica *replica);
 
-/** Return the event that gives the core the newest configuration, and mark it as reported. */
+/** Return the event that passes the newest membership configuration to the consensus state machine,
+ * and mark the configuration as passed. */
 struct consensus_event config_event(struct replica *replica);
 
 /** Complete the current reconfiguration by appending its final configuration. If that fails, the
  * consensus state machine asks again. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate space for the membership configuration of the snapshot that @cursor describes. Returns
- * PYR_ERR_BUSY if out of memory. */
+/** Allocate space for the membership configuration in the snapshot described by @cursor, before
+ * resetting the log to it. Returns PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reset_check(struct replica *replica,
                                            const struct snapshot_info *cursor,
                                            struct pyr_error *reterr);
 
-/** Adopt the configuration in the snapshot @cursor after a log reset. */
+/** After the log was emptied to install a snapshot, adopt the membership configuration of that
+ * snapshot, @cursor. */
 void config_reset(struct replica *replica, const struct snapshot_info *cursor);
 
 /* -- effects.c -- */
@@ -235,7 +243,7 @@ void effects_resume(struct replica *replica);
  * log writes are postponed for lack of space. Committing frees that space. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
-/** Return the time at which the deferred effects are abandoned. */
+/** Return when to give up on the consensus actions that were deferred for lack of space. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
 /** Give up on a received append that is waiting for space, as if the message had held only the
@@ -276,7 +284,7 @@ void replicator_sample_latency(struct replica *replica);
 /** Return when the next throttled follower may be sent more, or UINT64_MAX. */
 uint64_t replicator_due_ns(const struct replica *replica);
 
-/** Reorder the follower states to match the core's new peer numbers. */
+/** Reorder the per-follower state to match the new peer indexes after a membership change. */
 void replicator_renumber(struct replica *replica);
 
 /** Free the completed log reads that were started for followers that have since been removed. */
@@ -289,8 +297,8 @@ void replica_read_on_response(struct replica *replica, const struct peer_msg *ms
 
 /* -- propose.c -- */
 
-/** Before truncating at @offset, save the tail to quarantine if an unclean election may have lost
- * it, and count its records; see quarantine_tail.c. Blocks. */
+/** Before truncating at @offset, copy the records to be removed to the quarantine directory, and
+ * count them, if an unclean election may have lost them; see quarantine_tail.c. Blocks. */
 MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
                                         int64_t offset,
                                         uint64_t *ret_records,
@@ -315,8 +323,8 @@ MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_
  * batch. Otherwise cancel the reservation. */
 MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
-/** Build the batch for @control in the reserved space and append it like replica_append(). On error
- * the reserved bytes are restored. */
+/** Build the control batch for @control in the cache space reserved for the next append, and append
+ * it like replica_append(). On error the previous contents of that space are restored. */
 MUST_CHECK enum pyr_err propose_control(struct replica *replica,
                                         const struct control *control,
                                         struct replica_proposal *ret_proposal,
@@ -398,7 +406,7 @@ void replica_state_stop(struct replica *replica);
 /** Return whether no snapshot is being written. */
 bool replica_snapshot_is_idle(const struct replica *replica);
 
-/** Free the state and the snapshot writer. */
+/** Free the state that @replica derived from its log, and any snapshot write. */
 void replica_state_free(struct replica *replica);
 
 #endif /* REPLICA_INTERNAL_H */

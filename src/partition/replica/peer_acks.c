@@ -39,7 +39,7 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
-    /* The data is advisory, so running out of memory is harmless. */
+    /* The saved peer acknowledgements are optional, so a failed allocation is harmless. */
     if (partition->peer_acks_bytes > 0) {
         memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }

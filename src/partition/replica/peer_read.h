@@ -17,7 +17,8 @@ struct peer_read {
     struct replica *replica;
     /* The replication message that will carry the batches read. */
     struct consensus_message message;
-    struct replica_id to;   /* The requester. Set for repair only. */
+    /* The replica that requested this read to repair its log; otherwise unset. */
+    struct replica_id to;
     struct peer_read *next; /* Link in the list of reads whose follower was removed. */
     bool is_done;
 };

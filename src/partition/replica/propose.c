@@ -75,7 +75,8 @@ void replica_unreserve(struct replica *replica)
 enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr)
 {
     enum pyr_err err = propose_check(replica, reterr);
-    if (err == PYR_OK && !replica->has_reserved) { /* Leadership was lost and regained meanwhile. */
+    /* Leadership was lost and regained after space was reserved for the batch. */
+    if (err == PYR_OK && !replica->has_reserved) {
         err = err_set(reterr, PYR_ERR_NOT_LEADER,
                       "log '%s': leadership changed while the batch was being built",
                       replica->partition->name);
@@ -107,7 +108,8 @@ enum pyr_err replica_append(struct replica *replica,
     *ret_proposal = (struct replica_proposal){.epoch = replica->partition->epoch,
                                               .offset = offset,
                                               .offset_end = replica->partition->offset_end};
-    /* The batch is sent to followers with the other appends of this loop iteration. */
+    /* Send the batch to followers at the end of this event loop iteration, along with any
+     * others. */
     replica_schedule(replica);
     return PYR_OK;
 }
@@ -172,7 +174,8 @@ enum replica_commit_status replica_commit_status(const struct replica *replica,
     int64_t committed = replica->partition->offset_committed;
     ASSERT(committed <= replica->partition->offset_end);
 
-    /* An older epoch's batch can never follow a committed batch of a newer epoch. */
+    /* A proposal that is missing from the log can never commit once the commit offset has passed it
+     * or has reached a newer epoch. */
     bool is_overtaken =
         committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
     if (!is_in_log(replica, proposal)) {

@@ -69,7 +69,7 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
     /* The quorum sizes may have changed since the read started. */
     bool is_allowed = quorum_set_reads_allowed(&replica->consensus.set);
     if (replica->failure.code != PYR_OK || replica->is_stopping || !is_allowed) {
-        /* The read can never complete, so keep reporting it as in progress. */
+        /* This replica cannot complete the quorum read; report it as still in progress. */
         return QUORUM_READ_ASKING;
     }
     enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);

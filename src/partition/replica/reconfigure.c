@@ -98,11 +98,11 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
                                    replica->partition->name);
 }
 
-/* -- Reporting to the core -- */
+/* -- Reporting to the consensus state machine -- */
 
-/* Return the joint configuration that @row completes if a voter that @row removes may still be the
- * leader; otherwise NULL. A removed leader stays until shortly after @row commits, so it is known
- * to be gone only once @row is committed and a remaining voter leads. */
+/* Return the joint configuration before @row if a voter that @row removes may still be leader;
+ * otherwise NULL. Such a leader is known to have stepped down only once @row is committed and a
+ * remaining voter leads. */
 static const struct membership_row *unsettled_joint_config(const struct replica *replica,
                                                            const struct membership_row *row)
 {
@@ -232,13 +232,14 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* If the log is still catching up to a snapshot, the configuration comes from that snapshot. */
+    /* If the snapshot is ahead of the log, the configuration will come from it once the log has
+     * caught up. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* Request repair from the log start, since any snapshot past it has the configuration
-     * (BLD-1). */
+    /* Ask peers for a repair at the log start: any snapshot past that offset contains the
+     * membership configuration (BLD-1). */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
@@ -394,8 +395,8 @@ static bool same_learners(const struct quorum_config *left, const struct quorum_
            same_members(left->learners, right->learners, left->learner_count);
 }
 
-/* Set @ret_row to @now with the new voters of @wanted added as learners. Return whether it differs
- * from @now. */
+/* Set @ret_row to the configuration @now, with the new voters of @wanted added as learners. Return
+ * whether that changes the configuration. */
 static bool learners_admit(const struct quorum_config *now,
                            const struct quorum_config *wanted,
                            struct membership_row *ret_row)

@@ -12,10 +12,11 @@
  * shutdown, unless the replica is still recovering.
  *
  * Invariants:
- *   HST-1  a replica acknowledges unsynced writes only if every checkpoint that recovery could find
- *          carries the flag that says the replica may have done so
- *   HST-2  if a log's checkpoint entry is not flagged as "may have acknowledged unsynced writes",
- *          every write that was acknowledged before fsync is in the segments or in that entry
+ *   HST-1  before a replica acknowledges writes that it has not synced, it sets a flag that says so
+ *          in every checkpoint that crash recovery could load
+ *   HST-2  a checkpoint flags each log that may have acknowledged writes that are not yet synced.
+ *          If a log is not flagged, every write that it acknowledged before fsync is in its
+ *          segments or in the checkpoint itself
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -40,7 +41,9 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
         return;
     }
     relaxed_ack->is_wanted = is_wanted;
-    relaxed_ack->is_written = false; /* HST-1: the next checkpoint may lack the relaxed-ack flag. */
+    /* HST-1: the next checkpoint may no longer record that this replica acknowledges before
+     * fsync. */
+    relaxed_ack->is_written = false;
     relaxed_ack->is_saved = false;
     shard_checkpoint_request(partition->shard);
 }

@@ -57,7 +57,7 @@ struct replica_repair {
     struct segment_repair place;
     struct bytes_mut space;
     size_t count; /* Bytes received so far. */
-    int64_t next; /* The next offset to request. */
+    int64_t next; /* The next offset of the damaged range to request from a peer. */
     uint32_t requests;
     uint64_t asked_ns;
     enum pyr_err err;
@@ -101,8 +101,9 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
     const struct consensus_repair *wanted = &msg->message.as.repair;
     ASSERT(msg->message.kind == CONSENSUS_REPAIR);
 
-    bool is_gone = wanted->offset_end == wanted->offset || /* An empty range asks for a snapshot. */
-                   wanted->offset < replica->consensus.log_start.end;
+    /* A repair request for an empty range is a request for a snapshot. */
+    bool is_gone =
+        wanted->offset_end == wanted->offset || wanted->offset < replica->consensus.log_start.end;
     bool is_asked = msg->message.config_end == QUORUM_END_UNKNOWN && is_gone;
     if (!is_asked || !replica->state.is_known || MUTANT(unknown_config_waits_forever)) {
         return false;
@@ -207,7 +208,7 @@ static void repair_release_buffers(struct replica *replica)
 
     if (repair->scrub.view.segment) {
         enum pyr_err err = segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
-        (void)err; /* The result is no longer needed. */
+        (void)err; /* The repair is ending, so the scrub's result is not needed. */
     }
     segment_scrub_deinit(&repair->scrub, io);
     if (repair->view.segment) {
@@ -271,7 +272,7 @@ static void repair_record_success(struct replica *replica)
     struct partition *partition = replica->partition;
 
     replica->counts.repairs++;
-    replica->repair_ns = 0; /* Only failed repairs delay the next one. */
+    replica->repair_ns = 0; /* Clear the retry delay, which applies only after a failed repair. */
     /* Retry loading the producer state, which the damage may have blocked. */
     replica->state_retry_ns = 0;
     partition->shard->scrub.report.repairs++;
@@ -291,8 +292,8 @@ static void repair_on_seek_done(struct replica *replica)
     enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, NULL);
     repair->offset = repair->scrub.offset_corrupt;
     bool is_found = err == PYR_ERR_CORRUPT && repair->offset < repair->scrub.offset;
-    if (is_found &&
-        repair->offset < repair->repaired_end) { /* The repaired range is still damaged. */
+    /* The range that was just rewritten is still damaged, so the repair has failed. */
+    if (is_found && repair->offset < repair->repaired_end) {
         repair_give_up(replica);
         return;
     }
@@ -347,12 +348,13 @@ static void repair_request(struct replica *replica)
             .as.repair = {.offset = repair->next, .offset_end = repair->place.after.offset}};
         replica_send_to(replica, to, &message, (struct bytes){0});
     } else {
-        repair->asked_ns = 0; /* No peer has this index; ask the next one at once. */
+        /* There is no peer at this index, so ask the next peer without waiting. */
+        repair->asked_ns = 0;
     }
 }
 
-/* Request a peer's state snapshot to recover the configuration, when refetching the batches at
- * @offset would not recover it. */
+/* Request a peer's snapshot to learn the voter configuration. Used when refetching the damaged
+ * batches at @offset would not provide it. */
 static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
     struct replica_repair *repair = replica->repair;
@@ -464,7 +466,9 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     if (repair->count == repair->space.count) {
         repair_start_job(repair, REPAIR_WRITING);
     } else {
-        repair->requests--; /* Ask the same peer for the rest of the damaged range. */
+        /* Undo the request count, which selects the peer, so that the same peer is asked for the
+         * rest. */
+        repair->requests--;
         repair_request(replica);
     }
 }

@@ -299,7 +299,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
 
 /* -- Steps -- */
 
-/* Return whether this leader has appends that the core does not know about. */
+/* Return whether this leader has appends not yet reported to the consensus state machine. */
 static bool is_ahead(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -308,7 +308,7 @@ static bool is_ahead(const struct replica *replica)
            consensus->epochs.offset_end != replica->partition->offset_end;
 }
 
-/* Pass @event to the core and carry out the effects. */
+/* Pass @event to the consensus state machine and carry out the actions that it requests. */
 static void core_step(struct replica *replica, struct consensus_event *event, struct bytes batches)
 {
     ASSERT(!replica_has_deferred(replica) || event->kind == CONSENSUS_EVENT_DURABLE);
@@ -320,7 +320,8 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
     event->now_ns = io_now_mono_ns(replica->partition->shard->io);
     consensus_step(&replica->consensus, event);
     if (event->kind == CONSENSUS_EVENT_CONFIG) {
-        replicator_renumber(replica); /* The actions run below use the new peer indexes. */
+        /* A membership change renumbers the peers, and effects_run() needs the new numbers. */
+        replicator_renumber(replica);
     }
     effects_run(replica, batches);
     bool is_behind = replica_has_deferred(replica) ||
@@ -376,7 +377,8 @@ static bool report_durable(struct replica *replica)
     ASSERT(promise <= consensus->promised_epoch);
     ASSERT(durable <= replica->partition->offset_end);
 
-    /* The log may be ahead of the core; APPENDED must be reported first. */
+    /* Cap the durable offset at the log end that the consensus state machine knows: it must learn
+     * of an append before learning that it is durable. */
     int64_t end = consensus->epochs.offset_end;
     durable = durable < end ? durable : end;
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
@@ -391,7 +393,8 @@ static bool report_durable(struct replica *replica)
     return true;
 }
 
-/* Report new local appends and configurations to the core. Returns false if there are none. */
+/* Report new local appends and configurations to the consensus state machine. Returns false if
+ * there are none. */
 static bool report_appended(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -470,7 +473,8 @@ static void process_events(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Step a replica whose configuration is unknown: repair the damage, then reread the log. */
+/* Step a replica that cannot read its voter configuration from its damaged log: repair the log,
+ * then reread it. */
 static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;

@@ -16,14 +16,14 @@
  * to truncate committed data.
  *
  * Invariants:
- *   MEM-1  the consensus core's table of epochs ends at the log end, except while the core's
- *          requested actions are deferred, and except for a leader's latest appends, which the core
- *          is told of before any other event
+ *   MEM-1  the consensus state machine's table of epochs ends where the log ends. There are two
+ *          exceptions: actions that the state machine requested may still be pending, and a leader
+ *          may have new appends, which it reports to the state machine before any other event
  *   MEM-2  a range that is about to be truncated is never reported as durable
  *   MEM-3  all batches of a message are validated before the consensus core sees it
  *   MEM-4  a replica with pending work is in the shard's schedule list or has a timer running
- *   MEM-5  before handling a vote request, a replica has processed every heartbeat that its node
- *          has confirmed to the leader of its log
+ *   MEM-5  if a node has confirmed a heartbeat from a log's leader, the node's replica of that log
+ *          processes the heartbeat before it handles any vote request
  *   MEM-6  the consensus core receives the log's newest configuration before any other event
  *   MEM-7  only a replica that has caught up becomes a voter, and a membership change starts only
  *          if enough of its voters have caught up to commit and elect
@@ -98,7 +98,7 @@ struct replica_counts {
     uint64_t
         /* Records quarantined after an unclean election; see quarantine_tail.c. */
         records_quarantined;
-    uint64_t starts;         /* Advances of the log start. */
+    uint64_t starts;         /* Times that the log start offset advanced. */
     uint64_t snapshots_sent; /* Snapshots sent to followers. */
     uint64_t resets;         /* Resets of this log from a leader's snapshot. */
     uint64_t appends;        /* Messages whose batches were appended. */
@@ -107,8 +107,9 @@ struct replica_counts {
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
     uint64_t msgs_bad;        /* Messages rejected as invalid. */
     uint64_t msgs_busy;
-    uint64_t deferrals;         /* Steps whose effects were deferred. */
-    uint64_t appends_abandoned; /* Deferred appends that were abandoned. */
+    uint64_t deferrals; /* Steps whose effects were deferred. */
+    /* Appends that were abandoned while waiting for cache or WAL space. */
+    uint64_t appends_abandoned;
     uint64_t segment_reads;
     uint64_t segment_read_errors;
     uint64_t forced_reconfigurations; /* Forced reconfigurations. */
@@ -190,7 +191,7 @@ enum replica_commit_status {
      * it (quorum/commit.h). It may be acknowledged to the client, but not relied on. */
     COMMIT_STATUS_ACKNOWLEDGED,
     COMMIT_STATUS_LOST, /* Other data was committed at its offset. */
-    /* Its offset has been deleted from the log, so the outcome is unknown. */
+    /* The log no longer retains the append's offset, so its outcome is unknown. */
     COMMIT_STATUS_UNKNOWN,
 };
 
@@ -200,7 +201,7 @@ MUST_CHECK enum pyr_err replica_reserve(struct replica *replica,
                                         struct bytes_mut *ret_space,
                                         struct pyr_error *reterr);
 
-/** Cancel the reservation, if it still exists. */
+/** Release the log space reserved by replica_reserve(), if it is still reserved. */
 void replica_unreserve(struct replica *replica);
 
 /** Append the batch built after replica_reserve(), like partition_append(). Returns
@@ -232,10 +233,11 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
 
 /* How far an append has been replicated. */
 struct replica_receipt {
-    int32_t epoch; /* With the offset, identifies the append. */
+    /* Leader epoch of the append; together with `offset`, it identifies the append. */
+    int32_t epoch;
     int64_t offset;
-    uint32_t copies;           /* Voters known to have it, including this one. */
-    uint32_t replicas_durable; /* Voters that have it on stable storage. */
+    uint32_t copies; /* Voters known to have the appended batch, including this replica. */
+    uint32_t replicas_durable; /* Voters that have the append on stable storage. */
 };
 
 /** Return the current receipt for @proposal. Returns PYR_ERR_NOT_LEADER on a non-leader, or
@@ -254,13 +256,14 @@ MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
  * these.
  */
 
-/* The conditions of an append. */
+/* The preconditions of a conditional append: a fencing token and an expected end offset. */
 struct replica_request {
     /* Fencing token; the append is refused if the log's token is higher. CONDITION_NONE skips the
      * check. */
     int64_t token;
     int64_t
-        /* No data batch may exist from this offset onward. CONDITION_NONE skips the check. */
+        /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
+         * the check. */
         expected_end;
     /* Arrival time of the first record, as for partition_append(); 0 means now. */
     uint64_t since_ns;
@@ -280,7 +283,7 @@ enum replica_append_result {
 
 struct replica_response {
     enum replica_append_result result;
-    enum condition_reason reason; /* Set for a refused append. */
+    enum condition_reason reason; /* For a refused append: which condition failed. */
     /* Log position of the batch or, if the append was refused, of the control record written
      * instead; offset is -1 if there is neither. */
     struct replica_proposal proposal;
@@ -289,7 +292,8 @@ struct replica_response {
      * replica_response_status(). */
     /* The batch that must commit before the response is sent; none if its offset_end is 0. */
     struct replica_proposal depends_on;
-    /* Before responding, a quorum must confirm leadership later than validated_ns. */
+    /* The response must wait until a quorum confirms, after validated_ns, that this replica still
+     * leads. */
     bool needs_barrier;
     int32_t epoch;
     uint64_t validated_ns;
@@ -390,7 +394,8 @@ struct replica_config {
     struct quorum_config config; /* During joint consensus, the old configuration. */
     bool is_changing;
     bool is_committed;
-    int64_t offset_end; /* End offset of its batch; 0 for the initial configuration. */
+    /* End offset of the batch that holds this configuration; 0 for the initial one. */
+    int64_t offset_end;
 };
 
 /** Return the newest configuration in the log of @replica, which must be known. */

@@ -109,7 +109,8 @@ uint64_t replicator_due_ns(const struct replica *replica)
 
 /* -- Sending -- */
 
-/* Record for the core that batches up to @offset_end were sent to peer @number. @bytes may be 0. */
+/* Note that batches up to @offset_end were sent to peer @number, for a later report to the
+ * consensus state machine. @bytes may be 0. */
 static void record_sent(struct replica *replica,
                         int32_t number,
                         const struct consensus_message *message,
@@ -202,7 +203,7 @@ static void send_or_read(struct replica *replica, int32_t number)
     if (!is_led || replica->is_stopping) {
         return;
     }
-    /* Include appends made since the message was queued. */
+    /* Extend the queued APPEND message to cover batches appended since it was queued. */
     if (message.as.batches.epoch == consensus->promised_epoch) {
         message.as.batches.offset_end = consensus->epochs.offset_end;
     }
@@ -241,7 +242,7 @@ static void send_read_result(struct replica *replica, int32_t number)
         partition_report_damage(replica->partition, place);
     }
     /* Send the batches only if this replica still leads in the epoch in which it began reading
-     * them. A read requested in a newer epoch waits in the stream's `next` field. */
+     * them. */
     bool is_wanted = is_led && !replica->is_stopping;
     if (is_wanted && read->log.err == PYR_OK && run->data.count > 0) {
         send_batches(replica, number, message, run->data, run->offset_next);
@@ -353,7 +354,8 @@ void replicator_queue(struct replica *replica, const struct replica_effect *effe
     replica_schedule(replica);
 }
 
-/* Advance replication to peer @number. Returns whether a SENT event is due. */
+/* Advance replication to peer @number. Returns whether a send must be reported to the consensus
+ * state machine (CONSENSUS_EVENT_SENT). */
 static bool stream_poll(struct replica *replica, int32_t number)
 {
     struct follower_stream *stream = &replica->streams[number];
@@ -374,7 +376,8 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to the event @sent if the peer was sent the same range of batches. */
+/* Add peer @number to the SENT event @sent, if the peer was sent the same range of batches as the
+ * peers already in it. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

@@ -33,7 +33,8 @@ void shard_replicas_step(struct shard *shard)
 {
     ASSERT(shard->scheduled.sentinel.next);
 
-    /* Stop at the current last entry: a replica with deferred effects reschedules itself. */
+    /* Step only the replicas queued so far. One that is waiting for space requeues itself, which
+     * would loop forever. */
     const struct list_node *last = list_last(&shard->scheduled);
     struct list_node *node = last ? list_pop_front(&shard->scheduled) : NULL;
     while (node) {
@@ -56,8 +57,8 @@ static bool is_following(const struct replica *replica)
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
     *ret_epoch = replica->consensus.promised_epoch;
-    /* A leader's only deferred effect is its epoch start batch. Until that is appended, it sends no
-     * heartbeats. */
+    /* A new leader sends no heartbeats while the first batch of its epoch is still waiting for
+     * space. That is the only action that a leader defers. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);
 }

@@ -91,8 +91,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
                     !log_contains(replica, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
-        /* The local log may differ from its peers' at the snapshot's position, so start the
-         * configuration history past both. */
+        /* The local log may differ from its peers' at the snapshot's position, so track membership
+         * changes only from that position or the local log end, whichever is later. */
         int64_t end = replica->consensus.epochs.offset_end;
         end = position.position.end > end ? position.position.end : end;
         bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
@@ -124,7 +124,8 @@ static enum pyr_err snapshot_load(struct replica *replica)
                                      &replica->consensus.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < partition->offset_start) {
-        /* The snapshot is below the log start, which only a manually placed file can be (STR-2). */
+        /* Reject a snapshot older than the log start offset. Only a manually copied file can be
+         * that old (STR-2). */
         partition_state_clear(&replica->state);
         err = PYR_ERR_CORRUPT;
     }
@@ -193,7 +194,8 @@ static enum pyr_err apply_segment(struct replica *replica,
     return err;
 }
 
-/* Apply the rest of the log. */
+/* Bring the replica's derived state up to date by applying the batches that it does not cover
+ * yet. */
 static enum pyr_err apply_log(struct replica *replica)
 {
     struct partition *partition = replica->partition;

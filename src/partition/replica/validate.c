@@ -2,9 +2,10 @@
 /*
  * Validates idempotent and conditional appends on the leader.
  *
- * A duplicate gets its original offsets. A batch whose token or expected end does not match is
- * refused, and if it has a producer id, a control batch consumes its sequence numbers. Other
- * batches are appended. The reservation keeps any other append from coming in between.
+ * A duplicate gets its original offsets. A batch whose fencing token or expected end offset does
+ * not match is refused, and if it has a producer id, a control batch consumes its sequence numbers.
+ * Other batches are appended. The batch's cache space is reserved first, which blocks other appends
+ * between validation and append.
  *
  * Validation also uses uncommitted batches, so each response names a batch that must be committed
  * before it is sent (PRD-4); the epoch table shows whether that batch survived (EPT-2).
@@ -43,7 +44,8 @@ static enum pyr_err check_can_validate(const struct replica *replica, struct pyr
     return PYR_OK;
 }
 
-/* Return the epoch and offsets by which to wait for the batch ending at @offset_end to commit. */
+/* Return the epoch and offsets that identify the batch ending at @offset_end, so that the caller
+ * can wait for it to commit. */
 static struct replica_proposal batch_before(const struct replica *replica, int64_t offset_end)
 {
     const struct epoch_table *epochs = &replica->consensus.epochs;
@@ -53,8 +55,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* A batch that is not in the epoch cache yet is a timestamp control record that this leader
-     * just appended, so it has the current epoch. */
+    /* The epoch cache lacks only a time-stamping control batch that this leader just appended, and
+     * that batch has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -137,7 +139,8 @@ static struct replica_response response_appended(const struct replica *replica,
                                      .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
-/* Append a control batch that consumes the sequence numbers of the refused @batch. */
+/* Append a control batch that uses up the producer sequence numbers of @batch, whose append
+ * condition failed. */
 static enum pyr_err append_refusal(struct replica *replica,
                                    const struct producer_batch *batch,
                                    enum condition_reason reason,
@@ -188,7 +191,7 @@ static enum pyr_err batch_read(const struct replica *replica,
     header.base_offset = replica->partition->offset_end;
     *ret_batch = (struct producer_batch){.id = PRODUCER_NO_ID};
     (void)partition_state_parse_producer(
-        &header, ret_batch); /* A batch without a producer keeps PRODUCER_NO_ID. */
+        &header, ret_batch); /* If the batch has no producer id, the id stays PRODUCER_NO_ID. */
     return PYR_OK;
 }
 
@@ -251,8 +254,8 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
-        /* Reserving space may have appended a control record with the current time; replicate
-         * it. */
+        /* Reserving space for the batch may have appended a timestamp control record, which must
+         * still be replicated. */
         replica_schedule(replica);
         return PYR_OK;
     case CONDITION_REFUSE:

@@ -44,8 +44,7 @@ static void checkpoint_start(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_requested = false;
-    /* Past the last append the WAL holds only its own bookkeeping, so the checkpoint can cover that
-     * too. */
+    /* Checkpoint up to the WAL's end: anything after the last append is only WAL bookkeeping. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint_position =
@@ -106,8 +105,8 @@ static bool checkpoint_flush(struct shard *shard)
 {
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
 
-    /* Logs before `checkpoint_next` were ready for the checkpoint. A commit can change that, so all
-     * are rechecked at the end. */
+    /* Skip the logs that are ready for the checkpoint. A later commit can make one unready again,
+     * so all are rechecked on reaching the end of the list. */
     while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
         shard->checkpoint_next = shard->checkpoint_next->next;
     }
@@ -180,7 +179,8 @@ size_t checkpoint_entry_write(const struct partition *partition,
     return bytes;
 }
 
-/* Return the log start to record, capped at the synced end. */
+/* Return the log start offset to store in the checkpoint, capped at @end, the end of the synced
+ * data. */
 static int64_t entry_start_offset(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(end->offset <= partition->offset_end);
@@ -218,8 +218,8 @@ static int64_t purge_offset(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* The recovery point is the end of the synced data. A replicated log saves its time as of that
- * point, since later time updates are control batches in the log itself. */
+/* The recovery point is the end of the synced data. For a replicated log, the retention clock is
+ * saved as of that point too, because its later updates are control batches in the log. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

@@ -119,8 +119,8 @@ void shard_dirty(struct shard *shard, struct partition *partition)
 
 /* -- Selecting the batches of one write -- */
 
-/* A write takes spans of whole batches from the cache, and holds references to their chunks until
- * it completes. */
+/* A segment write takes whole batches from the cache, and holds references to their cache chunks
+ * until it completes. */
 
 /* Return the size of the leading batches of @span that fit in @bytes_max, but at least the first
  * batch. */
@@ -309,7 +309,8 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
     if (err != PYR_OK) {
         on_plan_error(partition->shard, err, &error);
         if (err == PYR_ERR_NO_MEMORY) {
-            shard_checkpoint_request(partition->shard); /* The checkpoint retries the sync. */
+            /* Request a checkpoint, which will retry this segment sync. */
+            shard_checkpoint_request(partition->shard);
         }
         return false;
     }
@@ -338,7 +339,8 @@ void shard_disk_full(struct shard *shard, const struct pyr_error *error)
 {
     shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
     shard->is_disk_full = true;
-    /* Leave any freed disk space to segment writes, because they let WAL files be recycled. */
+    /* Stop creating and growing WAL files. Freed disk space should go to segment writes, which let
+     * WAL files be recycled. */
     wal_set_low_space(shard->wal, true);
     shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
     (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
@@ -367,7 +369,7 @@ static void append_apply(struct partition *partition, struct work *work)
         return;
     }
     if (err == PYR_ERR_NO_MEMORY) {
-        /* The log is still dirty, so the flush is retried at the next step. */
+        /* The log still has unflushed data, so the next shard_step() retries the flush. */
         shard->needs_check = true;
         return;
     }
@@ -379,8 +381,8 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* If nothing was written, this job's clock value applies only to the next segment, so do not
-     * record it yet. */
+    /* Record the flush's retention timestamp only if data was written; otherwise it belongs to the
+     * next segment. */
     if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
@@ -389,7 +391,8 @@ static void append_apply(struct partition *partition, struct work *work)
     partition->flush_continues = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
-        /* After a partial flush, the remaining data keeps its dirty time and is flushed at once. */
+        /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
+         * at once. */
         partition->dirty_since_ns =
             is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
         /* If the flush was partial, put the log first in the dirty list, whose head sets the flush
@@ -413,8 +416,8 @@ static void sync_apply(struct partition *partition, struct work *work)
     struct shard *shard = partition->shard;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
-        /* A step before the fsync lacked space or memory. Nothing was lost, and a checkpoint
-         * retries. */
+        /* The sync job ran out of disk space or memory before its fsync. Nothing was lost; request
+         * a checkpoint, which retries the sync. */
         shard_checkpoint_request(shard);
         if (err == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, &error);
@@ -442,13 +445,13 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish a segment removal. The job only renamed the files; a second run, or the next open, deletes
- * them. */
+/* Finish a segment removal. The background job only renamed the files; running it again, or
+ * reopening the log, deletes them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
     if (err != PYR_OK) {
-        /* The removal is retried when the log start advances, or at the next open. */
+        /* Removing the segments is retried when the log start advances, or at the next open. */
         partition->has_removal = false;
         return;
     }
@@ -544,8 +547,8 @@ struct work *shard_work_free(struct shard *shard)
     return NULL;
 }
 
-/* Return the first dirty log that is due and not being flushed. Large logs are at the front but may
- * be postponed, so the search continues past them. */
+/* Return the first log that is due for a flush to its segments and has none running. Logs with much
+ * unflushed data come first but may not be due, so the search continues past them. */
 static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 {
     struct partition *partition = shard->dirty_first;
@@ -583,7 +586,8 @@ static void flush_finish(struct shard *shard, struct work *work)
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
-    /* Start no follow-up job after a preallocation: a failed one would be retried in a loop. */
+    /* Start no further job for this log after a scrub step or a preallocation. A failed
+     * preallocation would otherwise be retried in a loop. */
     bool is_followed = work->kind != WORK_PREPARE && work->kind != WORK_SCRUB;
     flush_apply(work);
     if (is_followed && shard->failure.code == PYR_OK) {

@@ -80,7 +80,8 @@ void shard_idle_step(struct shard *shard)
         shard->idle_progress = shard->progress;
         shard_check_soon(shard);
     }
-    /* A failed checkpoint does not count as progress, so wake up for its retry. */
+    /* Keep a timer set while a checkpoint is pending; if it fails, nothing else wakes the shard to
+     * retry. */
     if (shard->is_checkpoint_requested || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
         bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
         idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);

@@ -28,7 +28,8 @@ struct shard_orphan {
     bool is_known;   /* Already opened or quarantined. */
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
-    /* The directory has segments. Without deleted.state, only WAL replay can open it. */
+    /* The directory has segments. Unless it also has a deleted.state file, the log can be opened
+     * only during WAL replay. */
     bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
 };
@@ -45,7 +46,7 @@ struct shard_scrub {
     bool is_in_pass;
     bool is_running;      /* A background job is scrubbing part of a log. */
     uint64_t due_ns;      /* When the scrub's next step or pass is due, or IO_TIME_NEVER. */
-    uint64_t step_ns;     /* When the last step started. */
+    uint64_t step_ns;     /* When the scrub's last step started. */
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
@@ -54,17 +55,18 @@ struct shard_scrub {
 /* The scrub position. Logs are scrubbed in id order. */
 struct scrub_position {
     struct log_id log;
-    int64_t offset; /* The next offset to verify. */
+    int64_t offset; /* The next offset for the scrub to verify. */
 };
 
 /* State of the hints file, which saves the scrub position and the elapsed grace periods of deleted
  * logs; see partition/cleanup/hints.h. */
 struct shard_hints {
     bool may_exist; /* The file may exist. */
-    bool is_stale;  /* The saved scrub position or list of deleted logs is out of date. */
-    /* The file may hold a deletion grace period for a log that is not deleted. */
+    /* The file that saves the scrub position and the deletion timers needs rewriting. */
+    bool is_stale;
+    /* The file of saved deletion timers may still list a log that is no longer deleted. */
     bool may_list_live_logs;
-    bool is_running; /* A job is writing the hints file. */
+    bool is_running; /* A job is saving the scrub position and deletion timers. */
     /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
     uint64_t due_ns;
     struct io_timer timer;
@@ -134,14 +136,15 @@ struct shard {
     uint64_t retention_due_ns; /* Earliest time of the next maintenance check. */
     uint32_t compactions;      /* Logs that are being compacted. */
     uint32_t
-        /* Compactions of replicated logs that hold a key map in memory; see
+        /* Number of replicated-log compactions that currently hold a key map in memory; see
          * partition/replica/copy_forward.c. */
         copy_forwards;
     bool has_removals; /* Some log has segments to remove. */
 
     /* Wakes an idle shard; see idle_timer.c. */
     struct io_timer idle_timer;
-    uint64_t idle_progress; /* The shard's `progress` counter when idle_timer was last set. */
+    /* The shard's activity counter (`progress`) when idle_timer was last set. */
+    uint64_t idle_progress;
     /* WAL position after the last append, as of the last maintenance check. */
     uint64_t idle_position;
     bool needs_check; /* Check retention and compaction as soon as allowed. */
@@ -151,7 +154,8 @@ struct shard {
         /* The one log that may use the extra cache allowance to catch up; see
          * partition/shard/backpressure.c. */
         catch_up_log;
-    /* When catch_up_log last asked for extra cache space; 0 if no log holds that allowance. */
+    /* When the lagging replica `catch_up_log` last asked to exceed the cache limit; 0 if there is
+     * no such replica. */
     uint64_t catch_up_ns;
     bool is_disk_full; /* Appends are rejected until a flush or checkpoint succeeds. */
     char disk_full_reason[256];
@@ -204,8 +208,9 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
  * reached its leader's epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
-/** Raise the cache limit for a batch of @bytes that commits of @partition depend on. Returns false
- * if a flush can free space instead, or if the limit is already sufficient or at its maximum. */
+/** Raise the cache limit to fit a batch of @bytes without which @partition cannot commit. Returns
+ * false if a flush can free space instead, or if the limit is already sufficient or at its
+ * maximum. */
 bool uncommitted_grow_cache(struct partition *partition, size_t bytes);
 
 /** Restore the configured cache limit, if the unflushed data allows it. */

@@ -43,7 +43,7 @@ static void work_tail_read(struct work *work)
     }
 }
 
-/* Runs on the thread pool, and touches only the job's own slot. */
+/* Run a background job on the thread pool. It touches only its own struct work. */
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;

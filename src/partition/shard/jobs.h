@@ -39,7 +39,8 @@ enum work_kind {
     WORK_KINDS,
 };
 
-/* The data of one flush: spans of referenced cache chunks. */
+/* The data of one write to a segment: byte ranges in cache chunks, with a reference held on each
+ * chunk. */
 struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
@@ -74,12 +75,16 @@ struct work {
     enum work_kind kind;
     struct partition *partition;
     struct work_parts parts;
-    uint8_t tail[BLOCK_BYTES]; /* WORK_SYNC output: the partial last block below the synced end. */
+    /* Output of a sync job: a copy of the partly filled disk block in which the synced data
+     * ends. */
+    uint8_t tail[BLOCK_BYTES];
     uint32_t tail_bytes;
-    int tail_error; /* The errno from reading `tail`, or 0. */
+    int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
     /* Callbacks for the kinds of job that cleanup/ implements. */
-    void (*run)(struct work *work); /* Runs a WORK_CLEAR or WORK_HINTS job, on a pool thread. */
+    /* Runs on a pool thread to remove a deleted log (WORK_CLEAR) or to save scrub and deletion
+     * progress (WORK_HINTS). */
+    void (*run)(struct work *work);
     /* Applies the result of a cleanup job (WORK_CLEAR, WORK_HINTS or WORK_SCRUB) on the shard's
      * thread. */
     void (*apply)(struct shard *shard, struct work *work);

@@ -22,20 +22,23 @@ struct replica;
 enum partition_policy {
     PARTITION_POLICY_ALWAYS, /* On stable storage. */
     PARTITION_POLICY_BATCH,  /* In memory; synced within the interval. */
-    PARTITION_POLICY_OS,     /* In memory; written to the kernel within the interval, or at once. */
+    /* Acknowledge once in memory; write to the kernel within interval_ns, or at once with
+     * write_through. */
+    PARTITION_POLICY_OS,
 };
 
 struct partition_options {
     enum partition_policy policy;
     uint64_t interval_ns; /* The interval for policies `batch` and `os`. */
     bool write_through;   /* Policy `os`: write to the kernel before the append returns. */
-    bool sync_on_write;   /* Without the cache: sync the segment before committing. */
+    bool sync_on_write;   /* If is_cached is false: sync the segment before committing an append. */
     bool is_cached;       /* If false, every append is flushed to its segment at once. */
     bool use_mmap;        /* Read segments with mmap. */
     bool is_compacted;    /* Keep the newest record of each key. */
     bool is_replicated;   /* A replica sets the commit offset; see commit.c. */
     struct log_id id;     /* Replicated: the log id that all replicas share. */
-    /* Replicated: tells repeated assignments to this node apart; used when creating the log. */
+    /* Replicated logs only: distinguishes successive assignments of the partition to this node.
+     * Used when creating the log. */
     uint32_t assignment_epoch;
     uint64_t segment_bytes;   /* Roll a segment at this size. */
     uint64_t segment_age_ms;  /* Roll at this age; 0: never. */
@@ -57,7 +60,7 @@ struct partition_pending {
 struct partition_scrub {
     uint64_t passes; /* Completed scrub passes over the log. */
     uint64_t bytes;
-    uint64_t damages; /* Corrupt segments found, counted again in each pass. */
+    uint64_t damages; /* Corrupt segments found. Each scrub pass counts the same segment again. */
     uint64_t errors;  /* Unreadable segments, counted again in each pass. */
     /* The first segment in which the scrub found corruption or a read error, or -1. */
     int64_t damage_segment;
@@ -67,9 +70,11 @@ struct partition_scrub {
 /* State of the checkpoint flag that allows acknowledging before fsync; see
  * partition/replica/relaxed_ack.c. */
 struct partition_relaxed_ack {
-    /* Acks before fsync are on, or the replica is recovering from a crash with them. */
+    /* The replica may acknowledge before fsync, or is recovering from a crash during which it
+     * did. */
     bool is_wanted;
-    bool was_wanted; /* The value of is_wanted when the newest checkpoint started. */
+    /* Whether acknowledging before fsync was on (is_wanted) when the newest checkpoint started. */
+    bool was_wanted;
     /* The newest checkpoint records that writes may be acknowledged before fsync. */
     bool is_written;
     /* A durable checkpoint records that this replica may acknowledge before fsync. */
@@ -110,22 +115,23 @@ struct partition {
     int64_t offset_written; /* End of the batches written to segment files, synced or not. */
     int64_t offset_synced;  /* In segment files, synced. */
 
-    int32_t epoch;         /* The promised epoch, which local appends use. */
+    /* The highest leader epoch promised (Raft's current term); local appends use it. */
+    int32_t epoch;
     int32_t epoch_durable; /* The promised epoch on stable storage. */
     int32_t epoch_last;    /* Epoch of the last batch, or -1. */
     bool is_replicated;    /* Fixed at creation. */
     /* Number of this log's WAL entries that wait in the shard's queue to become durable. */
     uint32_t pending_count;
     int32_t epoch_replayed; /* During recovery: epoch of the last append replayed. */
-    uint64_t entry_number;  /* Number of its last WAL entry. */
+    uint64_t entry_number;  /* Sequence number of this log's last WAL entry. */
     uint64_t entry_seen;    /* During recovery: number of this log's last WAL entry read. */
     /* During recovery: number of the last entry that the checkpoint covers. */
     uint64_t entry_checkpointed;
     uint64_t position_end; /* WAL position after its last append since startup. */
 
-    /* The log's clock: time stored in the log as control records, for retention; see clock.c. */
+    /* Retention measures age by timestamps stored in the log as control records; see clock.c. */
     int64_t clock_ms; /* The newest clock record. */
-    /* Replicated: the newest time record that has been flushed to a segment. */
+    /* Replicated logs only: the newest retention timestamp that has been flushed to a segment. */
     int64_t clock_written_ms;
     /* Replicated logs only: the newest time recorded in the log below `offset_synced`. */
     int64_t clock_synced_ms;
@@ -135,7 +141,8 @@ struct partition {
      * batches that store the time. */
     int64_t clock_only_start;
     int64_t clock_only_end;
-    bool is_clock_held; /* The wall clock has jumped and is being ignored. */
+    /* The wall clock has jumped, so retention is using elapsed monotonic time instead. */
+    bool is_clock_held;
 
     /* Compaction, see partition/cleanup/compaction.c. */
     struct segment_compact *compact; /* The compaction in progress, or NULL. */
@@ -143,7 +150,7 @@ struct partition {
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
     /* Base offset of the segment that holds the newest checkpoint's recovery point. */
     int64_t recovery_segment_written;
-    /* Like recovery_segment_written, for the newest durable checkpoint. */
+    /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
     int64_t recovery_segment_durable;
     uint64_t compacted_bytes; /* Size of the log after the last compaction. */
     /* Batches that compaction kept whole because this build cannot decompress them. */
@@ -156,9 +163,10 @@ struct partition {
     int64_t purge_wanted;
     /* Offset below which tombstones may be dropped, as saved in the newest checkpoint. */
     int64_t purge_written;
-    int64_t purge_durable; /* Like recovery_segment_written, for the newest durable checkpoint. */
-    int64_t purged_to;     /* Tombstones may be gone below this offset. */
-    int64_t keyless_end;   /* Records without a key may be dropped below this offset. */
+    /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
+    int64_t purge_durable;
+    int64_t purged_to;    /* Tombstones may be gone below this offset. */
+    int64_t keyless_end;  /* Records without a key may be dropped below this offset. */
     int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
     /* Counts tombstone purges: 1 plus the number of times that purge_written has advanced. */
     uint64_t round;
@@ -180,9 +188,11 @@ struct partition {
     /* Replicated: the log end before recovery dropped a damaged segment, or zero; see
      * partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
-    bool is_previous_end_unsaved; /* previous_log_end is not yet in a durable checkpoint. */
-    bool is_previous_end_written; /* previous_log_end is in the checkpoint being written. */
-    struct lost_tail *lost_tail;  /* Used only during recovery. */
+    /* The log end from before a damaged segment was dropped is not yet in a durable checkpoint. */
+    bool is_previous_end_unsaved;
+    /* The log end from before a damaged segment was dropped is in the checkpoint being written. */
+    bool is_previous_end_written;
+    struct lost_tail *lost_tail; /* Used only during recovery. */
 
     struct partition_relaxed_ack relaxed_ack;
 
@@ -198,7 +208,7 @@ struct partition {
     uint32_t tail_bytes;
     bool works[WORK_KINDS]; /* Which kinds of background job are running. */
 
-    /* Links in the shard's dirty list. */
+    /* Links in the shard's list of logs with unflushed data. */
     struct partition *dirty_prev;
     struct partition *dirty_next;
     uint64_t dirty_since_ns; /* When the oldest unflushed byte arrived. */

@@ -13,7 +13,7 @@
 #include "partition/shard/internal.h"
 #include "record/batch.h"
 
-/* -- The pending queue -- */
+/* -- The queue of unsynced WAL entries -- */
 
 /* Under sync policy `os` nothing else requests a sync, so request one when the queue of unsynced
  * WAL entries is half full, before appends would have to wait. */
@@ -50,7 +50,8 @@ void pending_pop_durable(struct shard *shard)
     ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
 
     uint64_t durable = wal_durable_position(shard->wal);
-    shard->progress += durable != shard->durable_seen; /* A WAL write buffer is free again. */
+    /* A newly durable WAL write frees its buffer, which counts as progress. */
+    shard->progress += durable != shard->durable_seen;
     shard->durable_seen = durable;
     uint32_t count = shard->pending_count;
     struct histogram *append_ns = shard->options.append_ns;
@@ -198,7 +199,8 @@ size_t shard_batch_bytes_max(const struct shard *shard)
 
 const char *shard_describe(const struct shard *shard)
 {
-    ASSERT(shard->describe[0] != '\0'); /* Check only immutable state: any thread may call this. */
+    /* Any thread may call this function, so assert only on immutable state. */
+    ASSERT(shard->describe[0] != '\0');
 
     return shard->describe;
 }

@@ -33,7 +33,8 @@ struct shard_options {
     uint64_t wal_file_bytes;  /* 0: the default. */
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
-    /* This and the next field are as in struct file_cache; 0: the default. */
+    /* An append whose first batch is at least this large uses direct I/O. Here and in the next
+     * field, 0 selects the default. */
     uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
     /* Scrub rate; 0 disables the scrub. See partition/cleanup/scrub.c. */
@@ -74,8 +75,8 @@ struct shard_report {
     uint64_t quarantined;
     bool was_clean;
     bool
-        /* The shard count changed (partition/reshard.h). The logs were opened twice; batches and
-         * records are from the first time. */
+        /* The shard count changed (partition/reshard.h), so the logs were recovered twice.
+         * `batches` and `records` count only the first recovery. */
         was_resharded;
     char truncate_reason[160];
 };

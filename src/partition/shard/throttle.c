@@ -5,7 +5,8 @@
 #include "base/limits.h"
 
 enum {
-    STEP_PARTS = 512, /* One step changes an estimate by 1/STEP_PARTS of its value. */
+    /* The throttle adjusts its pause in steps of 1/STEP_PARTS of the current value. */
+    STEP_PARTS = 512,
     LATE_STEPS = 99,
     /* One slow commit counts as at most this many, so that a single disk stall does not throttle
      * followers for long. */
@@ -17,8 +18,8 @@ enum {
     /* A throttled follower is sent at least this many records per record appended, so that it
      * catches up. */
     GAIN = 2,
-    /* Initial and maximum throttle_debt: the catch-up data, in messages, that a follower may be
-     * owed. */
+    /* The initial and maximum number of messages by which a throttled follower may lag its minimum
+     * catch-up rate. */
     DEBT_PIECES = 16,
 };
 

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads clock records, the control batches that carry a log's time. log/clock.c writes them.
+ * Reads clock records: control batches that store the current time in a log, for retention and
+ * producer expiry. log/clock.c writes them.
  */
 #ifndef STATE_CLOCK_RECORD_H
 #define STATE_CLOCK_RECORD_H
 
 #include "record/batch.h"
 
-/** Return whether @batch is a clock record, and if so store its time in *@ret_ms. */
+/** Return whether @batch is a control batch that stores the log's time, and if so store that time
+ * in *@ret_ms. */
 bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *ret_ms);
 
 /** Return the log's clock after @batches, given that it was @clock_ms before them. */

@@ -16,7 +16,8 @@
  *
  * Invariants:
  *   CND-1  a duplicate is detected before the fencing token and the expected end offset are checked
- *   CND-2  a refused append of an idempotent producer consumes its sequence numbers
+ *   CND-2  if an idempotent producer's append is refused because a condition fails, the batch's
+ *          sequence numbers still count as used
  *   CND-3  after a truncation, the fencing token and the end offsets are those of the remaining log
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
@@ -48,7 +49,8 @@ struct conditions {
     int64_t committed;
     int64_t last_data_offset; /* End offset of the last data batch. */
     int64_t token;            /* CONDITION_NONE: never raised. */
-    /* The highest start offset in any control batch, committed or not; see conditions_start(). */
+    /* The highest log start offset set by any control batch, committed or not; see
+     * conditions_start(). */
     int64_t start;
 };
 
@@ -70,8 +72,10 @@ enum condition_reason { CONDITION_HOLDS = 0, CONDITION_TOKEN = 1, CONDITION_END 
 
 struct condition_response {
     enum condition_action action;
-    enum condition_reason reason; /* For a duplicate, the result of the first attempt. */
-    /* Includes the offset that must be committed before responding. */
+    /* Which condition failed, if any. A duplicate append gets the result of its first attempt. */
+    enum condition_reason reason;
+    /* Result of the producer sequence check, including the offset that must be committed before
+     * responding. */
     struct producer_response producer;
 };
 
@@ -98,7 +102,7 @@ struct condition_response conditions_validate(const struct conditions *condition
 /* The fields of a batch that affect the state for conditional appends. */
 struct condition_batch {
     bool is_control;
-    int64_t token; /* The token that a control batch sets, or CONDITION_NONE. */
+    int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
     int64_t start; /* The log start that a control batch sets, or CONDITION_NONE. */
     int64_t offset_end;
 };

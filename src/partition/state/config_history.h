@@ -50,7 +50,9 @@ struct membership {
     uint32_t count_max;
     int64_t offset_end; /* All batches below this offset have been applied. */
     int64_t committed;
-    bool is_known;    /* The whole log has been applied, from its start or a snapshot. */
+    /* The configuration is known, because the log has been applied from its start or from a
+     * snapshot. */
+    bool is_known;
     uint64_t changes; /* Increases whenever the newest configuration changes. */
 };
 

@@ -23,12 +23,13 @@
  *   PRD-1  a duplicate of a remembered batch gets its original offsets and is never appended again
  *   PRD-2  a producer's remembered batches have consecutive sequence numbers and increasing offsets
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
- *   PRD-4  a response to a producer that depends on batches in the log carries an offset, and is
- *          held until that offset is committed
- *   PRD-5  a producer that was evicted before it expired gets PRODUCER_LOST and is not treated as
- *          new
- *   PRD-6  an unknown producer must start at sequence 0; otherwise a rejected first batch would
- *          later be reported as a duplicate although it was never appended
+ *   PRD-4  if the response to a producer depends on batches in the log, it carries an offset, and
+ *          it is not sent until that offset is committed
+ *   PRD-5  if a producer's state was evicted from the producer table before it expired, the
+ *          producer gets the error PRODUCER_LOST instead of being treated as a new producer
+ *   PRD-6  a producer that the log does not know must start at sequence number 0. Otherwise, if its
+ *          first batch was rejected and its second accepted, a retry of the first would be reported
+ *          as a duplicate although it was never appended
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
@@ -73,31 +74,33 @@ struct producer_row {
     /* The log's clock at the producer's last batch; -1 if the log had no clock, in which case the
      * producer never expires. */
     int64_t stamp_ms;
-    int32_t chain;     /* The next row in its hash chain. */
-    int16_t epoch;     /* Producer epoch of its last batch. */
-    uint8_t count;     /* Number of recent batches in `entries`, all of that epoch. */
+    int32_t chain; /* Index of the next producer in the same hash bucket. */
+    int16_t epoch; /* Producer epoch of its last batch. */
+    /* Number of recent batches in `entries`, all from the producer's latest epoch. */
+    uint8_t count;
     uint8_t next_slot; /* Ring index for the next entry. */
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
 /* The highest id and the highest epoch of any evicted producer. */
 struct producer_lost {
-    int64_t id; /* PRODUCER_NO_ID if no producer has been evicted. */
+    int64_t id; /* Highest evicted producer id; PRODUCER_NO_ID if none has been evicted. */
     int16_t epoch;
-    int64_t offset_end; /* End offset of the batch that caused the last eviction. */
+    int64_t offset_end; /* End offset of the batch that last evicted a producer from the table. */
 };
 
 /* The log's clock. */
 struct producer_clock {
     int64_t stamp_ms;   /* Newest time stored in the log; -1 if there is none. */
-    int64_t offset_end; /* End offset of the newest clock record. */
+    int64_t offset_end; /* End offset of the newest control batch that stores the log's time. */
 };
 
 /* Undo record: the state before one batch. */
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     int64_t before;     /* End offset of the previously applied batch. */
-    /* Index in the producer table; PRODUCER_NO_ROW if the batch only stores the time. */
+    /* Index in the producer table; PRODUCER_NO_ROW for a control batch that only records the
+     * current time. */
     int32_t row;
     int64_t id;
     int64_t stamp_ms;
@@ -168,14 +171,16 @@ enum producer_result {
     PRODUCER_OLD,       /* An old sequence number that matches no remembered batch. */
     PRODUCER_GAP,       /* Earlier sequence numbers are missing. */
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
-    PRODUCER_LOST,      /* The producer may have been evicted; it must start a new epoch. */
-    PRODUCER_FULL,      /* No row can be evicted now, because all have uncommitted batches. */
+    /* The producer's state may have been evicted from the table; it must start a new epoch. */
+    PRODUCER_LOST,
+    PRODUCER_FULL, /* No row can be evicted now, because all have uncommitted batches. */
 };
 
 struct producer_response {
     enum producer_result result;
     struct producer_entry entry; /* For a duplicate: the original batch. */
-    /* The offset that must be committed before responding, or 0. Unused for ACCEPTED. */
+    /* The log must be committed up to this offset before the producer gets the result; 0 for no
+     * wait. Unused for PRODUCER_ACCEPTED. */
     int64_t offset_end;
 };
 
@@ -194,7 +199,8 @@ struct producer_response producers_check(const struct producers *producers,
 /** Apply @batch, which is now in the log, without validating it. */
 void producers_append(struct producers *producers, const struct producer_batch *batch);
 
-/** Apply the control batch that sets the log's time to @stamp_ms and ends at @offset_end. */
+/** Apply a control batch that ends at @offset_end and sets the time used for producer expiry to
+ * @stamp_ms. */
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
 
 /** Advance the commit offset to @offset_end and drop the undo records below it. */

@@ -112,7 +112,8 @@ uint8_t *partition_state_encode(const struct partition_state *state,
 struct snapshot_info {
     /* The snapshot's end offset, and the epoch of the last batch that it covers. */
     struct quorum_position position;
-    int64_t clock_ms; /* The time recorded in the log at the snapshot's position, or 0. */
+    /* The newest retention timestamp stored in the log as of the snapshot, or 0. */
+    int64_t clock_ms;
     bool has_members; /* `members` is set. */
     struct membership_row members;
 };

@@ -19,7 +19,8 @@
  * executable as well as its commit.
  *
  * Invariants:
- *   SMP-3  Totals are read back exactly as written, and an incomplete file is rejected.
+ *   SMP-3  The file of totals from a simulator run is read back exactly as it was written, and an
+ *          incomplete file is rejected.
  *
  * All functions block.
  */
