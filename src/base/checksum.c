@@ -118,11 +118,15 @@ uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data)
 
 uint64_t checksum_hash64(uint64_t seed, struct bytes data)
 {
+    ASSERT(data.data || data.count == 0);
+
     return XXH3_64bits_withSeed(data.data, data.count, seed);
 }
 
 uint32_t checksum_xxh32(struct bytes data)
 {
+    ASSERT(data.data || data.count == 0);
+
     return XXH32(data.data, data.count, 0);
 }
 

@@ -317,6 +317,23 @@ static void topic_release(struct client *client, struct client_topic *topic)
     io_free(client->io, topic);
 }
 
+/* Report why the wait for @topic timed out, under the lock. */
+static enum pyr_err topic_timeout_error(struct client *client,
+                                        const struct client_topic *topic,
+                                        struct pyr_error *reterr)
+{
+    if (links_check_addresses(client, reterr) != PYR_OK) {
+        return PYR_ERR_IO;
+    }
+    enum pyr_err err = client->last_error.code;
+    return err != PYR_OK && err != PYR_ERR_TIMEOUT
+               ? err_set(reterr, err, "%s", client->last_error.message)
+               : err_set(reterr, PYR_ERR_BUSY,
+                         "no node returned metadata for topic '%s': has the cluster "
+                         "formed, and are enough nodes up?",
+                         topic->name);
+}
+
 /* Wait until @topic is known, or known to be missing, under the lock. */
 static enum pyr_err topic_await(struct client *client,
                                 struct client_topic *topic,
@@ -331,16 +348,7 @@ static enum pyr_err topic_await(struct client *client,
         client->is_stale = true;
         client_wake(client);
         if (pthread_cond_timedwait(&client->progress, &client->lock, &until) != 0) {
-            if (links_check_addresses(client, reterr) != PYR_OK) {
-                return PYR_ERR_IO;
-            }
-            enum pyr_err err = client->last_error.code;
-            return err != PYR_OK && err != PYR_ERR_TIMEOUT
-                       ? err_set(reterr, err, "%s", client->last_error.message)
-                       : err_set(reterr, PYR_ERR_BUSY,
-                                 "no node returned metadata for topic '%s': has the cluster "
-                                 "formed, and are enough nodes up?",
-                                 topic->name);
+            return topic_timeout_error(client, topic, reterr);
         }
     }
     return topic->is_missing
@@ -375,6 +383,7 @@ enum pyr_err client_topics_open(struct client *client,
         }
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+        ASSERT(ret_topics[index]);
         err = topic_await(client, ret_topics[index], deadline_ns, reterr);
     }
     while (err != PYR_OK && held > 0) {

@@ -58,6 +58,7 @@ static enum pyr_err check_index_definition(const struct pyr_kv_options *options,
 static const char *copy_string(const char *text, char **at)
 {
     const char *copy = *at;
+    ASSERT(*at);
     size_t bytes = text ? strlen(text) : 0;
     if (bytes > 0) {
         memcpy(*at, text, bytes);

@@ -389,6 +389,7 @@ bool coordinator_heartbeat(struct coordinator *coordinator,
     }
     *wait = (struct group_wait){.verdict = caller_find(group, caller, &member)};
     if (wait->verdict == WIRE_VERDICT_DONE) {
+        ASSERT(member);
         group_member_touch(member, caller->now_ns);
         bool must_rejoin = group->state == GROUP_STATE_PREPARING_REBALANCE && !member->has_joined;
         wait->verdict = must_rejoin ? WIRE_VERDICT_REJOIN : WIRE_VERDICT_DONE;

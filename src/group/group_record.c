@@ -184,6 +184,7 @@ static enum pyr_err body_get(struct group *group,
 {
     struct bytes protocol;
     ASSERT(group->member_count == 0);
+    ASSERT(head->type.data);
     if (!get_string(&rest, sizeof group->protocol, &protocol)) {
         return PYR_ERR_CORRUPT;
     }

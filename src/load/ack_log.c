@@ -241,6 +241,7 @@ static enum pyr_err range_add(struct ack_stream *stream,
         stream->ranges = ranges;
         stream->range_capacity = capacity;
     }
+    ASSERT(stream->ranges != NULL);
     stream->ranges[stream->range_count++] = (struct ack_range){
         .sequence = ack->sequence,
         .sequence_end = ack->sequence + ack->count,

@@ -29,6 +29,7 @@ static bool matches_selector(const struct cluster_topic_selector *selector,
     if (!topic_id_equal(&selector->topic, &none)) {
         return topic_id_equal(&selector->topic, &topic->id);
     }
+    ASSERT(selector->name);
     return strcmp(selector->name, topic->name) == 0;
 }
 

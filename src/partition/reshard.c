@@ -125,6 +125,8 @@ static enum pyr_err collect_shards(struct reshard *reshard,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
 {
+    ASSERT(reshard->tables);
+
     for (uint32_t index = 0; index < reshard->shards; index++) {
         struct checkpoint_body *checkpoint_body = &reshard->tables[index];
         if (!table_grow(reshard->io, checkpoint_body, checkpoint_header_bytes())) {

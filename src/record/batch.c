@@ -254,7 +254,7 @@ int64_t batches_limit(struct bytes *batches, size_t bytes_max)
     size_t bytes = 0;
     int64_t offset_end = -1;
     while (bytes < batches->count) {
-        struct batch_header header;
+        struct batch_header header = {0};
         struct bytes rest = {batches->data + bytes, batches->count - bytes};
         enum pyr_err err = batch_header_read(rest, &header, NULL);
         ASSERT(err == PYR_OK);

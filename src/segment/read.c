@@ -513,6 +513,8 @@ static enum pyr_err guarded(struct segment_view *view,
                             void *arg,
                             struct pyr_error *reterr)
 {
+    ASSERT(view->handle);
+
     if (!view->guard || !view->handle->log_map) {
         work(arg);
         return PYR_OK;

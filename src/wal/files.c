@@ -79,6 +79,18 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
+/* Take from @identity whatever @files does not know yet. */
+static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
+{
+    if (files->identity.file_bytes == 0) {
+        files->identity.file_bytes = identity->file_bytes;
+    }
+    if (!files->has_identity) {
+        files->identity = *identity; /* Inspection accepts any identity. */
+        files->has_identity = true;
+    }
+}
+
 /* Fill @file from the two headers at @blocks; file->bytes becomes the length that they promise. */
 static enum pyr_err validate_headers(struct wal_files *files,
                                      struct wal_file *file,
@@ -104,13 +116,7 @@ static enum pyr_err validate_headers(struct wal_files *files,
             file->headers_bad++;
             continue;
         }
-        if (files->identity.file_bytes == 0) {
-            files->identity.file_bytes = headers[copy].identity.file_bytes;
-        }
-        if (!files->has_identity) {
-            files->identity = headers[copy].identity; /* Inspection accepts any identity. */
-            files->has_identity = true;
-        }
+        identity_adopt(files, &headers[copy].identity);
         enum pyr_err err = identity_check(files, &headers[copy], path, reterr);
         if (err != PYR_OK) {
             return err;

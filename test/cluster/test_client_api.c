@@ -762,7 +762,7 @@ static size_t read_to_end(struct pyr_consumer *consumer)
     struct pyr_batch batch = {0};
     size_t count = 0;
     while (!batch.is_end) {
-        CHECK_INT(pyr_consumer_poll(consumer, POLLS_MAX * POLL_MS, &batch, NULL), PYR_OK);
+        CHECK_INT(pyr_consumer_poll(consumer, (int64_t)POLLS_MAX * POLL_MS, &batch, NULL), PYR_OK);
         count += batch.record_count;
     }
     return count;

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/parse.h"
 #include "cli/cluster/snapshot.h"
 #include "cli/commands.h"
@@ -46,6 +47,7 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
 {
     static const struct parse_range range = {1, EPOCH_NODES - 1};
     const char *text = options->without;
+    ASSERT(text != NULL);
     while (*text != '\0' && options->node_count < WIRE_REPLICAS_MAX) {
         char number[16] = {0};
         int64_t node = 0;

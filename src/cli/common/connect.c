@@ -50,11 +50,12 @@ static enum pyr_err probe_cluster(struct cli_session *reach,
         if (client_check_addresses(reach->client, reterr) != PYR_OK) {
             return PYR_ERR_IO;
         }
-        if (connect_is_not_formed(reterr)) {
-            is_last = is_last || !waits_for_bootstrap;
-            if (!is_last && pending.code == PYR_OK && isatty(STDERR_FILENO)) {
-                (void)fprintf(stderr, "%s; retrying until --timeout\n", reterr->message);
-            }
+        bool is_not_formed = connect_is_not_formed(reterr);
+        is_last = is_last || (is_not_formed && !waits_for_bootstrap);
+        if (is_not_formed && !is_last && pending.code == PYR_OK && isatty(STDERR_FILENO)) {
+            (void)fprintf(stderr, "%s; retrying until --timeout\n", reterr->message);
+        }
+        if (is_not_formed) {
             pending = *reterr;
         }
         if (is_last) {

@@ -358,21 +358,25 @@ static const struct offline_log *live_log_find(const struct offline *offline, co
 /* Compare the logs that both directories have, in name order, and count the others. */
 static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error *reterr)
 {
+    const struct offline *one = &comparison->replicas[0];
+    const struct offline *two = &comparison->replicas[1];
     enum pyr_err err = PYR_OK;
-    for (size_t side = 0; side < SIDES; side++) {
-        const struct offline *offline = &comparison->replicas[side];
-        for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
-            const struct offline_log *log = &offline->logs[index];
-            if (log->is_deleted) {
-                continue;
-            }
-            const struct offline_log *other =
-                live_log_find(&comparison->replicas[1 - side], log->name);
-            if (!other) {
-                comparison->alone++;
-            } else if (side == 0) {
-                err = log_compare(comparison, log, other, reterr);
-            }
+    for (size_t index = 0; index < one->log_count && err == PYR_OK; index++) {
+        const struct offline_log *log = &one->logs[index];
+        if (log->is_deleted) {
+            continue;
+        }
+        const struct offline_log *other = live_log_find(two, log->name);
+        if (other) {
+            err = log_compare(comparison, log, other, reterr);
+        } else {
+            comparison->alone++;
+        }
+    }
+    for (size_t index = 0; index < two->log_count && err == PYR_OK; index++) {
+        const struct offline_log *log = &two->logs[index];
+        if (!log->is_deleted && !live_log_find(one, log->name)) {
+            comparison->alone++;
         }
     }
     return err;

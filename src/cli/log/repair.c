@@ -350,9 +350,8 @@ static const char *const repair_usage[] = {
 static const char *const repair_about[] = {
     "Repairs a data directory that cannot be opened because its WAL is corrupt. Reports which",
     "records are lost by truncating the WAL at the damage, and truncates it with --yes. On a",
-    "cluster node, the data is moved aside instead, and replicated again from the other nodes. "
-    "Exit",
-    "status 3 means that damage was found and not repaired. This command does not repair",
+    "cluster node, the data is moved aside instead, and replicated again from the other nodes.",
+    "Exit status 3 means that damage was found and not repaired. This command does not repair",
     "segment files; check those with pyralog log verify.",
     NULL};
 static const char *const repair_examples[] = {"pyralog log repair ./data",

@@ -106,6 +106,7 @@ static enum pyr_err pages_fetch_all(struct client *client,
     while (err == PYR_OK && has_more) {
         err = page_fetch(client, partition, after, pages, reterr);
         if (err == PYR_OK) {
+            ASSERT(*pages);
             const struct wire_group_list_response *response =
                 &(*pages)->call.response.as.group_list_response;
             has_more = response->has_more && response->group_count > 0;

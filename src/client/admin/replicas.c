@@ -203,6 +203,7 @@ enum pyr_err pyr_replicas_read(struct pyr_client *client,
     if (err != PYR_OK) {
         return err;
     }
+    ASSERT(row);
     err = replicas_read(client->client, row, client_shard(topic, partition), ret_replicas, reterr);
     client_call_release(client->client, &call);
     return err;
@@ -256,6 +257,7 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     }
     enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
     if (err == PYR_OK) {
+        ASSERT(row);
         err = client_replicas_move(client->client, row, rows, (uint32_t)node_count, reterr);
         client_call_release(client->client, &call);
     }
@@ -311,6 +313,7 @@ static enum pyr_err transfer_step(struct client *client,
     if (err != PYR_OK) {
         return err;
     }
+    ASSERT(replicas);
     const struct pyr_replica *next = successor_of(replicas, *node);
     bool is_due = *ret_requested_ns == 0 || now_ns >= *ret_requested_ns + CLIENT_TRANSFER_RETRY_NS;
     if (!next) {
@@ -352,6 +355,7 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
     }
     uint64_t deadline_ns = client_deadline_ns(client->client, 0);
     uint32_t shard = client_shard(topic, partition);
+    ASSERT(row);
     do {
         err = transfer_step(client->client, row, shard, &node, &requested_ns, reterr);
         if (err == PYR_ERR_BUSY) {

@@ -467,6 +467,7 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
         return err;
     }
     pending = queue->last;
+    ASSERT(pending);
     err = batch_add_records(pending, args, reterr);
     if (err == PYR_OK && !pending->is_closed && pending->due_ns > 0) {
         struct pyr_producer *producer = queue->producer;

@@ -212,6 +212,8 @@ const char *shard_describe(const struct shard *shard)
 
 static struct partition **chain_of_name(struct shard *shard, const char *name)
 {
+    ASSERT(name);
+
     struct bytes text = {(const uint8_t *)name, strlen(name)};
     return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_BUCKETS];
 }

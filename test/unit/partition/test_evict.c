@@ -9,6 +9,7 @@
 #include "base/prng.h"
 #include "io/testing.h"
 #include "lib/case.h"
+/* NOLINTNEXTLINE(bugprone-suspicious-include): the test needs the internals of the cache. */
 #include "partition/cache/cache.c"
 
 #define KIBI ((size_t)1 << 10)

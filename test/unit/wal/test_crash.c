@@ -780,7 +780,7 @@ TEST(growth, pauses_on_a_full_disk)
     struct wal_counters before;
     struct wal_counters after;
     struct sim_disk *disk = sim_disk_create();
-    full_file_bytes = 16 * FILE_BYTES;
+    full_file_bytes = (uint64_t)16 * FILE_BYTES;
     CHECK_INT(session_open(&session, disk, 2), PYR_OK);
     while (io_loop_pending(session.loop) > 0) {
         session_poll(&session);
