@@ -80,9 +80,10 @@ struct pyr_batch {
     /* The consumer has reached the end of all its partitions, not counting paused ones. The batch
      * may still hold records. Later polls return new records as they arrive. */
     bool is_end;
-    bool is_partition_end; /* This partition is at its end. Also reported without records. */
-    enum pyr_gap gap;      /* Set if this batch reports a gap instead of records. */
-    int64_t gap_first;     /* First missing offset. The gap ends before offset_next. */
+    /* The consumer has read this partition to its end. The batch may be empty. */
+    bool is_partition_end;
+    enum pyr_gap gap;  /* Set if this batch reports a gap instead of records. */
+    int64_t gap_first; /* First missing offset. The gap ends before offset_next. */
 };
 
 struct pyr_consumer;

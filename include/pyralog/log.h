@@ -118,7 +118,7 @@ struct pyr_log_stat {
     int64_t corrupt_segment;    /* Base offset of the first corrupt or unreadable segment, or -1. */
     int64_t corrupt_offset;     /* First unreadable offset in corrupt_segment. */
     uint64_t compress_input_bytes; /* Bytes passed to the compressor since the log was opened. */
-    /* Stored size of compress_input_bytes, whether or not they were compressed. */
+    /* Stored size of the data passed to the compressor, even if it was left uncompressed. */
     uint64_t compress_output_bytes;
     uint64_t compress_ns; /* CPU time spent compressing. */
 };

@@ -12,7 +12,8 @@
  * Invariants:
  *   SUM-1  All CRC32C implementations agree for every seed, length and alignment.
  *   SUM-2  Computing a CRC incrementally gives the same result however the input is split.
- *   SUM-3  A digest depends on the bytes of every input and on their order.
+ *   SUM-3  A hash computed over several inputs depends on the bytes of every input and on their
+ *          order.
  *   SUM-4  No call leaves the vector registers in a state that slows later code.
  */
 #ifndef BASE_CHECKSUM_H

@@ -112,9 +112,9 @@
 #define STATE_PRODUCERS_FIRST 4
 #define STATE_PRODUCERS_MAX   4096
 
-/* Undo entries for a log's derived state, one per uncommitted batch: initial capacity, maximum, and
- * capacity retained once all is committed. Past the maximum, a truncation rebuilds the state from
- * the log. */
+/* Sizes of the undo log that rolls back a log's producer state on truncation, with one entry per
+ * uncommitted batch: initial, maximum, and kept once all is committed. Past the maximum, a
+ * truncation rebuilds the state from the log. */
 #define STATE_UNDOS_FIRST 8U
 #define STATE_UNDOS_MAX   65536U
 #define STATE_UNDOS_KEPT  256U
@@ -176,7 +176,8 @@
 /* With sync policy os, buffered entries are written to the kernel at this size. */
 #define WAL_WRITTEN_BYTES_MAX (256 * KIB)
 
-/* Maximum state entries (entries other than appends) per WAL flush. The next flush repeats them. */
+/* Maximum non-append entries, such as truncations, per WAL write. The next write repeats them for
+ * redundancy. */
 #define WAL_STATE_ENTRIES_MAX 64
 
 /* After this idle time the WAL writes a block with no new entries, which proves to recovery that
@@ -337,8 +338,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define SPIN_YIELDS 16
 #define SPIN_NS     UINT64_C(1000000)
 
-/* How long an asynchronous append lingers so that others can share its flush; about one flush
- * time. */
+/* How long an asynchronous append waits for others to share its WAL write; about the duration of
+ * one such write. */
 #define SEAL_LINGER_NS UINT64_C(200000)
 
 /* Timeouts longer than a year are treated as infinite. */
@@ -360,9 +361,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define TRASH_POLL_NS           UINT64_C(1000000000)
 #define TRASH_RETRY_NS          UINT64_C(60000000000)
 
-/* Interval between writes of a shard's hints file, which saves scrub progress and how long each
- * deleted log has awaited removal. Outside a scrub pass, the interval is at least 1/64 of that
- * grace period. Deleted logs beyond the row limit restart their grace period at each startup. */
+/* Interval between writes of a shard's hints file, which saves scrub progress and how much of each
+ * deleted log's grace period has elapsed. Between scrub passes, the interval is at least 1/64 of
+ * the grace period. The file lists at most HINTS_ROWS_MAX deleted logs; any others restart their
+ * grace period at each startup. */
 #define HINTS_INTERVAL_NS UINT64_C(60000000000)
 #define HINTS_GRACE_SHARE 64
 #define HINTS_ROWS_MAX    65536
@@ -374,8 +376,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define SCRUB_FIRST_NS       UINT64_C(60000000000)
 #define SCRUB_YIELD_NS       UINT64_C(100000000)
 
-/* Default scrub rate (1% of a slow disk) and interval (weekly). The minimum rate bounds the pause
- * after a step. */
+/* Default rate (1% of a slow disk) and interval (weekly) of the background check for corruption.
+ * The minimum rate limits how long the scrub sleeps between reads. */
 #define SCRUB_BYTES_PER_S_DEFAULT ((uint64_t)(4 * MIB))
 #define SCRUB_BYTES_PER_S_MIN     ((uint64_t)(1 * KIB))
 #define SCRUB_BYTES_PER_S_MAX     ((uint64_t)(1024 * GIB))
@@ -426,7 +428,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
  * free space. */
 #define KV_POOL_URGENT_BYTES ((uint64_t)(1 * MIB))
 
-/* Reader slots per table, two per reader, each on its own cache line. */
+/* Maximum reader registrations (slots) per key-value table. Each reader uses two, and each takes a
+ * cache line. */
 #define KV_READERS_MAX 512
 
 /* Memory that a table no longer uses is checked for reclamation each time this many objects or
@@ -611,8 +614,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define GROUP_IDLE_MS         INT64_C(604800000)
 #define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
 
-/* How long offset commits may be held back while in-flight writes drain so that a group can be
- * deleted. */
+/* How long new offset commits may be delayed while the deletion of a consumer group waits for
+ * writes in flight. */
 #define GROUP_DRAIN_NS UINT64_C(1000000000)
 
 /* Group records being committed at once per `__offsets` partition, and how long a request waits for

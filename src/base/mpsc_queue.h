@@ -15,7 +15,8 @@
  *
  * Invariants:
  *   RNG-1  Every pushed item is popped exactly once, in FIFO order per producer.
- *   RNG-2  After mpsc_arm() returns true, the next push reports that the consumer must be woken.
+ *   RNG-2  Once the queue's consumer has asked to be woken (mpsc_arm() returned true), the next
+ *          push tells its caller to wake the consumer.
  *   RNG-3  The queue never holds more than its capacity.
  */
 #ifndef BASE_MPSC_QUEUE_H
@@ -56,8 +57,8 @@ bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item, bool *ret_must_wake);
 /** Dequeue an item, or return NULL if the queue is empty. Consumer only. */
 void *mpsc_pop(struct mpsc_queue *mpsc_queue);
 
-/** Prepare to sleep. Returns false, leaving the queue unarmed, if an item is ready. Consumer
- * only. */
+/** Mark the consumer as about to sleep, so that the next push asks to wake it. Returns false
+ * instead if an item is ready. Consumer only. */
 bool mpsc_arm(struct mpsc_queue *mpsc_queue);
 
 /** Mark the consumer as awake. Consumer only. */

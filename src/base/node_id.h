@@ -70,7 +70,8 @@ static inline bool storage_id_same_disk(const struct storage_id *left,
     return memcmp(left->value, right->value, STORAGE_ID_DISK_BYTES) == 0;
 }
 
-/** Return the assignment epoch encoded in @id, the storage id of a replica on @disk. */
+/** Return the assignment epoch, which tells apart successive assignments of a partition to one
+ * node. It is encoded in @id, the storage id of a replica on @disk. */
 static inline uint32_t storage_id_assignment_epoch(const struct storage_id *id,
                                                    const struct storage_id *disk)
 {

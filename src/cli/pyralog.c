@@ -26,7 +26,7 @@ int main(int argc, char **argv)
 {
     ASSERT(argc > 0);
 
-    /* Skip the global options for now. They are moved behind the command's words below. */
+    /* Skip any global options that precede the command name. They are moved after it below. */
     char **leading = argv + 1;
     int leading_count = args_count_leading(&globals, argc - 1, (const char *const *)leading);
     argc -= leading_count;

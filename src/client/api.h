@@ -46,7 +46,7 @@ MUST_CHECK enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                            struct client_call *ret_call,
                                            struct pyr_error *reterr);
 
-/** Mark this thread as running callbacks. @callback_thread must stay valid until
+/** Mark this thread as running producer delivery callbacks. @callback_thread must stay valid until
  * api_callback_exit. */
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread);
 

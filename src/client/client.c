@@ -313,7 +313,8 @@ void client_call_sync_all(struct client *client, struct client_request *requests
         struct pyr_error refusal;
         call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
         call->done = sync_call_done;
-        call->ctx = &ended; /* cppcheck-suppress autoVariables ; as above. */
+        /* cppcheck-suppress autoVariables ; this function waits for every call to complete. */
+        call->ctx = &ended;
         if (client_call_start(client, call, &requests[index].message, NULL, &refusal) == PYR_OK) {
             started++;
         } else {

@@ -23,8 +23,8 @@
  *   CLI-1  every client call that was started completes exactly once. It overruns its deadline by
  *          at most the duration of one connection attempt
  *   CLI-2  PYR_ERR_TIMEOUT is the only error after which a change may have taken effect
- *   CLI-3  the calls of a stream reach the log in the order in which they were started, or not at
- *          all
+ *   CLI-3  client calls that are issued on the same stream (an ordered sequence of calls) reach the
+ *          log in the order in which they were started, or not at all
  *
  * All functions are thread-safe. `done` runs on shared I/O threads: it may start more calls but
  * must not block. client_options bounds memory use. See docs/reference/formats/wire.md for the
@@ -164,14 +164,15 @@ struct client_call {
     struct client_link *link;
     uint64_t sent_ns;
     uint64_t due_ns; /* When to try next. */
-    /* When to stop retrying if nodes report that the log does not exist; 0: none has yet. */
+    /* When to stop retrying after a "log does not exist" response; 0 until the first such
+     * response. */
     uint64_t missing_ns;
     uint32_t tries;
     uint8_t state;
     bool is_connecting;      /* Waiting for a connection. */
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
-    /* A conditional append found a different log end offset. Later calls of the stream may still
-     * succeed. */
+    /* A conditional append failed because the log did not end at the expected offset. Later calls
+     * in the same client_stream may still succeed. */
     bool is_condition_failed;
     struct client_call *next;
     struct client_call *previous;
@@ -266,7 +267,8 @@ struct io *client_io(struct client *client);
 
 /* A one-shot timer, owned by the caller. Zero it, then set run and ctx. */
 struct client_timer {
-    void (*run)(struct client_timer *timer); /* Runs on the housekeeper thread; must not block. */
+    /* Runs on the client's background thread; must not block. */
+    void (*run)(struct client_timer *timer);
     void *ctx;
     uint64_t due_ns; /* This and the following fields are private. */
     bool is_listed;

@@ -23,20 +23,20 @@
 
 enum call_state {
     CALL_ENDED,   /* Completed, or not started. */
-    CALL_WAITING, /* In the waiting list, for a retry or a connection. */
+    CALL_WAITING, /* Queued until its retry is due or a connection is ready. */
     CALL_SENT,
 };
 
 /* One connection to a node. */
 struct client_link {
     uint64_t connection; /* 0: not connected. */
-    uint64_t retry_ns;   /* Earliest time of the next attempt. */
+    uint64_t retry_ns;   /* Earliest time of the next connection attempt. */
     uint32_t failures;   /* Consecutive failures. */
     bool is_wanted;
     bool is_unresponsive;      /* Connected but unresponsive; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
-    /* Do not mark the link unresponsive before this time, because other nodes report its node as
-     * the leader. */
+    /* Other nodes report this node as the leader, so do not mark the connection unresponsive before
+     * this time. */
     uint64_t trust_ns;
 };
 
@@ -96,13 +96,13 @@ struct client {
     bool has_work;
     bool is_closing;
     bool is_used;     /* Calls were sent since the background thread last slept. */
-    uint64_t wake_ns; /* The housekeeper's next scheduled wakeup. */
+    uint64_t wake_ns; /* When the background thread will next wake up. */
     struct prng prng;
 
     struct call_slot slots[CLIENT_CALLS_MAX];
     uint32_t free_slots[CLIENT_CALLS_MAX];
     uint32_t free_count;
-    uint32_t slots_used; /* Number of slots ever used. */
+    uint32_t slots_used; /* Number of elements of `slots` that have ever held a call. */
     struct client_call *waiting;
     struct client_call *ended; /* Completed calls whose callback has not run yet. */
     struct client_timer *timers;
@@ -114,8 +114,8 @@ struct client {
 
     struct client_topic *topics;
     bool is_stale;            /* Metadata needs a refresh. */
-    bool is_refreshing;       /* A refresh is in flight. */
-    uint64_t refresh_ns;      /* Earliest time of the next attempt. */
+    bool is_refreshing;       /* A metadata refresh is in flight. */
+    uint64_t refresh_ns;      /* Earliest time of the next connection attempt. */
     uint64_t last_refresh_ns; /* Start time of the last refresh. */
     struct client_call refresh;
 
@@ -144,7 +144,7 @@ static inline uint32_t lane_of(uint32_t lane, bool is_read)
     return (2 * lane) + is_read;
 }
 
-/** Wake the housekeeper. The caller must hold the lock. */
+/** Wake the client's background thread. The caller must hold the lock. */
 void client_wake(struct client *client);
 
 /* -- Links, under the lock -- */
@@ -180,7 +180,7 @@ void links_on_response(struct client *client, uint64_t connection, uint64_t now_
 MUST_CHECK enum pyr_err links_check_addresses(const struct client *client,
                                               struct pyr_error *reterr);
 
-/** Detach the closed @connection from its link. */
+/** Record that @connection, the client's connection to a node, has closed. */
 void links_on_closed(struct client *client, uint64_t connection);
 
 /** Handle the handshake response @frame. Call this without the lock. */
@@ -193,7 +193,7 @@ void links_on_handshake(struct client *client,
 /** Return the link to send @call on, or NULL if its node is not known yet. */
 struct client_link *call_link(struct client *client, struct client_call *call, uint64_t now_ns);
 
-/** Record the @leader hint from a response to @call; 0 means no hint. */
+/** Record that a response to @call named @leader as the current leader; 0 means it named none. */
 void apply_leader_hint(struct client *client,
                        const struct client_call *call,
                        struct node_id leader);

@@ -2,9 +2,9 @@
 /*
  * The client's cache of topic metadata: partitions, replicas and leaders.
  *
- * Most leader changes are learned from hints in NOT_LEADER responses. A full refresh covers all
- * open topics in one request. It runs after a topic is opened, a log is reported missing, or a hint
- * names an unknown node, and also periodically to discover new partitions.
+ * Most leader changes are learned from NOT_LEADER responses, which name the new leader. A full
+ * refresh covers all open topics in one request. It runs after a topic is opened, a log is reported
+ * missing, or a response names an unknown node, and also periodically to discover new partitions.
  *
  * Only the controller can confirm that a topic does not exist, because other nodes may lag.
  */

@@ -147,7 +147,8 @@ static bool call_apply_status(struct client *client,
         call_retry(client, call);
         return false;
     }
-    /* A definite error for an idempotent request also applies to its earlier attempts. */
+    /* For an idempotent request, a definite rejection proves that its earlier attempts had no
+     * effect either. */
     bool is_sure = call->is_idempotent && status->err != PYR_ERR_TIMEOUT &&
                    (status->err != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
     call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;

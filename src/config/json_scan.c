@@ -157,16 +157,18 @@ static bool check_encoding(struct scanner *scanner)
     ASSERT(scanner->at == 0);
 
     if (scanner->count >= sizeof mark && memcmp(scanner->data, mark, sizeof mark) == 0) {
-        return syntax_error(scanner, 0, "a byte order mark; allowed: UTF-8 without one");
+        return syntax_error(
+            scanner, 0,
+            "the file starts with a byte order mark (BOM); save it as UTF-8 without a BOM");
     }
     size_t at = 0;
     while (at < scanner->count) {
         if (scanner->data[at] == 0) {
-            return syntax_error(scanner, at, "a zero byte; allowed: UTF-8 text");
+            return syntax_error(scanner, at, "unexpected NUL byte; save the file as UTF-8 text");
         }
         size_t bytes = utf8_bytes((struct bytes){scanner->data + at, scanner->count - at});
         if (bytes == 0) {
-            return syntax_error(scanner, at, "bytes that are not UTF-8; allowed: UTF-8 text");
+            return syntax_error(scanner, at, "invalid UTF-8; save the file as UTF-8 text");
         }
         at += bytes;
     }
@@ -198,9 +200,8 @@ static bool skip_blanks(struct scanner *scanner)
             blank_out_comment(scanner);
         } else if (byte == '#' || (byte == '/' && next == '*')) {
             return syntax_error(scanner, scanner->at,
-                                byte == '#'
-                                    ? "a comment with '#'; allowed: // to the end of the line"
-                                    : "a comment with '/*'; allowed: // to the end of the line");
+                                byte == '#' ? "'#' comments are not supported; use // instead"
+                                            : "'/*' comments are not supported; use // instead");
         } else {
             break;
         }
@@ -238,8 +239,7 @@ static bool scan_unicode_escape(struct scanner *scanner)
         return syntax_error(scanner, scanner->at, "an escape \\u without four hexadecimal digits");
     }
     if (code == 0) {
-        return syntax_error(scanner, scanner->at,
-                            "the escape \\u0000; allowed: text without zero bytes");
+        return syntax_error(scanner, scanner->at, "a string must not contain \\u0000 (NUL)");
     }
     size_t bytes = ESCAPE_BYTES;
     if (code >= SURROGATE_FIRST && code <= SURROGATE_LAST) {
@@ -251,7 +251,7 @@ static bool scan_unicode_escape(struct scanner *scanner)
                        low <= SURROGATE_LAST;
         if (!is_pair) {
             return syntax_error(scanner, scanner->at,
-                                "half of a surrogate pair; allowed: both halves");
+                                "unpaired UTF-16 surrogate escape; write the character itself");
         }
         bytes += ESCAPE_BYTES;
     }
@@ -369,8 +369,7 @@ static bool scan_literal(struct scanner *scanner, struct config_token *token)
         return fail_expected(scanner, "a value: \"text\", 16, true, false, {...} or [...]");
     }
     if (word.count > CONFIG_NUMBER_BYTES_MAX) {
-        return syntax_error(scanner, scanner->at,
-                            "a number of too many digits; allowed: 32 at most");
+        return syntax_error(scanner, scanner->at, "the number is too long (maximum 32 characters)");
     }
     token->source = word;
     scanner->at += word.count;
@@ -386,7 +385,7 @@ static bool scan_value(struct scanner *scanner)
     ASSERT(scanner->at < scanner->count);
 
     if (out->token_count == CONFIG_VALUES_MAX) {
-        return syntax_error(scanner, scanner->at, "too many values; allowed: 1024 in a file");
+        return syntax_error(scanner, scanner->at, "the file has too many values (maximum 1024)");
     }
     struct config_token *token = &out->tokens[out->token_count];
     *token = (struct config_token){.key = scanner->key_position,
@@ -399,7 +398,8 @@ static bool scan_value(struct scanner *scanner)
     bool is_taken = true;
     if (byte == '{' || byte == '[') {
         if (scanner->depth == CONFIG_DEPTH_MAX) {
-            return syntax_error(scanner, scanner->at, "nested too deep; allowed: 8 levels");
+            return syntax_error(scanner, scanner->at,
+                                "objects and lists are nested more than 8 levels deep");
         }
         token->kind = byte == '{' ? CONFIG_KIND_OBJECT : CONFIG_KIND_LIST;
         scanner->expected = byte == '{' ? EXPECT_FIRST_KEY : EXPECT_FIRST_VALUE;
@@ -522,7 +522,7 @@ static bool scan_all(struct scanner *scanner)
         }
     } while (scanner->depth > 0 || scanner->expected != EXPECT_AFTER);
     if (scanner->at < scanner->count) {
-        return fail_expected(scanner, "end of file after the top-level value");
+        return fail_expected(scanner, "nothing more, because the JSON document has ended");
     }
     return true;
 }

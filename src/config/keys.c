@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "config/value.h"
 
-/* Suggest a name if its edit distance is at most 2, or a quarter of its length. */
+/* Suggest a known key for a misspelled one if the edit distance is at most 2, or at most a quarter
+ * of the name's length. */
 enum { DISTANCE_MIN = 2, DISTANCE_SHARE = 4 };
 
 #define CONFIG_MEMBER_NODE  node

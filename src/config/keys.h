@@ -8,7 +8,8 @@
  *
  * Invariants:
  *   CFG-1  Every value set from a file, environment variable or option is within its key's range.
- *   CFG-2  No key path is also a section, and no two keys map to the same environment variable.
+ *   CFG-2  No name is both a configuration key and a section that contains other keys, and no two
+ *          keys map to the same environment variable.
  *
  * The table is constant. A target is not thread-safe, and the caller provides all memory.
  */
@@ -108,7 +109,7 @@ struct config_target {
     const struct config_table *table;
     void *values;
     struct config_origin *origins; /* One per key. */
-    const char *file_name;         /* "" until a file is read. */
+    const char *file_name;         /* Name of the configuration file; "" until one is read. */
 };
 
 #define CONFIG_FIELD_NUMBER(field)       int64_t field;

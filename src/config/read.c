@@ -16,7 +16,7 @@
 struct level {
     const cJSON *item;
     const cJSON *next;  /* Next member to parse. */
-    size_t first_token; /* Token index of the first member. */
+    size_t first_token; /* Index of the token of this JSON object's first member. */
     size_t path_bytes;  /* Length of this object's key path. */
 };
 
@@ -303,7 +303,7 @@ enum pyr_err config_read(struct config_target *target,
     cJSON *root = cJSON_ParseWithLength(scan->plain, scan->plain_count);
     if (!root) {
         /* CFG-4: the input is valid, so cJSON can only fail for lack of memory. */
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "read '%s': out of memory", file_name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot read '%s': out of memory", file_name);
     }
     walk(&reader, root);
     cJSON_Delete(root);

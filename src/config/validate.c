@@ -30,7 +30,8 @@ static const struct {
     {"network.http_address", {"network.allow_insecure"}},
 };
 
-/* Return whether a rule for @path saw a default in place of a value that was already rejected. */
+/* Return whether @path, or a key that its validation depends on, already had its value rejected.
+ * Further errors about it would be misleading. */
 static bool depends_on_rejected(const struct config_target *target, const char *path)
 {
     bool is_rejected = config_is_rejected(target, path);
@@ -127,10 +128,10 @@ void config_validate(struct config_target *target, struct config_problems *probl
     validate_quorums(target, problems);
     if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
         config_report_invalid(target, "topics.defaults.write_through",
-                              "true only where topics.defaults.sync is \"os\"", problems);
+                              "false, unless topics.defaults.sync is \"os\"", problems);
     }
     if (config->topic.sync_on_write && config->node.cache_enabled) {
         config_report_invalid(target, "storage.segment_config.sync_on_write",
-                              "true only where storage.cache_config.enabled is false", problems);
+                              "false, unless storage.cache_config.enabled is false", problems);
     }
 }

@@ -6,8 +6,8 @@
  * against the key that has to change.
  *
  * Invariants:
- *   CFG-6  In a valid configuration 1 <= W <= N and 1 <= R <= N, and W + R > N unless
- *          unclean_election is set.
+ *   CFG-6  In a valid configuration, the write quorum W and the read quorum R are each between 1
+ *          and the replication factor N. Also, W + R > N unless unclean_election is set.
  */
 #ifndef CONFIG_VALIDATE_H
 #define CONFIG_VALIDATE_H

@@ -320,13 +320,12 @@ static void put_range(const struct config_key *key, const char *what, struct str
 {
     const struct config_range *range = &key->range;
 
-    strbuf_format(text, "%s%s from ", range->has_zero ? "0, or " : "", what);
+    strbuf_format(text, "%s%s %s ", range->has_zero ? "0, or " : "", what,
+                  range->max < INT64_MAX ? "from" : "at least");
     put_amount(key, range->min, text);
     if (range->max < INT64_MAX) {
         strbuf_put(text, " to ");
         put_amount(key, range->max, text);
-    } else {
-        strbuf_put(text, " on");
     }
     if (range->step > 0) {
         strbuf_put(text, " in steps of ");

@@ -118,7 +118,8 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger tr
         return 0;
     }
     if (options->policy != PARTITION_POLICY_ALWAYS) {
-        /* Seal after half of the sync interval, leaving the other half for the WAL write. */
+        /* Close the batch after half of the sync interval, leaving the other half for the WAL
+         * write. */
         return log->batch_opened_ns + options->interval_ns / 2;
     }
     if (!shard_can_flush(log->partition->shard)) {
@@ -335,7 +336,7 @@ static enum pyr_err submit_if_due(struct pyr_log *log,
         err = log_seal(log, reterr);
         shard_kick(log->partition->shard);
     } else if (is_first) {
-        log_seal_ready(log->store, trigger); /* Arms the timer that will seal the batch. */
+        log_seal_ready(log->store, trigger); /* Start the new batch's linger timer. */
     }
     if (!options->is_cached) {
         /* Start the segment write in parallel with the WAL write. */

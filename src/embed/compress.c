@@ -5,7 +5,8 @@
 #include "io/io.h"
 #include "record/compress.h"
 
-/* Batches of single appends never exceed this. A larger batch, from one call, is not compressed. */
+/* Size of the compression buffer. Only a batch appended in a single call can be larger, and it is
+ * left uncompressed. */
 #define SCRATCH_BYTES ((size_t)(1 << 20))
 
 enum pyr_err compressor_init(struct compressor *compressor, struct io *io, struct pyr_error *reterr)

@@ -49,9 +49,9 @@ struct pyr_kv {
     /* Snapshots; see kv_snapshot.c. The counters are guarded by `lock`. */
     pthread_mutex_t snapshot_lock; /* Allows one snapshot at a time. */
     int64_t offset_start;          /* Log start offset when the table was loaded. */
-    bool is_complete;         /* No record has been appended to the log except through the table. */
-    int64_t snapshot_version; /* The next open replays the log from this version. */
-    uint64_t snapshot_bytes;  /* Size of the last snapshot. */
+    bool is_complete; /* The table reflects its whole log: no record was appended directly. */
+    int64_t snapshot_version;      /* The next open replays the log from this version. */
+    uint64_t snapshot_bytes;       /* Size of the last snapshot. */
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
     pthread_t snapshot_thread;
     bool has_snapshot_thread;    /* The snapshot thread was started and must be joined. */

@@ -2,9 +2,9 @@
 /*
  * Keeps all secondary indexes of a table in sync with it.
  *
- * A write updates the table and its indexes under the table lock. Indexes are published before the
- * table, because an index scan takes its version from the table and must find that version in the
- * index.
+ * A write updates the table and its indexes under the table lock. It becomes visible in the indexes
+ * first, because an index scan reads at the table's latest visible version and must find that
+ * version in the index.
  */
 #include "base/assert.h"
 #include "embed/kv.h"

@@ -61,7 +61,7 @@ struct kv_txn_write {
 
 struct pyr_kv_txn {
     struct pyr_kv *kv;
-    struct pyr_kv_reader *reader; /* Pinned for the whole transaction. */
+    struct pyr_kv_reader *reader; /* Holds the table snapshot that the transaction reads. */
     struct kv_read_set reads;
     /* Maps each key to a pointer to its buffered write, so that rewriting a key does not move the
      * map node. */
@@ -70,7 +70,8 @@ struct pyr_kv_txn {
     struct kv_txn_write *events;
     struct kv_txn_write *events_last;
     uint64_t event_count;
-    uint64_t bytes;          /* Memory used by buffered writes, events and ranges. */
+    /* Memory used by the transaction's buffered writes, keyless records and scanned key ranges. */
+    uint64_t bytes;
     struct pyr_error failed; /* The first error. If set, the commit fails with it. */
     struct pyr_kv_entry
         lookahead; /* The next table entry of the scan, read ahead; valid if has_lookahead. */

@@ -287,7 +287,8 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
     return PYR_OK;
 }
 
-/* Wait until the log has committed up to @offset_end, and then publish up to there (EMB-7). */
+/* Wait until the log has committed up to @offset_end, then make the writes below it visible to
+ * readers (EMB-7). */
 static enum pyr_err wait_and_publish(struct pyr_kv *kv,
                                      int64_t offset_end,
                                      struct pyr_error *reterr)

@@ -90,15 +90,15 @@ void log_discard_on_disk_full(struct pyr_store *store);
  * holds the store lock. */
 bool log_is_blocked_on_disk_full(const struct pyr_log *log);
 
-/** Make acknowledged records readable (EMB-6) by sealing the open batch, unless the sync policy
- * waits for the disk anyway. If the WAL is full, they stay unreadable until it has space. The
- * caller holds the store lock. */
+/** Seal the batch that is being filled, so that its acknowledged records become readable (EMB-6).
+ * Does nothing if the sync policy makes appends wait for the disk. If the WAL is full, the records
+ * stay unreadable until it has space. The caller holds the store lock. */
 void log_flush_for_readers(struct pyr_log *log);
 
 /* The reason for checking which open batches to seal. */
 enum seal_trigger {
     SEAL_TRIGGER_TICK, /* Event loop iteration: seal only the batches that are due. */
-    /* A caller is about to wait for its append, so do not wait for more records. */
+    /* A caller is about to block on its append, so close the batch without lingering. */
     SEAL_TRIGGER_WAITER,
     SEAL_TRIGGER_SYNC, /* Explicit sync: seal every batch. */
 };

@@ -180,7 +180,7 @@ static void *housekeeper_main(void *ctx)
         if (housekeeper_must_drive(store, now_ns)) {
             bool has_woken = store_drive(store, IO_TIME_NEVER);
             /* If an application thread was woken, it will probably append again and run the event
-             * loop itself, so leave the loop to it. */
+             * loop itself, so this background thread stops running the loop. */
             store->housekeeper_iterations =
                 has_woken ? store->housekeeper_iterations : store->iterations;
             store_ensure_driver(store);
@@ -203,7 +203,7 @@ static enum pyr_err housekeeper_start(struct pyr_store *store, struct pyr_error 
     int mask_error = pthread_sigmask(SIG_SETMASK, &before, NULL);
     ASSERT(mask_error == 0);
     if (error != 0) {
-        return err_set_errno(reterr, error, "start the store's housekeeper thread");
+        return err_set_errno(reterr, error, "cannot start the store's housekeeper thread");
     }
     store->has_housekeeper = true;
     return PYR_OK;
@@ -277,7 +277,7 @@ static enum pyr_err store_io_open(struct pyr_store *store,
                                                  .helps_while_waiting = true};
     int error = io_loop_create(store->io, &loop_options, &store->loop);
     if (error != 0) {
-        return err_set_errno(reterr, error, "create the store's event loop");
+        return err_set_errno(reterr, error, "cannot create the store's event loop");
     }
     return PYR_OK;
 }

@@ -64,7 +64,8 @@ void log_flush_for_readers(struct pyr_log *log)
 {
     bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
     if (log->has_open_batch && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
-        shard_kick(log->partition->shard); /* From here on, the WAL enforces the sync deadline. */
+        /* Make sure that a thread runs the event loop, so that the WAL syncs the batch on time. */
+        shard_kick(log->partition->shard);
         store_ensure_driver(log->store);
     }
 }
@@ -154,7 +155,7 @@ static enum pyr_err run_wait_unlock(struct pyr_reader *reader,
 }
 
 /* Take the next batches from the cache chunk or segment in reader->view, and release the store
- * lock. If there are none, the caller must retry. */
+ * lock. If no batches were available, the caller must retry. */
 static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)

@@ -92,9 +92,9 @@ static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
     }
 }
 
-/* Return whether @waiter must fail because the disk is full and its batch was discarded. A thread
- * waiting for a sync instead waits for the records that were not discarded, and fails only if the
- * full disk blocks those too. */
+/* Return whether @waiter must fail because a full disk caused its batch to be discarded. A thread
+ * that waits for a sync ignores discarded records; it fails only if the full disk also blocks the
+ * remaining ones. */
 static bool waiter_hit_disk_full(struct waiter *waiter)
 {
     if (waiter->kind == WAITER_PROGRESS || waiter->is_passive) {
@@ -265,8 +265,8 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
 }
 
 /* Yield the CPU a few times, and return whether the wait ended meanwhile. When many threads share a
- * flush, this usually avoids a sleep and wakeup, which cost more than the rest of an append. Called
- * without the lock, and with is_posted set so that no thread posts the semaphore. */
+ * WAL write, this usually avoids a sleep and wakeup, which cost more than the rest of an append.
+ * Called without the lock, and with is_posted set so that no thread posts the semaphore. */
 static bool waiter_spin(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
     uint64_t now_ns = io_now_mono_ns(store->io);

@@ -45,7 +45,7 @@ struct pyr_log;
 /* The condition that a thread waits for. */
 enum waiter_kind {
     WAITER_COMMITTED, /* Wait until the log is committed up to an offset. */
-    WAITER_WRITTEN,   /* The log is written to the kernel up to an offset. */
+    WAITER_WRITTEN,   /* Wait until the log is written to the kernel up to an offset. */
     WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
     WAITER_PROGRESS,  /* The shard completed some work, which may have freed buffer space. */
 };
@@ -80,7 +80,8 @@ struct pyr_store {
     struct dir dir;
     struct pyr_recovery recovery;
     char description[256];
-    bool has_housekeeper;     /* The housekeeper is running. Used only by open and close. */
+    /* The background (housekeeper) thread is running. Used only by open and close. */
+    bool has_housekeeper;
     const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
     pthread_mutex_t lock; /* Guards the shards and all fields below. */
@@ -89,9 +90,10 @@ struct pyr_store {
     bool is_cached; /* The write cache is enabled. */
     bool is_closing;
     bool is_driven;
-    bool has_async_appends; /* An asynchronous append started since the housekeeper's last check. */
-    uint64_t iterations;    /* Number of event loop iterations so far. */
-    /* The value of `iterations` when the housekeeper thread last checked. */
+    /* An asynchronous append has started since the background thread last checked. */
+    bool has_async_appends;
+    uint64_t iterations; /* Number of event loop iterations so far. */
+    /* The event loop's iteration count when the background thread last checked it. */
     uint64_t housekeeper_iterations;
     uint64_t housekeeper_until_ns; /* When the background thread wakes; 0 while it is awake. */
     struct waiter *waiters_first;

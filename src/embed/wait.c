@@ -54,7 +54,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
     }
     if (err != PYR_OK) {
         store_lock(log->store);
-        /* Called only to get the error message. */
+        /* shard_health() is called only to fill in the error message. */
         (void)shard_health(log->partition->shard, reterr);
         store_unlock(log->store);
     }

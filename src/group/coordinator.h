@@ -93,14 +93,15 @@ MUST_CHECK enum pyr_err coordinator_create(struct io *io,
 /** Free @coordinator, which may be NULL. */
 void coordinator_destroy(struct coordinator *coordinator);
 
-/** Drop all groups because another node now coordinates them. Pending requests keep the verdict
- * WIRE_VERDICT_WAIT. */
+/** Drop all groups because another node now coordinates them. Pending requests are not
+ * completed. */
 void coordinator_clear(struct coordinator *coordinator);
 
 /* -- Member requests. Only @wait is retained. They return false if the call must be repeated later.
  * -- */
 
-/** Handle a join request. When it is DONE, get the generation through coordinator_find. */
+/** Handle a join request. Once it has succeeded, get the new generation through
+ * coordinator_find. */
 bool coordinator_join(struct coordinator *coordinator,
                       const struct group_join_request *request,
                       struct group_wait *wait);
@@ -145,14 +146,14 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns);
 
 /* -- Records -- */
 
-/** Dequeue the next group whose record must be written, or return NULL. The group does not change
- * until coordinator_saved. */
+/** Dequeue the next group whose membership must be written to `__offsets`, or return NULL. The
+ * group does not change until coordinator_saved. */
 struct group *coordinator_next_unsaved(struct coordinator *coordinator);
 
 /** Return the name of @group. */
 struct bytes group_name(const struct group *group);
 
-/** Return the encoded size of the record of @group. */
+/** Return the encoded size of the `__offsets` record that stores the state of @group. */
 size_t group_record_bytes(const struct group *group);
 
 /** Encode the record of @group into @data, which must hold group_record_bytes() bytes. */

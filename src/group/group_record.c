@@ -17,7 +17,7 @@
 
 enum {
     VERSION = 1,
-    /* Version, state, generation, member count and leader index. */
+    /* Size of the header: version, state, generation, member count and leader index. */
     HEAD_BYTES = GROUP_RECORD_HEAD_BYTES,
     AT_STATE = 1,
     AT_GENERATION = 2,

@@ -34,7 +34,8 @@ struct group_member {
 struct group {
     struct coordinator *coordinator;
     struct list_node node;
-    struct list_node unsaved; /* Linked until coordinator_next_unsaved returns the group. */
+    /* Link in the queue of groups whose state must be written to `__offsets`. */
+    struct list_node unsaved;
     /* The group's state is being written to `__offsets` and must not change until that commits. */
     bool is_saving;
     enum group_state state;

@@ -50,7 +50,8 @@ struct group_offset {
 struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
-    /* Set by offsets_expire to the affected group. Valid until the next offsets_apply. */
+    /* The group that offsets_expire chose to expire or refresh. Valid until the next
+     * offsets_apply. */
     struct bytes group;
 };
 
@@ -105,7 +106,8 @@ struct group_commit {
     struct bytes group;
     const struct group_offset *rows;
     size_t row_count;
-    int64_t now_ms; /* The current time on the log's clock. */
+    /* The current time, by the clock that the `__offsets` log uses for retention. */
+    int64_t now_ms;
 };
 
 /**
@@ -122,9 +124,9 @@ MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        struct pyr_error *reterr);
 
 /** Build the batch that deletes the longest-idle group, if it has been idle for @idle_ms at
- * @now_ms. If that group still has members, the batch rewrites its record to restart the idle time
- * instead. @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. The leader calls this
- * periodically. */
+ * @now_ms. If that group still has members, the batch instead rewrites the group's membership
+ * record, which restarts the idle time. @memory should hold OFFSETS_BATCH_BYTES_MAX bytes. The
+ * leader calls this periodically. */
 MUST_CHECK enum pyr_err offsets_expire(const struct offsets *offsets,
                                        int64_t now_ms,
                                        int64_t idle_ms,

@@ -195,8 +195,8 @@ int file_posix_read_resident(struct io *io,
         if (count == 0) {
             break;
         }
-        done +=
-            (size_t)count; /* After a short read, the next call fails if the page is not cached. */
+        /* After a short read, the next read fails if the rest is not in the page cache. */
+        done += (size_t)count;
     }
     *ret_count = done;
     return 0;

@@ -118,7 +118,8 @@ int file_posix_lock(struct io *io,
                     int64_t *ret_holder,
                     struct io_file **ret_file);
 
-/* The file operations of struct io_ops, for the initializers of both backends. */
+/* Initializers for the file operations in struct io_ops, shared by the POSIX and io_uring
+ * backends. */
 #define FILE_POSIX_SLOTS                                                                           \
     .open = file_posix_open, .close = file_posix_close, .read_at = file_posix_read_at,             \
     .read_resident = file_posix_read_resident, .write_at = file_posix_write_at,                    \

@@ -14,7 +14,7 @@ enum pyr_err fork_guard_create(const uint8_t **ret_mark, struct pyr_error *reter
     void *page =
         mmap(NULL, FORK_MARK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) {
-        return err_set_errno(reterr, errno, "map a page for fork detection");
+        return err_set_errno(reterr, errno, "cannot map a page for fork detection");
     }
     *(uint8_t *)page = 1;
     /* If unsupported, forks go undetected. */

@@ -48,8 +48,8 @@ enum next_step {
     STEP_AGAIN, /* Resubmit from resume_at(). */
 };
 
-/* Decide whether the transfer is done after one read or write covered its bytes [@from, @reached).
- * Return 0, or the errno value that ends the transfer. */
+/* Decide whether @transfer is complete, now that one read or write has moved bytes [@from,
+ * @reached) of it. Return 0, or the errno value that ends the transfer. */
 static int step_after(const struct io_transfer *transfer,
                       size_t from,
                       size_t reached,

@@ -157,8 +157,8 @@ MUST_CHECK int io_open(struct io *io, const char *path, uint32_t flags, struct i
 /** Close @file, which may be NULL. No operation on it may be in flight. */
 void io_close(struct io *io, struct io_file *file);
 
-/** Read into @span at @position. *@ret_count is short at the file's end, and may be short
- * elsewhere. */
+/** Read from @file at @position into @span. *@ret_count may be less than requested, even before the
+ * end of the file. */
 MUST_CHECK int io_read_at(struct io *io,
                           struct io_file *file,
                           struct bytes_mut span,
@@ -303,7 +303,7 @@ MUST_CHECK int io_loop_create(struct io *io,
 /** Destroy @loop, which may be NULL. Nothing may be in flight on it. */
 void io_loop_destroy(struct io_loop *loop);
 
-/** Return the environment of @loop. */
+/** Return the I/O environment that @loop was created in. */
 struct io *io_loop_io(struct io_loop *loop);
 
 /** Queue @op, which the loop keeps until complete() is called. It may start now or at the next

@@ -34,8 +34,8 @@ void loop_deinit(struct io_loop *loop)
 
 void loop_notify(struct io_loop *loop)
 {
-    /* The event was published first, with sequential consistency. So either the waiter saw it
-     * before sleeping, or this thread sees the waiter asleep. IO-5 */
+    /* IO-5: the caller has already published its event, with sequential consistency. So either the
+     * waiting thread saw the event before sleeping, or this thread sees that it is asleep. */
     if (atomic_load(&loop->sleeper) != 0 && atomic_exchange(&loop->sleeper, 0) != 0) {
         int errno_before = errno; /* A signal handler must preserve errno. */
         loop->io->ops->kick(loop);

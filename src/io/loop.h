@@ -70,7 +70,7 @@ void loop_deinit(struct io_loop *loop);
 /** Add @op with its result to the completed operations, and wake the waiter. Thread-safe. */
 void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t count_done);
 
-/** Add @job to the finished jobs, and wake the waiter. Thread-safe. */
+/** Add @job to the finished jobs, and wake the thread in io_loop_wait. Thread-safe. */
 void loop_job_finished(struct io_loop *loop, struct io_job *job);
 
 /** Keep @loop from being destroyed until loop_unpin(). Thread-safe. */
@@ -82,7 +82,7 @@ void loop_unpin(struct io_loop *loop);
 /** Record that a mailbox of @loop holds an item, and wake the waiter. Thread-safe. */
 void loop_mail_arrived(struct io_loop *loop);
 
-/** Wake the waiter if it is asleep. Thread-safe and async-signal-safe. */
+/** Wake the thread that is asleep in io_loop_wait, if any. Thread-safe and async-signal-safe. */
 void loop_notify(struct io_loop *loop);
 
 /** Mark the thread in io_loop_wait as sleeping. Return false instead if an event is pending, or if
@@ -92,13 +92,13 @@ MUST_CHECK bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns);
 /** Return until when the waiter may sleep: @deadline_ns or the earliest timer. */
 uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns);
 
-/** Mark the waiter as awake again. Waiter only. */
+/** Mark the thread that waits on @loop as awake again. Only that thread may call this. */
 void loop_sleep_end(struct io_loop *loop);
 
 /** Return whether a dispatch would deliver something. Any thread. */
 bool loop_has_events(struct io_loop *loop);
 
-/** Add @mailbox to those that @loop empties. The owner only. */
+/** Attach @mailbox, so that @loop delivers its items. Call only on the thread that owns @loop. */
 void loop_mailbox_add(struct io_loop *loop, struct io_mailbox *mailbox);
 /** Remove @mailbox from those that @loop empties. The owner only. */
 void loop_mailbox_remove(struct io_loop *loop, struct io_mailbox *mailbox);

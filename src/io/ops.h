@@ -87,7 +87,7 @@ struct io_ops {
     /* Blocking. Errors: ENOMEM, ENODEV. Touching the mapping may block and may raise SIGBUS. */
     int (*map)(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
-    /* Any thread; once per mapping, after its last use. No errors. */
+    /* Release a mapping, once, after its last use. Thread-safe. Cannot fail. */
     void (*unmap)(struct io *io, const uint8_t *data, size_t count);
 
     /* Return whether the mapped range is in memory, or false if unknown. Any thread, idempotent;
@@ -161,7 +161,8 @@ struct io_ops {
 /* The part of an environment that all implementations share. */
 struct io {
     const struct io_ops *ops;
-    _Atomic uint64_t seed_state;       /* State of the generator of seeds. */
+    /* State of the random generator that produces seeds for other generators. */
+    _Atomic uint64_t seed_state;
     _Atomic uint64_t allocations;      /* Calls of io_alloc so far. */
     _Atomic uint64_t allocations_live; /* Allocations not yet freed. */
     /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */
@@ -174,7 +175,8 @@ struct io_file {
     struct io *io;
 };
 
-/** Set up the common part @io for @ops; @seed 0 draws one from the system. */
+/** Initialize the backend-independent fields of @io, with the backend @ops. If @seed is 0, the
+ * system supplies a random seed. */
 void io_init(struct io *io, const struct io_ops *ops, uint64_t seed);
 
 /** Assert that all memory was freed. A backend's destroy function calls this last. */

@@ -130,7 +130,7 @@ enum pyr_err kernel_create(const struct io_options *options,
     const struct io_ops *ops = backend_choose(options->backend, description, &refusal);
     if (refusal != 0 && options->backend == IO_BACKEND_URING) {
         (void)err_set_errno(reterr, refusal, "use io_uring");
-        /* Report every cause as PYR_ERR_UNSUPPORTED. */
+        /* Whatever made io_uring unavailable, report it as PYR_ERR_UNSUPPORTED. */
         return err_recode(reterr, PYR_ERR_UNSUPPORTED);
     }
 

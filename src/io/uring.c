@@ -296,8 +296,8 @@ static void uring_submit(struct io_loop *base, struct io_op *op)
         loop->waiting_first = op;
     }
     loop->waiting_last = op;
-    /* A waiter sets is_waiting before it takes the lock. So either it sees this operation, or this
-     * thread sees the waiter. */
+    /* A thread that is about to sleep sets is_waiting before it takes the lock. So either it
+     * submits this operation, or this thread sees the flag and does. */
     if (atomic_load(&base->is_waiting)) {
         flush(loop);
     }

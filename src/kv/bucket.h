@@ -31,7 +31,7 @@
 #define KV_OVERFLOW_SHIFT 56 /* The top byte of the tag word is the overflow count. */
 #define KV_HASH_SHIFT     48 /* User-space addresses fit in 48 bits. */
 
-/* Maximum number of buckets between an entry and its home bucket. */
+/* Maximum distance, in buckets, between an entry and the bucket that its key hashes to. */
 #define KV_PROBE_MAX 15
 
 #define KV_EACH_BYTE    UINT64_C(0x0101010101010101)
@@ -63,7 +63,7 @@ struct kv_index {
     _Atomic(struct kv_directory *) directory;
     struct kv_pool *pool;
     struct kv_epochs *epochs;
-    uint64_t count; /* Number of keys. Writer only. */
+    uint64_t count; /* Number of keys; used only by the writing thread. */
 };
 
 /** Return the entry stored in the occupied slot @slot. */

@@ -75,7 +75,8 @@ static bool move_to_newest_page(struct kv_table *table,
     memcpy(copy, entry, at);
     atomic_init(kv_entry_uses(copy), uses);
     memcpy((uint8_t *)copy + at + 1, (const uint8_t *)entry + at + 1, bytes - at - 1);
-    /* Count the copy as an expiring entry, because kv_table_retire below subtracts the original. */
+    /* If the entry has a TTL, count its copy: kv_table_retire below decrements the count for the
+     * original. */
     table->expiring_count += copy->has_expiry;
     kv_table_replace(table, hash, entry, copy);
     kv_table_retire(table, entry);

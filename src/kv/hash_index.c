@@ -397,7 +397,8 @@ size_t kv_index_iter_next(const struct kv_index *index,
                           struct kv_entry **ret_entries)
 {
     ASSERT(!iter->is_done);
-    if (iter->end == 0 || iter->home == KV_BUCKETS) { /* Move on to the next subtable. */
+    /* Move on to the next subtable, which covers the next range of hash prefixes. */
+    if (iter->end == 0 || iter->home == KV_BUCKETS) {
         *iter =
             (struct kv_index_iter){.first = iter->end, .end = KV_HASH_PREFIX_END, .at = iter->end};
         (void)subtable_for_prefix(index, iter->first, &iter->end);

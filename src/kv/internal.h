@@ -14,8 +14,7 @@
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
     uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    /* Keys considered for eviction (evicted + reinserted) when the hit and miss counters were last
-     * read. */
+    /* Number of keys that had been considered for eviction at the last hit rate check. */
     uint64_t examined;
     uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
@@ -41,7 +40,7 @@ struct kv_table {
     /* While a reader is pinned to a snapshot, prune_queue holds every change from this version
      * on. */
     int64_t tracked_from;
-    uint32_t staged; /* Entries whose log append has been neither confirmed nor rolled back. */
+    uint32_t staged; /* Number of writes that are in the table but not yet accepted by the log. */
     uint32_t pinned; /* Number of pinned readers. */
     uint64_t expiring_count;          /* Number of entries with an expiry time. */
     struct kv_index_iter expiry_iter; /* Position of the scan for expired entries. */
@@ -83,8 +82,8 @@ void kv_table_replace(struct kv_table *table,
                       struct kv_entry *from,
                       struct kv_entry *to);
 
-/** Queue the already unlinked @entry to be freed once no reader references it. Space in that queue
- * must have been reserved. */
+/** Queue the already unlinked @entry to be freed once no reader references it. The caller must have
+ * reserved queue space. */
 void kv_table_retire(struct kv_table *table, struct kv_entry *entry);
 
 /**

@@ -28,7 +28,7 @@ struct kv_order_node {
 ASSERT_STATIC(offsetof(struct kv_order_node, separators) == 512,
               "a leaf must be exactly 512 bytes");
 
-/* The nodes from the root to a leaf, and the row taken in each. */
+/* The B-tree nodes from the root to a leaf, and the index followed in each. */
 struct path {
     struct kv_order_node *nodes[LEVELS_MAX];
     uint32_t rows[LEVELS_MAX];
@@ -219,8 +219,9 @@ struct update {
     bool use_reserve;
     bool has_failed;
     struct kv_order_node *first;
-    struct kv_order_node *second; /* NULL unless the node was split. */
-    struct separator *separator;  /* After a split, the key that separates the two nodes. */
+    /* The second half of a node that was split; NULL if there was no split. */
+    struct kv_order_node *second;
+    struct separator *separator; /* After a split, the key that separates the two nodes. */
 };
 
 /* The rows for a new node. Can hold one row too many, before a split. */

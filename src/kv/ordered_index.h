@@ -24,7 +24,8 @@
  * Nodes and separators come from the pool, and take about 12 bytes per key.
  *
  * Invariants:
- *   KV-11  Entries are in ascending key order (as in KV-1), within each leaf and across leaves.
+ *   KV-11  In a table's ordered index (a B+ tree), entries are in ascending memcmp order of their
+ *          keys, both within each leaf and across leaves.
  *   KV-12  A cursor step never skips a key that exists for the whole call.
  *
  * For the locking that this design avoids, see P. Lehman and S. Yao, "Efficient locking for
@@ -70,7 +71,8 @@ bool kv_order_add(struct kv_order *order, struct kv_entry *entry);
 /** Replace the entry @from with @to, which has the same key. Writer only. */
 void kv_order_replace(struct kv_order *order, const struct kv_entry *from, struct kv_entry *to);
 
-/** Remove @entry. Retires up to KV_ORDER_RETIRED_MAX allocations. Writer only. */
+/** Remove @entry. Queues up to KV_ORDER_RETIRED_MAX allocations for deferred freeing. Writer
+ * only. */
 void kv_order_remove(struct kv_order *order, const struct kv_entry *entry);
 
 /** Position @ret_cursor at the entry nearest to @key in the direction that @mode selects. Any
@@ -83,9 +85,9 @@ void kv_order_seek(const struct kv_order *order,
 /** Position @ret_cursor at the last entry. Otherwise like kv_order_seek. */
 void kv_order_last(const struct kv_order *order, struct kv_cursor *ret_cursor);
 
-/** Move @cursor to the next entry, or to the previous one if @is_backward. Call this during a new
- * lock-free read, while epoch-based reclamation (kv/reclaim.h) still keeps the current entry from
- * being freed. */
+/** Move @cursor to the next entry, or to the previous one if @is_backward. The caller must be
+ * inside a read protected by epoch-based reclamation (kv/reclaim.h), and the cursor's entry must
+ * still be protected from being freed. */
 void kv_order_step(const struct kv_order *order, struct kv_cursor *cursor, bool is_backward);
 
 #endif /* KV_ORDERED_INDEX_H */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * FIFO queue of pointers, each tagged with a non-decreasing number. Used for the prune queue
- * (tagged by version) and the retire queue (tagged by epoch).
+ * FIFO queue of pointers, each tagged with a non-decreasing number. It tracks entries with old
+ * versions to drop (tagged by version) and memory waiting to be freed (tagged by reclamation
+ * epoch).
  *
  * Callers reserve capacity with kv_queue_reserve before starting a change that cannot be undone, so
  * that a push never fails. Items are stored in 4 KiB blocks from the pool. Empty blocks are freed,

@@ -43,8 +43,8 @@ uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slo
         ASSERT(epoch < KV_EPOCH_IDLE);
         atomic_store_explicit(&slot->epoch, epoch, memory_order_seq_cst);
         uint64_t now = atomic_load_explicit(&epochs->now, memory_order_seq_cst);
-        /* KV-6: the epoch has not changed, so the writer will see this reader's slot before it
-         * frees memory retired in that epoch. */
+        /* KV-6: the reclamation epoch has not changed, so the writer will see that this reader is
+         * active before it frees memory unlinked in that epoch. */
         if (now == epoch) {
             return epoch;
         }

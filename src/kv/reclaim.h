@@ -86,7 +86,7 @@ void kv_epochs_unregister(struct kv_epochs *epochs, struct kv_reader_slot *slot)
 uint64_t kv_epochs_activate(const struct kv_epochs *epochs, struct kv_reader_slot *slot);
 
 /** Begin a read under epoch-based reclamation, and return the epoch to pass to kv_epochs_read_end.
- * Entries from the reader's previous read stay valid until that call. */
+ * Entries from the reader's previous read stay valid until kv_epochs_read_end. */
 static inline uint64_t kv_epochs_read_begin(const struct kv_epochs *epochs,
                                             struct kv_reader_slot *slot)
 {
@@ -121,7 +121,8 @@ static inline void kv_epochs_set_idle(struct kv_reader_slot *slot)
     atomic_store_explicit(&slot->epoch, KV_EPOCH_IDLE, memory_order_release);
 }
 
-/** Reserve capacity to retire @count allocations. Returns false if out of memory. Writer only. */
+/** Reserve space to queue @count allocations for deferred freeing. Returns false if out of memory.
+ * Writer only. */
 bool kv_epochs_reserve(struct kv_epochs *epochs, uint32_t count);
 
 /** Free the unlinked pool allocation @memory once no reader references it. @bytes is its
@@ -132,8 +133,8 @@ void kv_epochs_retire(struct kv_epochs *epochs, void *memory, size_t bytes);
  * table's pages. */
 void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, size_t bytes);
 
-/** Advance the epoch and free retired memory that no reader references. Does nothing unless enough
- * has been retired since the last collection, or @is_forced is set. Writer only. */
+/** Advance the reclamation epoch and free the unlinked memory that no reader references. Without
+ * @is_forced, does so only once enough has accumulated. Writer only. */
 void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced);
 
 #endif /* KV_RECLAIM_H */

@@ -16,7 +16,8 @@
  * Invariants:
  *   KV-1  Entries are in ascending memcmp order of their keys, with a prefix before any longer key.
  *   KV-2  A call that fails leaves the map unchanged.
- *   KV-3  The counter `bytes` is the total size of all entries, and never exceeds `bytes_max`.
+ *   KV-3  A table's `bytes` counter is the total size of all its entries, and never exceeds
+ *         `bytes_max`.
  *
  * Reference: W. Pugh, "Skip lists: a probabilistic alternative to balanced trees", 1990.
  */
@@ -41,7 +42,7 @@ struct kv_view {
     const struct kv_node *node;
 };
 
-/* All fields except the counters are private. */
+/* An ordered map, implemented as a skip list. Only `bytes` and `count` are public. */
 struct kv_map {
     struct io *io;
     uint64_t seed;

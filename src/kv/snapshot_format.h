@@ -40,7 +40,7 @@ struct kv_snapshot_position {
     struct log_id log;
     int64_t offset_start; /* Log start offset. */
     int64_t offset;       /* Replay starts at this offset after loading. */
-    int64_t offset_end;   /* The log was durable up to this offset. */
+    int64_t offset_end;   /* The log was durable up to this offset when the snapshot was written. */
     int32_t epoch;        /* Leader epoch of the batch that contains offset_end - 1. */
     /* Checksum of the batch that contains offset_end - 1. This and `epoch` are 0 if there is no
      * such batch. */
@@ -64,7 +64,7 @@ struct kv_snapshot_writer {
     char path[PATH_BYTES_MAX];
     char temp_path[PATH_BYTES_MAX];
     struct io_file *file;
-    struct kv_index_iter iter; /* Position in an unordered table. */
+    struct kv_index_iter iter; /* The writer's scan position, if the table is unordered. */
     struct kv_cursor cursor;   /* Position in an ordered table. */
     bool has_started;
     struct bytes_mut block;

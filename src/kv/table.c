@@ -141,7 +141,8 @@ static enum pyr_err check_change(const struct kv_table *table,
     return PYR_OK;
 }
 
-/* Reserve queue capacity, so that confirming or rolling back one more entry cannot fail. */
+/* Reserve space in the queues for deferred freeing, so that confirming or rolling back one more
+ * tentative write cannot fail. */
 static bool reserve(struct kv_table *table)
 {
     ASSERT(table->staged < UINT32_MAX / KV_RETIRED_PER_CHANGE / 2);
@@ -189,8 +190,7 @@ static bool add_to_indexes(struct kv_table *table, uint64_t hash, struct kv_entr
     }
     if (table->is_ordered && !kv_order_add(&table->order, entry)) {
         kv_index_remove(&table->index, hash, entry);
-        /* Retire the entry instead of freeing it: a reader may have seen it in the hash index
-         * (KV-6). */
+        /* Defer freeing the entry: a reader may have seen it in the hash index (KV-6). */
         kv_table_retire(table, entry);
         return false;
     }
@@ -340,8 +340,8 @@ static int64_t prune_horizon(const struct kv_table *pruned_table)
     return offset;
 }
 
-/* Schedule the version before @entry to be freed, now that every reader can see @entry. Also remove
- * @entry itself if it is a tombstone and the newest version of its key. */
+/* Now that every reader can see @entry, schedule the previous version of its key to be freed. Also
+ * remove @entry itself if it is a tombstone and the key's newest version. */
 static void prune_entry(struct kv_table *table, struct kv_entry *entry)
 {
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
@@ -427,10 +427,9 @@ const struct kv_entry *kv_table_visible_version(const struct kv_table *table,
     while (entry && kv_entry_version(entry) >= limit) { /* KV-9 */
         const struct kv_entry *older = kv_entry_previous(entry);
         if (!older && entry->has_older) {
-            /* The older versions were just dropped because this entry became visible; a reader with
-             * a snapshot would have prevented that. The entry may itself have been overwritten in
-             * the same batch, so reload the visible offset and restart from the key's newest
-             * entry. */
+            /* The writer just made this entry visible and dropped its older versions, which no
+             * reader had pinned. The same batch may also have overwritten this entry, so reload the
+             * visible offset and restart from the key's newest entry. */
             limit = atomic_load_explicit(&table->visible_end, memory_order_acquire);
             older = kv_table_newest(table, kv_entry_key(entry));
         }

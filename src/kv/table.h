@@ -24,8 +24,9 @@
  * thread, each with its own slot. All memory comes from one pool. See docs/internals/kv.md.
  *
  * Invariants:
- *   KV-9  A reader sees the newest version of each key below the visible offset, or below the
- *         offset that it is pinned to.
+ *   KV-9  A reader sees each key's newest version below an offset limit. The limit is the offset up
+ *         to which writes have been made visible or, if the reader is pinned to an earlier offset,
+ *         that offset.
  *   KV-10  What readers see in a table equals the result of replaying its log up to the latest
  *          offset that has been made visible to them.
  */
@@ -178,8 +179,8 @@ size_t kv_table_find_expired(struct kv_table *table, const struct kv_entry **ret
  * Choose keys to evict if the cache @table is low on memory. Stores up to KV_SWEEP_MAX entries in
  * @ret_entries and returns their number. The caller deletes the keys.
  *
- * The victims are the oldest entries whose use count is zero. No entries may be staged. The results
- * are valid until the next write.
+ * The victims are the oldest entries that were not read recently. No write may be in progress. The
+ * results are valid until the next write.
  */
 size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_entries);
 
@@ -187,7 +188,8 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
  * enough free memory. The table must have no readers and no staged entries. */
 bool kv_table_defragment(struct kv_table *table);
 
-/** Retire the old versions and tombstones that no reader can need. No entries may be staged. */
+/** Remove the old versions and tombstones that no reader can need. No write may be in progress
+ * (staged). */
 void kv_table_prune(struct kv_table *table);
 
 /** Allocate a reader slot, or return NULL if KV_READERS_MAX are in use. Free it with
@@ -270,7 +272,8 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
                                      struct kv_cursor *cursor,
                                      bool is_backward);
 
-/** Release all entries returned through this reader slot, so that their memory can be reclaimed. */
+/** Release all entries returned to the reader that owns @slot, so that their memory can be
+ * reclaimed. */
 void kv_table_release(struct kv_reader_slot *slot);
 
 #endif /* KV_TABLE_H */

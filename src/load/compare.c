@@ -56,7 +56,7 @@ enum pyr_err saved_result_read(const char *path,
         free(text);
         return error != 0 ? err_set_errno(reterr, error, "read '%s'", path)
                           : err_set(reterr, PYR_ERR_INVALID, "'%s' is %s", path,
-                                    bytes <= 0 ? "empty" : "too large for a result");
+                                    bytes <= 0 ? "empty" : "too large to be a pyralog-load result");
     }
     return saved_result_parse(path, text, ret_result, reterr);
 }

@@ -6,8 +6,8 @@
  * versions remain comparable.
  *
  * Invariants:
- *   KPT-1  Only throughput, p50 and p99 can fail a comparison, because higher percentiles vary too
- *          much between runs.
+ *   KPT-1  When two benchmark results are compared, only throughput, p50 latency and p99 latency
+ *          can fail the comparison, because higher percentiles vary too much between runs.
  */
 #ifndef LOAD_COMPARE_H
 #define LOAD_COMPARE_H

@@ -79,7 +79,8 @@ static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
     if (!mkdtemp(demo->dir)) {
         demo->dir[0] = '\0';
         return err_set_errno(reterr, errno,
-                             "create a directory in '%s' (set TMPDIR to choose another)", base);
+                             "cannot create a directory in '%s' (set TMPDIR to choose another)",
+                             base);
     }
     (void)snprintf(demo->data, sizeof demo->data, "%s/data", demo->dir);
     demo->options.dir = demo->data;
@@ -94,7 +95,7 @@ _Noreturn static void child_main(struct demo *demo, int ack_fd)
     struct load_workers workers;
     struct pyr_error error;
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* Never outlive the parent. */
-    demo->options.duration_ns = 0;          /* The parent kills this process. */
+    demo->options.duration_ns = 0; /* No time limit: the child runs until the parent kills it. */
     if (workers_open(&demo->options, demo->stats, &workers, &error) != PYR_OK) {
         load_stats_fail(demo->stats, &error);
         _exit(1);

@@ -7,7 +7,7 @@
 
 #define THETA 0.99
 
-/* Beyond this many keys, the sum is approximated by an integral. */
+/* Beyond this many keys, the Zipf distribution's normalizing sum is approximated by an integral. */
 enum { SUMMED_MAX = 10000 };
 
 const struct load_mix load_mixes[] = {

@@ -26,7 +26,7 @@ struct load_watch {
     struct acks *acks; /* Receives the lines read from `fd`; may be NULL. */
     int fd;            /* Read end of a pipe. The workers close the write end when they finish. */
     int signal_fd;     /* From watch_signals_block. */
-    uint64_t deadline_ns; /* Relative to the start of the run; UINT64_MAX: none. */
+    uint64_t deadline_ns; /* Time limit, counted from the start of the run; UINT64_MAX: none. */
     bool shows_progress;  /* Draw the progress line. */
 };
 

@@ -178,9 +178,9 @@ void report_verify(const struct verify_report *verify, const char *indent)
     if (verify_has_passed(verify)) {
         (void)printf("%s%s acknowledged: none missing, repeated, out of order or changed\n", indent,
                      format_count(verify->acked).text);
-        verify_count(
-            indent, verify->beyond,
-            "more records are intact and in order, but were not acknowledged before the end");
+        verify_count(indent, verify->beyond,
+                     "more records are intact and in order, but the run ended before they were "
+                     "acknowledged");
         verify_count(indent, verify->others, "records of other runs are intact and in order");
         return;
     }

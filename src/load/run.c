@@ -86,7 +86,7 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
     const struct load_options *options = &run->options;
     struct load_target *target = run->workers.target;
     enum pyr_err err = workers_acks(&run->workers, &run->acks, reterr);
-    /* Records that were acknowledged from memory may not be readable until they are synced. */
+    /* Sync first: records that were acknowledged before fsync may not be readable yet. */
     for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
         err = target->ops->sync(target, (uint32_t)index, reterr);
     }

@@ -64,7 +64,8 @@ enum pyr_err load_stats_create(const struct load_options *options,
     void *memory = mmap(NULL, stats_bytes(lane_count), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (memory == MAP_FAILED) {
-        return err_set_errno(reterr, errno, "allocate statistics for %u threads", lane_count);
+        return err_set_errno(reterr, errno, "cannot allocate statistics for %u threads",
+                             lane_count);
     }
     struct load_stats *stats = memory;
     stats->lane_count = lane_count;
@@ -284,7 +285,7 @@ void load_stats_finish(struct load_stats *stats, struct load_result *result)
     }
 }
 
-/* -- Reading the tallies -- */
+/* -- Reading the totals -- */
 
 uint64_t tally_sample_count(const struct load_totals *tally)
 {

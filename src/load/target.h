@@ -51,7 +51,7 @@ struct target_ops {
     /** Free @target. Its appends must have completed, and its readers must be closed. */
     void (*close)(struct load_target *target);
 
-    /** Append @batch and, unless it is asynchronous, wait for the acknowledgement. A lane has at
+    /** Append @batch and, unless it is asynchronous, wait for the acknowledgement. A writer has at
      * most --async appends in flight. */
     enum pyr_err (*append)(struct load_target *target,
                            const struct target_batch *batch,

@@ -74,7 +74,7 @@ void worker_fail(struct load_worker *worker,
     if (atomic_load(&worker->workers->stats->must_stop)) {
         return; /* The error is a consequence of an interrupt or an earlier failure. */
     }
-    /* Otherwise the message already names the partition. */
+    /* Add the partition's name to the message if it does not already start with it. */
     if (strncmp(error->message, "log '", 5) != 0) {
         err_wrap(error, "%s log '%s-%u'", what, worker->workers->options->topic, partition);
     }
@@ -245,7 +245,7 @@ void workers_start(struct load_workers *workers)
         int error = pthread_create(&worker->thread, NULL, worker_main, worker);
         if (error) {
             struct pyr_error failure;
-            (void)err_set_errno(&failure, error, "start thread %u of %u", index + 1,
+            (void)err_set_errno(&failure, error, "cannot start thread %u of %u", index + 1,
                                 workers->thread_count);
             load_stats_fail(workers->stats, &failure);
             /* Count the workers that never started as exited. */

@@ -57,7 +57,8 @@ struct load_worker {
     uint8_t *values;
     char *keys;
     struct pyr_record *records;
-    struct pending_append *pending; /* A ring with --async slots. */
+    /* Ring buffer of the appends in flight; --async sets its size. */
+    struct pending_append *pending;
     uint64_t pending_first;
     uint64_t pending_end;
 };

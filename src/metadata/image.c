@@ -100,7 +100,8 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     }
 }
 
-/* Record the change in the ring. Request records are skipped, because no reader needs them. */
+/* Add @record to the ring buffer of recent metadata changes. Stored request results are skipped,
+ * because no reader needs them. */
 static void record_change(struct metadata_image *meta, const struct metadata_record *record)
 {
     if (record->kind == METADATA_RECORD_REQUEST) {

@@ -174,7 +174,7 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
  *     }
  */
 
-/* Identifies an item that was added, updated or removed. */
+/* Identifies the node, topic, partition or cluster record that was added, updated or removed. */
 struct cluster_change {
     enum metadata_record_kind kind; /* CLUSTER, NODE, TOPIC or PARTITION. */
     struct node_id node;            /* For NODE. */

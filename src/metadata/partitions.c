@@ -50,7 +50,7 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
 }
 
 /* If the replication factor of @topic has changed since its creation, start the new @partition with
- * the original factor and reassign it to the current one. Each replica set takes the first of the
+ * the original factor and reassign it to the current one. A replica set of size N uses the first N
  * nodes chosen for @partition. */
 static enum pyr_err apply_initial_replication_factor(const struct controller_ctx *ctx,
                                                      const struct cluster_topic *topic,

@@ -251,7 +251,8 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether @choice includes a node that shares no partition with its first node yet. */
+/* Return whether the replica set @choice pairs its first node with a node that it does not share a
+ * partition with yet. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;

@@ -22,7 +22,8 @@
  * Invariants:
  *   MOV-1  A removed replica is kept until the partition's log has committed a configuration
  *          without it.
- *   MOV-2  A node that has deleted its replica never rejoins under the same identity.
+ *   MOV-2  If a node has deleted its replica of a partition, it can rejoin that partition only as a
+ *          new replica, with a new identity.
  *
  * Threads: the controller's thread. Pure functions.
  */
@@ -35,7 +36,7 @@
 struct cluster_reassignment {
     struct log_id log;
     int32_t node_count;
-    struct node_id nodes[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
+    struct node_id nodes[REPLICATION_FACTOR_MAX]; /* The first node is the preferred leader. */
 };
 
 /**
@@ -76,7 +77,7 @@ MUST_CHECK enum pyr_err cluster_partition_reassign(const struct controller_ctx *
 /* A leader's report that a reassignment's configuration is committed. */
 struct cluster_reassignment_done {
     struct log_id log;
-    uint32_t move; /* The number of the reassignment. */
+    uint32_t move; /* Identifies which reassignment of the partition is complete. */
 };
 
 /** Mark the @count reassignments at @reports as complete. Stale reports are ignored. */

@@ -8,7 +8,7 @@
  * fields. */
 #define RECORD_VERSION 1
 
-/* Adds the initial replicas of a partition and the initial quorums of a topic. */
+/* This format version adds a partition's initial replicas and a topic's initial quorums. */
 #define RECORD_VERSION_INITIAL_CONFIG 2
 
 /* Adds the flag that marks a node as being decommissioned. */

@@ -43,7 +43,7 @@ struct controller_result {
     struct bytes_mut batch;
     /* Append the batch only if the metadata log's data still ends at this offset. */
     int64_t expected_end;
-    int64_t time_ms;            /* Timestamp of the records in `batch`; no two results share one. */
+    int64_t time_ms; /* Timestamp of the records in `batch`, unique to this metadata change. */
     struct cluster_topic topic; /* For the response: the topic after the operation. */
 };
 

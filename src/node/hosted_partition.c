@@ -73,7 +73,8 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     uint64_t slot = slot_of(due_ns);
 
     if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
-        return; /* An earlier wakeup is already set; the caller will request this one again then. */
+        /* An earlier timer is already set; when it fires, the caller will request @due_ns again. */
+        return;
     }
     cancel_timer(hosted);
     struct hosted_partition **first = &broker->timers[slot % TIMER_SLOTS];
@@ -191,8 +192,8 @@ static bool is_metadata(const struct hosted_partition *hosted)
     return manager && manager->log == hosted;
 }
 
-/* Flag the node's metadata as stale if the failed @hosted is a halted metadata replica
- * (NOD-6). */
+/* If @hosted is the metadata log's replica and its failure has stopped replication, flag the node's
+ * metadata as stale (NOD-6). */
 static void mark_metadata_stale(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
@@ -455,7 +456,8 @@ bool hosted_poll(struct hosted_partition *hosted)
 /* -- Segment reads -- */
 
 struct hosted_read {
-    struct log_read log; /* Must be the first field. */
+    /* Must be first: the completion callback casts it to the enclosing struct. */
+    struct log_read log;
     struct hosted_partition *hosted;
     hosted_read_fn done;
 };

@@ -26,8 +26,9 @@
 #include "partition/datadir/datadir.h"
 
 enum identity_state {
-    IDENTITY_BLANK,    /* Not part of a cluster. */
-    IDENTITY_PROPOSED, /* Has accepted a bootstrap proposal; the outcome is unknown. */
+    IDENTITY_BLANK, /* Not part of a cluster. */
+    /* The node has accepted a proposal to form a cluster, but does not know whether it formed. */
+    IDENTITY_PROPOSED,
     IDENTITY_FORMED,
 };
 

@@ -92,7 +92,8 @@ struct hosted_partition {
     struct replica *replica;
     bool is_leaving; /* The topic was deleted, so the replica is to be closed. */
 
-    /* Since startup, up-to-date metadata has confirmed that this node hosts the partition. */
+    /* Up-to-date cluster metadata, seen since this node started, confirms that the node hosts the
+     * partition. */
     bool is_confirmed;
 
     /* Set while the partition is on the active list, which is polled in every step. */
@@ -121,7 +122,8 @@ struct hosted_partition {
     bool has_failed;  /* The replica's failure has been logged. */
     uint64_t repairs; /* Repairs logged so far. */
     uint64_t failed_repairs;
-    bool is_recovering; /* Recovery state as last logged. */
+    /* Whether the replica was in crash recovery when its status was last logged. */
+    bool is_recovering;
     uint64_t leader_ns; /* When the leader last changed. */
 
     struct replica_id self;      /* Replica id: node, disk and assignment epoch. */
@@ -130,7 +132,9 @@ struct hosted_partition {
     uint32_t move;               /* Number of the unfinished reassignment; 0 if none. */
     /* When the reassignment's completion was last reported to the controller. */
     uint64_t move_reported_ns;
-    uint64_t leave_ns;        /* When to retry transferring leadership to a target replica. */
+    /* During a reassignment, when to retry transferring leadership to a member of the new replica
+     * set. */
+    uint64_t leave_ns;
     struct node_id preferred; /* Preferred leader. */
     enum consensus_role role; /* Last observed role. */
     int32_t led_epoch;        /* Epoch in which this node last led. */
@@ -172,7 +176,7 @@ struct broker_shard {
     struct shard *shard;
     uint32_t index;
     struct prng prng;
-    uint64_t now_ns; /* Cached at the start of each step. */
+    uint64_t now_ns; /* The current time, cached at the start of each event loop step. */
     uint64_t turns;
     bool is_stopping;
     uint64_t stop_ns; /* When shutdown was requested. */
@@ -198,7 +202,7 @@ struct broker_shard {
     struct balance *balance;
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
-    struct metadata_manager *manager; /* NULL except on shard 0. */
+    struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
     /* The shard must poll, because it has pending work for which no event will wake it. */
     bool needs_poll;
     struct shard_msg *replica_ops; /* Queued requests to start or stop replicas. */
@@ -208,8 +212,8 @@ struct broker_shard {
     uint32_t creating_count;     /* Number of logs being created. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
     uint32_t stray_at; /* Index at which the scan for local logs of deleted topics resumes. */
-    /* Counts the checks for logs of deleted topics. Logs that have a leader are included only every
-     * few rounds. */
+    /* Number of scans for logs of deleted topics so far. A log that has a leader is checked only
+     * every few scans. */
     uint32_t stray_round;
 
     uint8_t *rows;    /* Buffer for arrays of outgoing messages (BROKER_ROWS_BYTES). */

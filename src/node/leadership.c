@@ -63,8 +63,8 @@ void handle_leader_move(struct hosted_partition *hosted, struct request *request
     request_respond(broker, request, &(struct wire_message){.kind = WIRE_LEADER_MOVE_RESPONSE});
 }
 
-/* Return whether voter @number has probably deleted its replica: it is not in the target set and
- * does not respond. */
+/* Return whether voter @number has probably deleted its replica: a reassignment is removing it, and
+ * it does not respond. */
 static bool has_left(const struct hosted_partition *hosted, int32_t number)
 {
     const struct consensus *consensus = replica_consensus(hosted->replica);
@@ -121,7 +121,7 @@ void handle_force_reconfigure(struct hosted_partition *hosted,
     char text[96];
     (void)snprintf(text, sizeof text,
                    missing > 0 ? "%" PRId64 " records are known to be missing"
-                               : "no record is known to be missing, and some may be",
+                               : "no records are known to be missing, but some may have been lost",
                    missing);
     hosted_wake(hosted);
     request_respond(hosted->broker, request,

@@ -157,7 +157,8 @@ void reassignment_step(struct broker_shard *broker)
     struct hosted_partition *meta = broker->manager ? broker->manager->log : NULL;
     int32_t epoch = 0;
     if (meta && !replica_leads(meta->replica, &epoch) && !MUTANT(target_outlives_controller)) {
-        /* Only the leader keeps the metadata log's target replica set up to date. */
+        /* This node does not lead the metadata log, so its plan for reassigning that log would go
+         * stale. */
         reassignment_cancel(meta);
     }
     int changes = 0;

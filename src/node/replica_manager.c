@@ -12,8 +12,8 @@ enum {
     /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
     CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
-    /* The periodic search for deleted or reassigned logs checks a log that has a leader only once
-     * in this many rounds. */
+    /* The periodic search for deleted or reassigned logs includes logs with a leader only once per
+     * this many searches. */
     STRAY_ROUNDS = 4,
 };
 

@@ -22,7 +22,8 @@ enum shard_msg_kind {
 struct shard_msg {
     enum shard_msg_kind kind;
     struct shard_msg *next; /* Queue link. */
-    uint64_t retry_ns;      /* START_REPLICA, STOP_REPLICA: earliest retry after a failure. */
+    /* For starting or stopping a replica: earliest time to retry after a failure. */
+    uint64_t retry_ns;
     struct log_id log;
     uint32_t from; /* CHECK_STRAY: the sending shard. */
     bool is_gone;  /* STOP_REPLICA: the log is deleted permanently and cannot be restored. */
@@ -42,7 +43,7 @@ struct shard_msg {
     bool is_current;
     struct log_load *creation; /* Log creation in progress, or NULL. */
 
-    /* Used only in messages that report a log's leader. */
+    /* The leader epoch. Set only in messages that report a log's leader. */
     int32_t epoch;
     struct node_id leader;
 };

@@ -122,7 +122,8 @@ enum pyr_err shard_open(struct io_loop *loop,
 
     struct shard_report report = {.was_clean = true};
     enum pyr_err err = PYR_OK;
-    /* The pending queue is 2 MiB, but little of it is ever touched. */
+    /* The queue of WAL entries that are not yet durable takes 2 MiB, but little of it is ever
+     * touched. */
     shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
                                   _Alignof(struct partition_pending));
     if (!shard->pending) {

@@ -16,8 +16,8 @@ struct deleted;
 struct log_load;
 struct wal;
 
-/** Add one shard's recovery @report to the total @sum. A zeroed @sum counts as an unclean
- * shutdown. */
+/** Add one shard's recovery @report to the total @sum. Start with was_clean set in @sum, or the
+ * total reports an unclean shutdown. */
 void shard_report_add(struct shard_report *sum, const struct shard_report *report);
 
 /**
@@ -33,8 +33,8 @@ MUST_CHECK enum pyr_err shard_open(struct io_loop *loop,
                                    struct shard_report *ret_report,
                                    struct pyr_error *reterr);
 
-/** Stop and free @shard (NULL does nothing), writing and syncing what is in memory unless it has
- * failed. Blocks. */
+/** Stop and free @shard (NULL does nothing). If the shard is healthy, its buffered data is written
+ * and synced first. Blocks. */
 void shard_close(struct shard *shard);
 
 /**

@@ -19,9 +19,10 @@
  * Invariants:
  *   RSH-1  the data directory's marker file names a new set of WAL directories only after the whole
  *          set is durable
- *   RSH-2  changing the shard count deletes only WAL files, and never those of the WALs that the
- *          store's marker file on disk names as current
- *   RSH-3  every checkpoint entry is in the WAL of the shard that its log's name maps to
+ *   RSH-2  changing the shard count deletes only WAL files. It never deletes the current WALs,
+ *          which are the ones named in the data directory's marker file on disk
+ *   RSH-3  a log's name determines its shard, and the log's checkpoint entry is always stored with
+ *          the WAL of that shard
  *
  * Threads: the opening thread, which must be the only one running the event loop. Memory: the
  * checkpoint entries of all logs, plus one shard at a time. See docs/reference/formats/datadir.md.

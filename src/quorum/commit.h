@@ -41,12 +41,13 @@
  * End offsets are exclusive. -1 marks a voter whose position is not yet known in this epoch.
  *
  * Invariants:
- *   QUO-9  The commit offset advances to an offset only if two conditions hold. The offset is past
- *          the start of the leader's epoch. In each configuration, it is durable on N - E + 1 of
- *          the N voters, where E is the election quorum; that is at least the write quorum W.
+ *   QUO-9  The leader commits up to an offset only if two conditions hold. First, the offset is
+ *          past the start of the leader's epoch. Second, in each configuration, so many voters have
+ *          it on stable storage that every election quorum includes one of them (N - E + 1 of N
+ *          voters, for election quorum E). That is never fewer than the write quorum.
  *   QUO-10  The commit offset never decreases.
- *   QUO-15  Whatever its size, every election quorum contains a voter that has all committed
- *           entries.
+ *   QUO-15  Every election quorum contains a voter that has all committed entries, whatever the
+ *           size of the election quorum.
  *
  * Threads: pure functions. They run on every acknowledgement, so they neither allocate nor sort.
  * Reference: D. Ongaro, J. Ousterhout, "In search of an understandable consensus algorithm", 2014,

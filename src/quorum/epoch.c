@@ -12,7 +12,8 @@ int32_t epoch_of(int32_t round, struct node_id node)
 {
     ASSERT(round >= 1);
     ASSERT(round <= EPOCH_ROUNDS_MAX);
-    ASSERT(epoch_node_is_valid(node)); /* QUO-1: the node id can be decoded again. */
+    /* QUO-1: the node id must be in range, so that it can be extracted from the epoch. */
+    ASSERT(epoch_node_is_valid(node)); /* QUO-1 */
     return round * EPOCH_NODES + node.value;
 }
 

@@ -61,7 +61,8 @@ static inline bool epoch_is_valid(int32_t epoch)
     return epoch > EPOCH_NODES && epoch / EPOCH_NODES <= EPOCH_ROUNDS_MAX && has_node;
 }
 
-/** Return the round of @epoch, or 0 if @epoch is EPOCH_NONE or lower. */
+/** Return the election round of @epoch (an epoch encodes a round and a node id), or 0 if @epoch is
+ * EPOCH_NONE or lower. */
 int32_t epoch_round(int32_t epoch);
 
 /** Return the node that leads @epoch, which must be valid. */
@@ -72,7 +73,8 @@ static inline struct node_id epoch_node(int32_t epoch)
 }
 
 /**
- * Set @ret_epoch to the epoch of @node in the round that follows the round of @above.
+ * Set @ret_epoch to the next epoch that @node can lead after the epoch @above. An epoch encodes an
+ * election round and a node id, and the result uses the next round.
  *
  * PYR_ERR_FAILED: all rounds are used up.
  */

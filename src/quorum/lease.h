@@ -25,10 +25,10 @@
  * The caller applies the margin for clock drift.
  *
  * Invariants:
- *   QUO-14  With N voters and election quorum E, a lease runs from the time a heartbeat was sent.
- *           At least N - E + 1 voters of each configuration must have confirmed that heartbeat or a
- *           later one. To pass check-quorum, a leader needs such confirmations from max(W, N - E +
- *           1) voters, where W is the write quorum.
+ *   QUO-14  A leader's lease runs from the time that it sent a heartbeat. At least N - E + 1 voters
+ *           of each configuration must have confirmed that heartbeat or a later one, where N is the
+ *           number of voters and E is the election quorum. To pass check-quorum, a leader needs
+ *           such confirmations from that many voters or from a write quorum, whichever is larger.
  *
  * Threads: pure functions. They read no clock.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.

@@ -36,9 +36,9 @@
  *   QUO-3  Every write quorum intersects every election quorum (W + E > N), unless the topic has
  *          unclean elections (quorum_may_lose()).
  *   QUO-4  Where quorum reads are allowed, every write quorum intersects every read quorum.
- *   QUO-5  Every election quorum, whatever its size, shares a voter with every set of voters that
- *          is large enough to give a leader a lease or to keep it from stepping down
- *          (check-quorum).
+ *   QUO-5  A leader must hear from a certain number of voters to hold a lease, or to avoid stepping
+ *          down (check-quorum). Every such set of voters overlaps every election quorum, whatever
+ *          the size of that quorum.
  *
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016; docs/internals/quorum.md.

@@ -29,18 +29,19 @@ enum {
 
 /* Counters for metrics. */
 struct adaptive_counters {
-    uint64_t batches;     /* Batches considered. */
-    uint64_t tried;       /* Batches that compression was tried on. */
-    uint64_t kept;        /* Batches stored compressed. */
-    uint64_t bytes_in;    /* Uncompressed size of the tried batches. */
-    uint64_t bytes_out;   /* Stored size of the tried batches, compressed or not. */
+    uint64_t batches;  /* Batches considered. */
+    uint64_t tried;    /* Batches that compression was tried on. */
+    uint64_t kept;     /* Batches stored compressed. */
+    uint64_t bytes_in; /* Uncompressed size of the tried batches. */
+    /* Stored size of the batches that compression was tried on, whether or not it was kept. */
+    uint64_t bytes_out;
     uint64_t duration_ns; /* Time spent compressing. */
 };
 
 /* Adaptive compression state for one stream of batches. Zero it to initialize. */
 struct adaptive {
     unsigned backoff;   /* Consecutive failures (k). */
-    unsigned skip_left; /* Batches to skip before the next attempt. */
+    unsigned skip_left; /* Batches to leave uncompressed before trying again. */
     struct adaptive_counters counters;
 };
 

@@ -142,8 +142,8 @@ enum pyr_err builder_add(struct builder *builder,
 {
     ASSERT(builder->used <= builder->capacity);
     ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
-    ASSERT(builder->original_offset_delta <
-           0); /* A batch being rewritten by compaction must use builder_add_encoded. */
+    /* Compaction, which rewrites existing batches, must call builder_add_encoded instead. */
+    ASSERT(builder->original_offset_delta < 0);
     ASSERT(record->headers || record->header_count == 0);
 
     int64_t base_timestamp =

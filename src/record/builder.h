@@ -54,7 +54,9 @@ struct batch_identity {
     int64_t producer_id; /* -1 if there is no producer ID. */
     int16_t producer_epoch;
     int32_t base_sequence;
-    int64_t base_offset; /* The leader overwrites this; compaction passes the original. */
+    /* Overwritten by the leader on append. Compaction sets it to the original batch's base
+     * offset. */
+    int64_t base_offset;
     int32_t epoch;
     bool is_transactional;
 };

@@ -75,7 +75,8 @@ struct control {
         int64_t start; /* Not negative. */
         struct control_rejection rejection;
         struct control_gap gap;
-        struct bytes config; /* Points into the batch, or into the caller's memory. */
+        /* The encoded membership configuration; points into the batch or the caller's memory. */
+        struct bytes config;
     } as;
 };
 

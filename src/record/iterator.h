@@ -20,8 +20,8 @@
  * See docs/reference/formats/batch.md.
  *
  * Invariants:
- *   REC-3  For any input, the iterator reads only inside the records buffer, and every view points
- *          inside it.
+ *   REC-3  For any input, the record iterator reads only inside the buffer that holds the records,
+ *          and every pointer that it returns points inside that buffer.
  *   REC-4  An iteration that ends without error has seen exactly the header's number of records,
  *          with increasing offsets inside the header's range, and has left no trailing bytes.
  */
@@ -70,7 +70,7 @@ struct record_iter {
     int64_t append_time; /* Timestamp of every record, if has_append_time. */
     int32_t record_count;
     int32_t records_seen;
-    int32_t offset_delta_seen; /* -1 before the first record. */
+    int32_t offset_delta_seen; /* Offset delta of the last record read; -1 before the first. */
     int32_t last_offset_delta;
     bool has_append_time;
     enum record_iter_state state;
@@ -106,7 +106,7 @@ static inline bool record_is_null(struct bytes field)
  * Initialize @headers from a view's `headers` field. */
 bool record_header_next(struct bytes *headers, struct record_header *ret_header);
 
-/** Find the last header of @view named @key and return whether there is one. */
+/** Find the last header named @key in the record @view, and return whether there is one. */
 bool record_header_find(const struct record_view *view,
                         struct bytes key,
                         struct record_header *ret_header);

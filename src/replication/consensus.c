@@ -116,8 +116,9 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         .promised_epoch = start->promised_epoch,
         .promised_epoch_durable = start->promised_epoch,
         .timeout_ns = start->timeout_ns,
-        .leader_contact_ns =
-            start->now_ns, /* RPL-7: act as if a leader had just been heard from. */
+        /* RPL-7: at startup, act as if a leader had just been heard from, since it may still hold a
+         * lease. */
+        .leader_contact_ns = start->now_ns,
         .timer_start_ns = start->now_ns,
         .leader = QUORUM_NO_MEMBER,
         .matched = QUORUM_END_UNKNOWN,
@@ -254,7 +255,8 @@ static void on_message(struct consensus *consensus, const struct consensus_event
     case CONSENSUS_GET_LOG_END:
         quorum_read_on_get_log_end(consensus, event, member);
         return;
-    case CONSENSUS_GET_LOG_END_RESPONSE: /* Handled by the quorum read code. */
+    case CONSENSUS_GET_LOG_END_RESPONSE:
+        /* Responses to quorum reads are handled outside this state machine. */
     case CONSENSUS_REPAIR: /* Handled outside this state machine, in partition/replica/repair.c. */
     case CONSENSUS_REPAIR_RESPONSE:
     case CONSENSUS_MESSAGE_NONE:
@@ -317,8 +319,8 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         recovering_tick(consensus, now_ns);
         return;
     }
-    /* Do not start another election while the promised epoch is still being written: that would
-     * only queue another write. */
+    /* Do not start another election while this candidate's epoch is still being written to disk:
+     * that would only queue another write. */
     bool is_persisting_epoch = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote &&
                                !consensus->has_sent_request;
     if (consensus->role == CONSENSUS_LEADER) {

@@ -38,16 +38,19 @@
  *   RPL-6  A leader commits by counting replicas only for entries of its own epoch.
  *   RPL-7  A replica neither grants a vote nor campaigns within one minimum election timeout of
  *          starting or of hearing from a live leader.
- *   RPL-8  A read barrier is satisfied only by heartbeat rounds sent after the read began.
+ *   RPL-8  When a leader confirms its leadership for a read (Raft's ReadIndex), it counts only
+ *          responses to heartbeats that it sent after the read began.
  *   RPL-9  Each phase of a membership change starts only after the previous configuration is
  *          committed. A leader that is being removed keeps leading until the final configuration is
  *          committed.
- *   RPL-10  A follower's log is reset (emptied, to continue at the leader's log start) only if that
- *           loses nothing needed. Each record that it held below the new start must either be a
- *           committed record that the leader has already deleted, or conflict with committed data.
- *   RPL-11  After a restart, a replica neither votes nor acknowledges until its peers have reported
- *           what it promised and acknowledged before. If that is more than its disk now holds, the
- *           disk was rolled back, and the replica never votes or acknowledges again.
+ *   RPL-10  A follower's log is reset (emptied, to continue at the leader's log start) only if no
+ *           needed record is lost. Each record that the follower held below the new start must
+ *           either be a committed record that the leader has already deleted, or conflict with
+ *           committed data.
+ *   RPL-11  After a restart, a replica neither votes nor acknowledges until its peers have told it
+ *           which epoch it had promised and which records it had acknowledged. If its disk now
+ *           holds less than that, the disk was rolled back, and the replica never votes or
+ *           acknowledges again.
  *   RPL-12  A record acknowledged before fsync is in the log of every later leader, unless every
  *           replica that held it has lost it.
  *
@@ -120,7 +123,8 @@ struct consensus_start {
      * may share it. */
     struct replica_effect *effects;
     struct consensus_progress *progress; /* One element per peer. */
-    /* At most CONSENSUS_PEERS_MAX. Use consensus_move_progress to grow the array later. */
+    /* Length of the `progress` array, at most CONSENSUS_PEERS_MAX. consensus_move_progress can grow
+     * it later. */
     int32_t progress_max;
 };
 
@@ -136,8 +140,8 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_SENT,
     /* The log up to `offset_end` and the promised epoch `epoch` are durable. */
     CONSENSUS_EVENT_DURABLE,
-    /* The log up to `offset_end` may be acknowledged before fsync. After a crash, the replica will
-     * start as recovering. */
+    /* The log up to `offset_end` may be acknowledged before fsync: after a crash, the replica will
+     * know that it may have lost those records. */
     CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
     CONSENSUS_EVENT_HEARTBEAT,
@@ -153,7 +157,7 @@ enum consensus_event_kind {
 struct consensus_event {
     enum consensus_event_kind kind;
     uint64_t now_ns;
-    int32_t member;   /* A peer index; see consensus_find. */
+    int32_t member;   /* Index of the peer that the event concerns; see consensus_find. */
     uint32_t members; /* For a SENT event: bitmask of the peers that were sent the same batches. */
     int32_t epoch;
     int64_t offset_end;
@@ -175,12 +179,13 @@ struct consensus_event {
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* CONFIG event, only during the startup check for lost disk data: query the voters of both the
-     * old and the new configuration, because a removed voter may have been leader. Only
-     * `config_next` needs a quorum. */
+    /* For a CONFIG event during the startup check for lost disk data: also query the voters of the
+     * old configuration, since one of them may have been leader. Only the new configuration needs a
+     * quorum. */
     bool includes_removed_voters;
     bool
-        /* CONFIG: the configuration lists this replica's storage id under another node id. */
+        /* For a CONFIG event: the configuration lists this replica's disk (storage id) under
+         * another node id. */
         has_node_id_mismatch;
 };
 
@@ -248,8 +253,8 @@ struct consensus_progress {
     uint64_t ack_latency_ns; /* Measured time until sent batches are durable on the follower. */
     bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
     struct quorum_position
-        /* Highest durable state that the peer has reported, under any leader; see
-         * rollback_check.c. */
+        /* The highest promised epoch and durable offset that the peer has reported to this replica,
+         * under any leader; see rollback_check.c. */
         reported;
     uint32_t inflight_first;
     uint32_t inflight_count;
@@ -319,7 +324,8 @@ struct consensus {
     struct quorum_position previous_log_end; /* See struct consensus_start. */
     /* Highest log position that peers have reported since startup. */
     struct quorum_position highest_peer_log;
-    uint64_t started_ns; /* When the rollback check first queried the peers. */
+    /* When the startup check for a rolled-back disk first queried the peers. */
+    uint64_t started_ns;
     /* At least one peer has responded to the startup check for a rolled-back disk. */
     bool has_peer_response;
     bool has_stale_config;    /* A peer with a newer configuration has responded. */
@@ -334,8 +340,9 @@ struct consensus {
     /* Upper bound on where the log ended before a crash that may have lost unsynced writes. Its
      * `end` is 0 if the replica is not recovering. */
     struct quorum_position possible_log_end;
-    int32_t recovering_epoch;     /* Epoch of the last batch at startup. */
-    uint32_t recovering_alive;    /* Bitmask of the peers that have ever responded. */
+    int32_t recovering_epoch; /* Epoch of the last batch at startup. */
+    /* Crash recovery: bitmask of the peers that have responded to any log end query. */
+    uint32_t recovering_alive;
     uint32_t recovering_excluded; /* Bitmask of the voters that an operator has declared lost. */
     /* Crash recovery: bitmask of the voters that responded to the current round of log end
      * queries. */
@@ -344,14 +351,17 @@ struct consensus {
     struct quorum_position recovering_highest;
     uint64_t recovering_ns; /* When this recovering replica last queried its peers. */
 
-    /* State as a follower in the current (promised) epoch. */
+    /* The following fields hold this replica's state as a follower in the current epoch. */
     int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
     /* The log is known to match the leader's up to this offset; -1 if not yet compared. */
     int64_t matched;
     int64_t
-        leader_commit; /* The leader's commit offset. It applies locally only up to `matched`. */
-    int64_t acked;     /* Last durable offset acknowledged to the leader. */
-    int64_t acked_buffered; /* Last in-memory offset acknowledged to the leader. */
+        /* The leader's commit offset. This follower commits only as far as its log is known to
+         * match (`matched`). */
+        leader_commit;
+    int64_t acked; /* Last durable offset acknowledged to the leader. */
+    /* Last offset acknowledged to the leader as held in memory, though perhaps not yet durable. */
+    int64_t acked_buffered;
     bool is_ack_pending; /* An acknowledgement is due as soon as the promised epoch is durable. */
     /* The leader must be told that the logs diverge, once the promised epoch is durable. */
     bool is_diverged_pending;
@@ -378,8 +388,9 @@ struct consensus {
     enum quorum_response responses[QUORUM_MEMBERS_MAX];
 
     /* Leader state. */
-    int64_t epoch_start_offset; /* Offset of the epoch-start batch; -1 until it is appended. */
-    uint64_t leader_since_ns;   /* Start time. */
+    /* Offset of this leader's first batch (Raft's no-op entry); -1 until it is appended. */
+    int64_t epoch_start_offset;
+    uint64_t leader_since_ns; /* Start time. */
     /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
     int32_t successor;
     bool has_sent_timeout_now;
@@ -391,10 +402,12 @@ struct consensus {
     uint64_t slow_ns; /* When `slow_mark` was recorded. */
     /* For each peer, the offset up to which its log matches and is durable. */
     int64_t matches[CONSENSUS_PEERS_MAX];
-    int32_t matches_epoch; /* The epoch that `matches` belongs to, which may have ended. */
+    /* The leader epoch, possibly a past one, in which the peers' match offsets were recorded. */
+    int32_t matches_epoch;
     /* For each peer, the send time of the last confirmed heartbeat; see quorum/lease.h. */
     uint64_t confirmed_ns[CONSENSUS_PEERS_MAX];
-    struct consensus_progress *progress; /* Indexed by peer. Not owned. */
+    /* Replication progress of each peer, by peer index. The caller owns the array. */
+    struct consensus_progress *progress;
     int32_t progress_max;
 
     uint32_t effect_count;
@@ -459,12 +472,13 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus);
  * crash. */
 bool consensus_is_recovering(const struct consensus *consensus);
 
-/** Return a bitmask of the voters that a recovering replica is waiting for. */
+/** Return a bitmask of the voters that must still report their log end before this replica can
+ * finish crash recovery. */
 uint32_t consensus_awaited_voters(const struct consensus *consensus);
 
-/** Return the offset up to which W voters have the leader's log at least in memory, or
- * QUORUM_END_UNKNOWN. Under relaxed acknowledgement, the leader may acknowledge appends of its own
- * epoch up to there. */
+/** Return the offset up to which a write quorum has the leader's log, at least in memory, or
+ * QUORUM_END_UNKNOWN. If acknowledging before fsync is enabled, the leader may acknowledge appends
+ * of its own epoch up to there. */
 int64_t consensus_quorum_buffered_offset(const struct consensus *consensus);
 
 /** Return the offset up to which the leader knows that voter @number has its log, at least in

@@ -116,7 +116,8 @@ int64_t epochs_next_probe_offset(const struct epoch_table *table,
     if (ours.end < tried) {
         return ours.end;
     }
-    /* The response is stale or the peer is faulty. Step back one epoch anyway. */
+    /* The peer's response does not lower the offset to probe, so it is stale or faulty. Step back
+     * one epoch anyway. */
     int32_t before = epochs_before(table, tried);
     return epochs_end_of(table, before == EPOCH_NONE ? EPOCH_NONE : before - 1).end;
 }

@@ -197,7 +197,7 @@ void rollback_check_on_message(struct consensus *consensus,
                                const struct consensus_event *event,
                                int32_t member);
 
-/** Record the durable state that @member reports in @message. */
+/** Record the promised epoch and durable offset that peer @member reports in @message. */
 void rollback_check_record_report(struct consensus *consensus,
                                   const struct consensus_message *message,
                                   int32_t member);
@@ -213,9 +213,10 @@ void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
 
-/** Return the log position to report to a restarted peer that is checking whether it lost data.
- * This is the log end if this replica can become leader, and otherwise its commit offset, which
- * some voter also has. For a while, the peer will not vote for a candidate behind that position. */
+/** Return the log position to report to a restarted peer that is checking whether it lost data. For
+ * a while, that peer will not vote for a candidate behind this position. A replica that can become
+ * leader reports its log end. Any other reports its commit offset, which some voter has also
+ * reached. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
 /** Return the log position to report to a quorum read. This replica may have lost committed
@@ -244,11 +245,11 @@ void recovering_start(struct consensus *consensus);
 /** Clear the bitmasks of responding and excluded voters after the voter indexes have changed. */
 void recovering_reset_voters(struct consensus *consensus);
 
-/** Stop waiting for the voters in the bitmask @lost. Returns whether recovery depended on any of
- * them. */
+/** Make crash recovery stop waiting for responses from the voters in the bitmask @lost. Returns
+ * whether it needed any of them. */
 bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost);
 
-/** Query the voters that recovery is waiting for. */
+/** After a crash that may have lost unsynced records, ask the awaited voters for their log ends. */
 void recovering_tick(struct consensus *consensus, uint64_t now_ns);
 
 /** Handle the log end reported by @member, if this replica needs it to recover from a crash. */

@@ -72,7 +72,7 @@ static void send_timeout_now_if_caught_up(struct consensus *consensus)
     }
 }
 
-/* Have the driver append the final configuration once the joint one is committed. */
+/* Once the joint configuration is committed, ask the caller to append the final one. */
 static void advance_reconfiguration(struct consensus *consensus)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);

@@ -79,7 +79,9 @@ struct consensus_install_snapshot {
 
 enum consensus_outcome {
     CONSENSUS_OUTCOME_STALE_EPOCH, /* The sender's epoch is stale. */
-    CONSENSUS_OUTCOME_MATCHED,     /* The follower has the position that precedes the batches. */
+    /* The follower's log matches the leader's just before the batches (Raft's consistency
+     * check). */
+    CONSENSUS_OUTCOME_MATCHED,
     /* The follower does not have the position that precedes the batches. */
     CONSENSUS_OUTCOME_DIVERGED,
     /* The follower does not know whether its log matches up to the commit offset; the leader must
@@ -92,41 +94,44 @@ struct consensus_append_response {
     enum consensus_outcome outcome;
     int64_t position; /* The start offset of the APPEND being responded to. */
     int64_t durable;  /* If matched: the offset up to which the log matches and is durable. */
-    /* If the logs match: a higher offset, acknowledged from memory before fsync; or 0. */
+    /* If the logs match: the offset that the follower acknowledges before fsync, above `durable`;
+     * or 0. */
     int64_t buffered;
     /* If diverged: the follower's highest epoch at or below the requested one, and its end
      * offset. */
     struct quorum_position epoch_end;
 };
 
-/* The request number used by the rollback check, as opposed to a quorum read. */
+/* Marks a GET_LOG_END request as part of the startup check for lost disk data, not of a quorum
+ * read. */
 #define ROLLBACK_CHECK_REQUEST 0
 
 /* The body of GET_LOG_END and GET_LOG_END_RESPONSE. */
 struct consensus_log_end {
-    /* Random id of the requester's current start, so that it can ignore responses meant for an
-     * earlier one. */
+    /* Random id chosen at each start of the requester, so that it can ignore responses to requests
+     * from before a restart. */
     uint64_t boot_id;
     uint64_t number; /* The request number. */
     /* The sender's log end. Set in responses and in rollback check requests. */
     struct quorum_position log;
-    /* The highest durable state that the requester ever reported to the responder: a promised
-     * epoch, and the durable offset in that epoch. */
+    /* The highest promised epoch that the requester ever reported to the responder, and its durable
+     * offset in that epoch. */
     struct quorum_position reported;
     int32_t
         /* The epoch of the batch just before the offset in `reported`, or EPOCH_NONE if unknown. */
         reported_batch_epoch;
-    /* Upper bound on what the responder has acknowledged before fsync. */
+    /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;
 };
 
 /*
- * REPAIR and its response: a range of committed batches for a replica whose disk is damaged there.
+ * The body of REPAIR and its response: a range of committed batches that is damaged on the
+ * requester's disk.
  *
  * The requester verifies the batches against its own digests, so any replica may respond and no
- * fencing is needed (partition/replica/repair.c). A response with an empty range carries a state
- * snapshot instead. It is sent when the range has been deleted and the requester cannot read its
- * configuration (partition/replica/repair.c).
+ * fencing is needed (partition/replica/repair.c). If the range has been deleted and the requester
+ * cannot read its membership configuration, the response has an empty range and carries a snapshot
+ * instead.
  */
 struct consensus_repair {
     int64_t offset;     /* Offset of the first batch. */

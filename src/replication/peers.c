@@ -238,7 +238,7 @@ static void init_row(struct consensus *consensus, struct row_owners *owners, int
     ASSERT(free >= peer);
 }
 
-/* Reorder the leader's per-peer arrays to match the new indexes. */
+/* Reorder the leader's per-peer arrays after a configuration change has renumbered the peers. */
 static void rows_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
@@ -284,8 +284,8 @@ bool peers_has_same_voters(const struct consensus *consensus, const struct quoru
     return is_same;
 }
 
-/* Return the durable state that @member had reported, from the array @reported, which is indexed
- * like @owners. */
+/* Return the epoch and offset that @member last reported as durable. @reported is indexed like
+ * @owners. */
 static struct quorum_position find_reported(const struct row_owners *owners,
                                             const struct quorum_position *reported,
                                             const struct replica_id *member)

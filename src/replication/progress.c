@@ -291,9 +291,9 @@ static void on_diverged(struct consensus *consensus,
     probe_from(progress, next > matched ? next : matched, now_ns);
 }
 
-/* Probe a restarted follower that has not matched its log yet. It cannot advance its commit offset
- * until it has, and on an idle partition no APPEND would otherwise be sent. A message that is
- * already in flight serves the same purpose. */
+/* Probe a restarted follower whose log has not been compared with the leader's yet. Until then it
+ * cannot advance its commit offset, and an idle partition sends no APPEND. No probe is needed if a
+ * message is already in flight. */
 static void on_match_unknown(struct consensus *consensus, int32_t member, uint64_t now_ns)
 {
     struct consensus_progress *progress = &consensus->progress[member];

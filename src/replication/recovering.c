@@ -47,8 +47,8 @@ void recovering_start(struct consensus *consensus)
 }
 
 /* Return a bitmask of the voters on the node that led recovering_epoch, or 0 if that node has been
- * removed. In that case this log holds the configuration that removed it, and therefore also every
- * record that it acknowledged before fsync. */
+ * removed. If it has, this log holds the configuration that removed it, and so also every record
+ * that the former leader acknowledged before fsync. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovering_epoch));

@@ -83,8 +83,8 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
      * configuration may be stale. */
     consensus->is_checking_rollback = true;
     int64_t end = consensus->epochs.offset_end;
-    /* Count records that recovery dropped as corrupt: that loss is already known, and must not look
-     * like a disk restored to an older state. */
+    /* Treat records that recovery dropped as corrupt as if still present: that loss is already
+     * known, and must not look like a disk restored to an older state. */
     end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -319,8 +319,8 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        /* The local log has no batch of the reported epoch, so it says nothing about the log of
-         * that epoch's leader. */
+        /* The local log has no batch of the reported epoch, so it cannot tell what that epoch's
+         * leader had at the reported offset. */
         return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;

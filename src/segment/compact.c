@@ -34,7 +34,8 @@ struct group {
     struct segment_view views[SEGMENT_COMPACT_INPUTS_MAX];
     struct segment *inputs[SEGMENT_COMPACT_INPUTS_MAX];
     uint32_t count;
-    struct segment *output; /* Allocated early, so that installing it cannot fail. */
+    /* The merged segment. Allocated early, so that adding it to the log cannot fail. */
+    struct segment *output;
     struct segment_info shape;
     struct segment_writer writer;
     bool is_writing; /* The writer is open. */
@@ -45,7 +46,8 @@ struct group {
     uint64_t dropped_before;
     bool is_done;      /* The output replaced these segments, or they were left unchanged. */
     bool is_unchanged; /* Left unchanged. */
-    bool is_swapping;  /* Renames are in progress or failed partway. */
+    /* The renames that swap in the compacted segment are in progress, or failed partway. */
+    bool is_swapping;
 };
 
 struct segment_compact {
@@ -269,7 +271,8 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
                                    (struct bytes_mut){.data = data, .count = sizeof data},
                                    digest_entry_position(slot), &count);
         if (number != 0) {
-            return err_set_errno(&compact->error, number, "read a .digest of '%s'", compact->dir);
+            return err_set_errno(&compact->error, number, "cannot read a .digest file in '%s'",
+                                 compact->dir);
         }
         if (count < sizeof data || !digest_entry_get(data, &view->info.identity, slot, &point)) {
             return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
@@ -590,8 +593,8 @@ static enum segment_compact_step next_group(struct segment_compact *compact)
     return SEGMENT_COMPACT_RUN;
 }
 
-/* Keep the input segments' files open for new readers, and wait for existing readers that have yet
- * to open them by name. */
+/* Keep the files of the segments being compacted open, so that new readers can share them. Wait for
+ * earlier readers that still need to open them by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
     ASSERT(compact->phase == PHASE_OPEN);

@@ -139,7 +139,8 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     if (err != PYR_OK) {
         return err;
     }
-    /* Undecodable batches are counted in the write phase, not here. */
+    /* Restore the count of undecodable batches; they are counted later, when compaction writes its
+     * output. */
     rewrite->batches_undecodable = undecodable;
     *ret_is_full = offset_map_space(&rewrite->map) < (uint64_t)header.record_count + 1;
     if (*ret_is_full) {

@@ -12,8 +12,9 @@
  *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
  *           horizon (the offset below which tombstones may be removed).
  *   SEG-13  Compaction drops a tombstone only if no older record of its key can remain. It
- *           therefore keeps tombstones that lie beyond the part of the log whose keys it has
- *           indexed, and those that follow a batch that it kept without filtering.
+ *           therefore keeps a tombstone in two cases: the tombstone lies beyond the part of the log
+ *           whose keys compaction has indexed, or it follows a batch that compaction kept whole
+ *           without filtering its records.
  */
 #ifndef SEGMENT_COMPACT_FILTER_H
 #define SEGMENT_COMPACT_FILTER_H

@@ -89,7 +89,7 @@ struct search {
     int64_t value;
     uint32_t low;
     uint32_t high;
-    /* Last uncorrupted index entry at or below the search's lower bound, `low`. */
+    /* The last valid index entry seen at or below `low`, the binary search's lower bound. */
     struct digest_entry point;
     uint32_t slot; /* Slot of that entry. */
     struct digest_entry
@@ -374,7 +374,7 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     int64_t bytes = 0;
     int number = io_bytes(points->io, points->digest, &bytes);
     if (number != 0) {
-        return err_set_errno(reterr, number, "get the size of %020lld.digest",
+        return err_set_errno(reterr, number, "cannot get the size of %020lld.digest",
                              (long long)points->shape->identity.offset_base);
     }
     struct segment_restored restored = {.shape = *points->shape, .is_valid = true};

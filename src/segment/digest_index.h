@@ -30,8 +30,8 @@ enum segment_key {
 struct digest_range {
     /* Last index entry before the search target, or the segment's START entry. */
     struct digest_entry before;
-    uint32_t slot;             /* Slot of that entry. */
-    bool has_after;            /* The search also found the following entry. */
+    uint32_t slot;  /* Slot of that entry. */
+    bool has_after; /* The search also found the index entry after the target (`after`). */
     struct digest_entry after; /* The index entry that follows `before`, or the segment's end. */
 };
 
@@ -54,13 +54,13 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* The segment's metadata as of the last valid index entry before the offset limit. Its counts
-     * exclude that entry. */
+    /* The segment's metadata, restored up to but not including the last valid .digest entry below
+     * the offset limit. */
     struct segment_info shape;
     uint32_t slots;          /* Slots in the file. */
     bool is_valid;           /* All entries read were valid and in order. */
     bool has_end;            /* The file has an END entry. */
-    struct digest_entry end; /* The END entry, if any. */
+    struct digest_entry end; /* The entry that marks the end of a sealed segment, if any. */
 };
 
 /* Callback for each entry, in file order. */

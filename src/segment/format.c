@@ -453,7 +453,8 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
         !log_id_get(line, &metadata.log)) {
         return PYR_ERR_CORRUPT;
     }
-    /* The "stay:" line holds the replica's assignment epoch; a missing line means 0. */
+    /* The line labeled "stay:" says which partition reassignment created this replica; a missing
+     * line means 0. */
     int64_t stay = 0;
     bool has_stay = next_line(&text, &line) && skip_prefix(&line, "stay: ");
     if (has_stay && (!parse_decimal(&line, SEGMENT_NAME_DIGITS, &stay) || line.count != 0 ||

@@ -41,8 +41,9 @@
  * before it as history entries. See docs/reference/formats/segment.md.
  *
  * Invariants:
- *   SEG-1  A digest entry is trusted only if its checksum, seeded with the log id, base offset and
- *          slot, matches. An entry from another file or position is rejected.
+ *   SEG-1  An entry of a segment's checksummed offset index (the .digest file) is trusted only if
+ *          its checksum matches. The checksum is seeded with the log id, the segment's base offset
+ *          and the entry's slot, so an entry from another file or position is rejected.
  */
 #ifndef SEGMENT_FORMAT_H
 #define SEGMENT_FORMAT_H
@@ -113,7 +114,7 @@ enum digest_entry_kind {
 /* A digest index entry: the log's state at a batch boundary, from which the next batch can be
  * verified. */
 struct digest_entry {
-    int64_t offset;            /* Offset of the next record. */
+    int64_t offset;            /* Offset of the first record after this batch boundary. */
     uint64_t digest;           /* Covers all earlier batches. */
     int64_t timestamp_max;     /* Milliseconds; INT64_MIN if no batch yet. */
     int64_t clock_ms;          /* The log's clock. */
@@ -123,7 +124,8 @@ struct digest_entry {
     /* Last offset of the next batch, minus `offset`. In a segment's END entry, the number of .index
      * entries instead. */
     uint32_t batch_delta;
-    /* Epoch of the next batch. In a segment's first and last entries, equal to `epoch`. */
+    /* Epoch of the batch that follows this index entry. In a segment's first and last entries, it
+     * equals `epoch`. */
     int32_t batch_epoch;
     uint16_t kind; /* Bits of enum digest_entry_kind. */
 };

@@ -27,9 +27,10 @@ struct segment_gather {
     int64_t scanned_end; /* End of the scanned range. */
     int64_t end;         /* The key map covers all records below this offset. */
     bool is_closed; /* The key-to-offset map accepts no new keys, so `end` no longer advances. */
-    bool has_unfiltered_batch; /* A batch could not be examined, so the map is incomplete. */
-    uint64_t records;          /* Records below `end`. */
-    uint64_t unkeyed;          /* Records below `end` that have no key. */
+    /* A batch's records could not be examined, so the key-to-offset map is incomplete. */
+    bool has_unfiltered_batch;
+    uint64_t records; /* Records below `end`. */
+    uint64_t unkeyed; /* Records below `end` that have no key. */
 
     /* The batch being built. */
     int64_t from; /* The output batch holds the live records in [from, offset). */
@@ -66,7 +67,8 @@ uint64_t segment_gather_live_count(const struct segment_gather *gather);
  * live. */
 bool segment_gather_is_worth_it(const struct segment_gather *gather);
 
-/** Start a new output batch at @offset. From then on gather->end no longer advances. */
+/** Start a new batch of live records, collected from @offset on. This fixes the end of the range
+ * being compacted (gather->end). */
 void segment_gather_start_batch(struct segment_gather *gather, int64_t offset);
 
 /** Copy the live records below gather->end from the verified @batches into the output batch.

@@ -495,8 +495,8 @@ bool segment_view_is_stale(const struct segment_view *view)
     return view->segment->state == SEGMENT_STATE_DELETED;
 }
 
-/* Return whether to keep the files that the reader of @view opened in the file cache, now that the
- * view is being released. */
+/* Return whether the file handle opened for @view should go into the file cache when the view is
+ * released. */
 static bool should_cache_handle(const struct segment *segment, const struct segment_view *view)
 {
     if (!view->handle) {

@@ -22,7 +22,8 @@
  * Invariants:
  *   SEG-6  After a failed write or sync, the log rejects all appends, syncs and truncations. Reads
  *          continue.
- *   SEG-7  Each segment starts at the offset and digest where the previous one ends.
+ *   SEG-7  Each segment starts at the offset where the previous one ends, and continues that
+ *          segment's running hash of the log's batches.
  *   SEG-8  The offset up to which a log's segments count as synced is never beyond the log end. It
  *          also never moves past a full segment until that segment is sealed.
  */
@@ -50,24 +51,26 @@ struct segment_log_options {
     struct log_id log;        /* The expected log id. */
     /* Maximum segment size. 0 or a value above SEGMENT_BYTES_MAX means SEGMENT_BYTES_MAX. */
     int64_t segment_bytes_max;
-    int64_t segment_age_max_ms; /* Measured on the clock passed to append; 0: unlimited. */
-    bool use_mmap;              /* Read through mmap. */
+    /* Age at which a segment rolls, by the time passed with each append; 0: unlimited. */
+    int64_t segment_age_max_ms;
+    bool use_mmap; /* Read through mmap. */
     /* Optional SIGBUS protection for reads of mapped files; must outlive the log. */
     const struct segment_guard *guard;
 };
 
-/* The recovery point: the range that the checkpoint or WAL says is durable, and recovery
+/* The input to a log's recovery: the offset range that the checkpoint or WAL says is durable, and
  * options. */
 struct recovery_point {
     int64_t offset_start; /* Log start offset. Segments entirely below it are deleted. */
-    int64_t offset_end;   /* All data from the start up to this offset must exist and verify. */
-    /* The log was reset at offset_end, so existing files are obsolete. See segment_log_reset. */
+    int64_t offset_end; /* Recovery requires all data below this offset to be present and intact. */
+    /* The log was emptied to restart at offset_end (segment_log_reset), so existing files are
+     * obsolete. */
     bool is_reset;
     bool has_end_digest; /* `digest` and `epoch` are set and must match the log at offset_end. */
     uint64_t digest;
     int32_t epoch;
-    /* Extend a short or missing sealed .log to its expected size, so that it can be repaired from a
-     * replica. */
+    /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
+     * it can be repaired from another replica. */
     bool may_repair;
     bool
         /* Quarantine segments past the recovery point instead of deleting them. */
@@ -83,7 +86,7 @@ struct segment_report {
     uint64_t batches;         /* Batches that recovery read and found valid. */
     uint64_t records;         /* Records in the valid batches. */
     uint64_t bytes_scanned;   /* Bytes of .log files read. */
-    uint64_t bytes_truncated; /* Truncated after the last valid batch. */
+    uint64_t bytes_truncated; /* Bytes cut off after the last valid batch. */
     uint64_t indexes_rebuilt;
     /* Files deleted for being below the log start, past its end, or left by interrupted jobs. */
     uint64_t files_removed;
@@ -215,7 +218,7 @@ struct segment_append {
     size_t part_count;
     int64_t clock_ms;
     int64_t bytes_max;
-    struct bytes_mut buffer; /* For direct I/O; NULL if unused. */
+    struct bytes_mut buffer; /* Write buffer for direct I/O; NULL if direct I/O is not used. */
     bool has_prepared;       /* A preallocated file is available. */
     bool is_full;            /* The segment is full; the next append must start a new one. */
     struct segment_epoch epochs[SEGMENT_APPEND_EPOCHS_MAX]; /* Epochs that start in this append. */
@@ -271,7 +274,7 @@ void segment_prepare_apply(struct segment_log *log, struct segment_prepare *job)
 
 /* -- Sync -- */
 
-/* A sync job. Only `end` is public. */
+/* A job that fsyncs segments. Callers may read only its result, `end`. */
 struct segment_sync {
     struct io *io;
     const char *dir; /* Owned by the log. */
@@ -346,13 +349,13 @@ MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
 
 /* -- Reader views -- */
 
-/* A snapshot of a segment that another thread can read. Release it promptly: if the segment's files
- * were not open when the view was created, the view blocks truncation and compaction of the
- * segment. To keep data longer, hold the read result's reference to the file handle instead. */
+/* A reference to a segment, with a copy of its metadata, for reading on another thread. Release it
+ * promptly: a view that has to open the files itself blocks truncation and compaction of the
+ * segment. To keep data longer, hold the file handle in the read result instead. */
 struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */
     struct segment_handle *handle;
-    uint64_t serial; /* The segment's serial number, to validate cursors. */
+    uint64_t serial; /* Identifies the segment within its log, to detect stale read cursors. */
     struct segment_info info;
     struct io *io;
     const char *dir; /* Owned by the log. */
@@ -384,9 +387,9 @@ MUST_CHECK enum pyr_err segment_log_view_time(struct segment_log *log,
                                               struct segment_view *ret_view,
                                               struct pyr_error *reterr);
 
-/** Take a read reference (view) to the first segment that overlaps [@offset, @offset_end) and is
- * not claimed by a job. Its files are left unopened, so they cannot be renamed until the view is
- * released (SEG-3). Returns false if there is none. */
+/** Take a read reference (view) to the first segment that overlaps [@offset, @offset_end) and that
+ * no background job has claimed. Returns false if there is none. The reader will open the segment's
+ * files by name, so renaming them is blocked until the view is released (SEG-3). */
 bool segment_log_view_unopened(struct segment_log *log,
                                int64_t offset,
                                int64_t offset_end,

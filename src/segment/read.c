@@ -91,7 +91,8 @@ static bool window_holds(const struct window *window, uint32_t position, size_t 
            (size_t)(position - window->position) + count <= window->count;
 }
 
-/* Return the readahead for a seek: up to the next digest entry, and at least the requested size. */
+/* Return how many bytes to read ahead when seeking: up to the next entry of the sparse index
+ * (.digest), and at least the requested size. */
 static size_t readahead_bytes(const struct reader *reader)
 {
     ASSERT(reader->is_seeking);
@@ -145,7 +146,7 @@ static enum pyr_err current_header(struct reader *reader, const uint8_t **ret_he
             return err;
         }
         if (window->count < BATCH_HEADER_BYTES) {
-            return report_corruption(reader, "the file ends before its batches do");
+            return report_corruption(reader, "the file is truncated: batch data is missing");
         }
     }
     *ret_header = window->buffer.data + (position - window->position);
@@ -372,7 +373,7 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
             break;
         }
         if (!is_whole) {
-            return report_corruption(reader, "the file ends before its batches do");
+            return report_corruption(reader, "the file is truncated: batch data is missing");
         }
         if (!is_wanted) {
             return verify_excluded_batch(reader, rest);
@@ -384,7 +385,7 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
         used += batch.bytes;
     }
     if (run->batches == 0 && data.count < BATCH_HEADER_BYTES) {
-        return report_corruption(reader, "the file ends before its batches do");
+        return report_corruption(reader, "the file is truncated: batch data is missing");
     }
     run->data = (struct bytes){.data = data.data, .count = used};
     ASSERT(used <= data.count);
@@ -507,7 +508,7 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* Call @work, under the SIGBUS guard if the view is mapped and has one. */
+/* Call @work. If @view reads through mmap and has a SIGBUS guard, turn a fault into an error. */
 static enum pyr_err guarded(struct segment_view *view,
                             void (*work)(void *arg),
                             void *arg,

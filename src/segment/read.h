@@ -8,8 +8,9 @@
  * cursor lets sequential readers skip the index search.
  *
  * Invariants:
- *   SEG-9  A read returns batches only if each has a valid CRC, and hashing them from the preceding
- *          entry of the .digest file gives the hash stored in the following entry.
+ *   SEG-9  A read returns batches only if each has a valid CRC and their running hash is correct.
+ *          The hash is computed from the value in the index entry (.digest file) before the
+ *          batches, and must equal the value in the entry after them.
  *
  * A view or cursor must be used by one thread at a time.
  */
@@ -20,7 +21,7 @@
 
 /* Position of a sequential reader. Zero-initialize before first use. */
 struct segment_cursor {
-    uint64_t serial;           /* Identifies the segment; 0 if unset. */
+    uint64_t serial; /* Serial number of the segment being read; 0 if the cursor is unset. */
     struct digest_entry entry; /* Offset, file position and digest after the last batch read. */
     struct digest_entry
         next_entry; /* The .digest entry, at or after `entry`, that verified the last read. */
@@ -39,7 +40,7 @@ struct segment_read {
 
 /* A read result: consecutive whole batches. */
 struct segment_run {
-    struct bytes data;   /* Empty if no batch is within the limits. */
+    struct bytes data;   /* The batches read; empty if none is within the requested limits. */
     int64_t offset_next; /* The offset to read next. */
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */

@@ -413,7 +413,8 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-/* Return false only if the .digest has a valid entry in this slot that differs from @point. */
+/* Return whether @point matches the entry at its place in the .digest file. A missing or invalid
+ * entry counts as a match. */
 static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
 {
     ASSERT(walk->rebuild->is_dry_run);
@@ -540,7 +541,7 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     int number = io_read_whole(rebuild->io, digest,
                                (struct bytes_mut){.data = data, .count = sizeof data}, 0, &count);
     if (number != 0) {
-        return err_set_errno(reterr, number, "read a .digest of '%s'", rebuild->dir);
+        return err_set_errno(reterr, number, "cannot read a .digest file in '%s'", rebuild->dir);
     }
     if (count < sizeof data ||
         segment_digest_header_get(data, &rebuild->info.identity, &header) != PYR_OK ||
@@ -581,7 +582,8 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
     int number = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
                              digest_entry_position(rebuild->info.entry_count));
     if (number != 0) {
-        return err_set_errno(reterr, number, "truncate a .digest of '%s'", rebuild->dir);
+        return err_set_errno(reterr, number, "cannot truncate a .digest file in '%s'",
+                             rebuild->dir);
     }
     return PYR_OK;
 }
@@ -643,7 +645,8 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
     walk.buffer =
         (struct bytes_mut){.data = io_alloc(rebuild->io, space, BLOCK_BYTES), .count = space};
     if (number != 0) {
-        err = err_set_errno(reterr, number, "get the size of a segment of '%s'", rebuild->dir);
+        err =
+            err_set_errno(reterr, number, "cannot get the size of a segment of '%s'", rebuild->dir);
     } else if (!walk.buffer.data) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
     } else {
@@ -700,8 +703,8 @@ static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64
     return probe->error == 0 && got == count;
 }
 
-/* Read the START and END entries of a .digest and, for a compacted segment, the last pre-compaction
- * entry. */
+/* Read the START and END entries of a .digest file. For a compacted segment, also read the last
+ * entry kept from before compaction. */
 static enum segment_status probe_digest(struct probe *digest, struct segment_info *shape)
 {
     ASSERT(digest->file);
@@ -753,7 +756,8 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
     return SEGMENT_STATUS_GOOD;
 }
 
-/* Return whether the sizes and last timestamp of Kafka's indexes match the END entry. */
+/* Return whether the sizes of the .index and .timeindex files, and the last indexed timestamp,
+ * match the final entry of the .digest file. */
 static bool is_index_good(struct io *io, const char *dir, struct segment_info *shape)
 {
     ASSERT(shape->time_count == 0);

@@ -16,10 +16,12 @@
 struct segment_rebuild {
     struct io *io;
     const char *dir;
-    struct segment_info info; /* In: identity and start. Out: complete metadata. */
-    int64_t offset_trusted;   /* Existing digest entries below this offset may be kept. */
-    int64_t offset_end;       /* Valid batches must reach this offset. */
-    bool may_scan_past_end;   /* Continue past offset_end while batches are valid. */
+    /* The caller sets the segment's identity and start; the rebuild fills in the rest. */
+    struct segment_info info;
+    /* Entries of the existing .digest file below this offset need not be rebuilt. */
+    int64_t offset_trusted;
+    int64_t offset_end;     /* Valid batches must reach this offset. */
+    bool may_scan_past_end; /* Continue past offset_end while batches are valid. */
     /* The segment is closed to appends: also write the final .digest entry, trim the files and sync
      * them. */
     bool is_sealed;

@@ -228,8 +228,8 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
     }
     io_close(io, file);
     return number == 0 ? PYR_OK
-                       : err_set_errno(recovery->reterr, number, "lengthen a segment of '%s'",
-                                       recovery->log->dir);
+                       : err_set_errno(recovery->reterr, number,
+                                       "cannot lengthen a segment of '%s'", recovery->log->dir);
 }
 
 /* Recover a sealed segment that lies entirely below the recovery point. */
@@ -319,7 +319,8 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     int number = io_truncate(log->io, file, rebuild->info.end.position);
     io_close(log->io, file);
     if (number != 0) {
-        return err_set_errno(recovery->reterr, number, "truncate a segment of '%s'", log->dir);
+        return err_set_errno(recovery->reterr, number, "cannot truncate a segment of '%s'",
+                             log->dir);
     }
     rebuild->info.bytes_allocated = rebuild->info.end.position;
     report->bytes_truncated += rebuild->bytes_trailing;

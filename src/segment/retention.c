@@ -2,8 +2,9 @@
 /*
  * Time- and size-based retention.
  *
- * Age is measured on the log's own clock, so wrong record timestamps or a wrong system clock delete
- * nothing. Segments written before the log had a clock count from its first clock value.
+ * Age is measured by timestamps that the log itself records, so wrong producer timestamps or a
+ * wrong system clock delete nothing. Segments that predate the first such timestamp are aged from
+ * it.
  *
  * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
  * *.deleted, oldest first, and unlinked after a grace period.

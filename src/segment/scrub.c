@@ -48,7 +48,8 @@ void segment_scrub_start(struct segment_scrub *scrub, const struct segment_log *
     scrub->offset = offset;
     scrub->offset_target = segment_log_synced(log).offset;
     scrub->cursor = (struct segment_cursor){0};
-    /* Drop buffered data: segment serials are unique only within a log. */
+    /* Invalidate the read buffer: it is tagged with a segment number, which another log may also
+     * use. */
     scrub->direct_reader.serial = 0;
 }
 

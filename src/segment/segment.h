@@ -16,8 +16,8 @@
  *
  * Invariants:
  *   SEG-2  A segment makes only the state transitions listed above.
- *   SEG-3  A segment's files are not replaced or truncated while a read that is in progress (a
- *          view) has yet to open them.
+ *   SEG-3  A segment's files are not replaced or truncated while a read in progress still needs to
+ *          open them.
  */
 #ifndef SEGMENT_SEGMENT_H
 #define SEGMENT_SEGMENT_H
@@ -68,8 +68,8 @@ struct segment {
     uint32_t views;          /* Outstanding views. */
     uint32_t views_unopened; /* Readers that must still open the segment's files by name (SEG-3). */
     bool is_claimed;         /* A job is compacting or removing the segment. */
-    /* The open files that new readers get while a job compacts or removes the segment, because it
-     * may rename them. */
+    /* Keeps the segment's files open for new readers while a compaction or removal job may be
+     * renaming them. */
     struct segment_handle *pinned;
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct segment *lru_prev;      /* Links in the handle cache's LRU list. */

@@ -134,7 +134,7 @@ static enum pyr_err sync_active(struct segment_sync *job, uint32_t index)
         number = io_sync(job->io, handle->digest);
     }
     if (number != 0) {
-        (void)err_set_errno(&job->error, number, "sync segment %020lld of '%s'",
+        (void)err_set_errno(&job->error, number, "cannot sync segment %020lld of '%s'",
                             (long long)job->infos[index].identity.offset_base, job->dir);
         return err_recode(&job->error, PYR_ERR_IO);
     }

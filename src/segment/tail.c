@@ -53,13 +53,13 @@ enum pyr_err segment_tail_save(struct io *io,
     int number = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
                                position, &got);
     if (number != 0) {
-        (void)err_set_errno(reterr, number, "copy the end of segment %020lld",
+        (void)err_set_errno(reterr, number, "cannot copy the end of segment %020lld",
                             (long long)shape->identity.offset_base);
         return err_recode(reterr, PYR_ERR_IO);
     }
     if (got != count) {
         return err_set(reterr, PYR_ERR_IO,
-                       "copy the end of segment %020lld: the file is %zu bytes too short",
+                       "cannot copy the end of segment %020lld: the file is %zu bytes too short",
                        (long long)shape->identity.offset_base, count - got);
     }
     struct bytes bytes = {.data = data, .count = count};
@@ -76,7 +76,7 @@ enum pyr_err segment_tail_save(struct io *io,
                                 slot_position(sequence), false);
     }
     return number == 0 ? PYR_OK
-                       : err_set_errno(reterr, number, "copy the end of segment %020lld",
+                       : err_set_errno(reterr, number, "cannot copy the end of segment %020lld",
                                        (long long)shape->identity.offset_base);
 }
 
@@ -187,7 +187,7 @@ enum pyr_err segment_tail_restore(struct io *io,
     io_close(io, digest);
     io_close(io, log);
     if (number != 0) {
-        return err_set_errno(reterr, number, "restore the end of segment %020lld",
+        return err_set_errno(reterr, number, "cannot restore the end of segment %020lld",
                              (long long)identity->offset_base);
     }
     *ret_changed = has_changed;
@@ -217,7 +217,8 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
     }
     io_close(io, digest);
     if (number != 0) {
-        return err_set_errno(reterr, number, "read a segment's tail block copy");
+        return err_set_errno(reterr, number,
+                             "cannot read the saved copy of a segment's last block");
     }
     *ret_sequence = newest;
     return err;

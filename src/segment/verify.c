@@ -209,7 +209,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
     pass->result->records += rebuild.records;
     pass->result->bytes += rebuild.bytes_scanned;
     pass->result->bytes_trailing = rebuild.bytes_trailing;
-    /* A segment is sealed before the recovery point passes it. */
+    /* A segment that ends below the recovery point must already have been sealed. */
     bool must_be_sealed = pass->offset_end < 0 || rebuild.info.end.offset < pass->offset_end;
     if (!is_last && must_be_sealed) {
         add_file_finding(pass, offset_base, ".digest", "it is missing or damaged");

@@ -14,7 +14,8 @@
  * is permanent, like a failed fsync. Not thread-safe.
  *
  * Invariants:
- *   SEG-12  A direct write covers only whole blocks, none of which holds previously written data.
+ *   SEG-12  A write with direct I/O covers only whole disk blocks, none of which holds previously
+ *           written data.
  *   SEG-16  Less than SEGMENT_WRITE_BACK_BYTES of written data is left without writeback.
  */
 #ifndef SEGMENT_WRITE_BUFFER_H

@@ -67,8 +67,8 @@ MUST_CHECK enum pyr_err segment_writer_history(struct segment_writer *writer,
                                                uint32_t count,
                                                struct pyr_error *reterr);
 
-/** Add the first batch in @data. Returns PYR_ERR_CORRUPT with *@ret_why if it does not continue the
- * chain. */
+/** Add the first batch in @data. Returns PYR_ERR_CORRUPT, with the reason in *@ret_why, if it is
+ * not a valid successor to the previous batch. */
 MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
                                            struct bytes data,
                                            int64_t clock_ms,

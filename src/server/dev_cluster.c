@@ -268,7 +268,7 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
         int result = pthread_join(dev_cluster->nodes[index].thread, NULL);
         ASSERT(result == 0);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the thread of a node");
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "cannot start the thread of a node");
 }
 
 /* -- Cluster -- */

@@ -58,7 +58,7 @@ enum pyr_err port_hold(const char *address, struct port *ret_port, struct pyr_er
         (void)snprintf(host, sizeof host, "%.*s", bytes, address + (has_brackets ? 1 : 0));
         port.held = hold(host);
         if (port.held < 0) {
-            return err_set_errno(reterr, errno, "find a free port at '%s'", address);
+            return err_set_errno(reterr, errno, "cannot find a free port at '%s'", address);
         }
         (void)snprintf(port.address, sizeof port.address, "%.*s:%u", (int)(colon - address),
                        address, port_of(port.held));

@@ -68,7 +68,7 @@ struct logger {
 
     /* Owned by the logger thread. */
     int sink;
-    uint64_t drops_ns;   /* When unreported drops were first seen; 0 if none. */
+    uint64_t drops_ns;   /* When dropped log lines were first noticed; 0 once they are reported. */
     uint64_t give_up_ns; /* Deadline for flushing during close. */
     uint32_t gathered;
     uint32_t gathered_lines;
@@ -262,7 +262,7 @@ void logger_set_level(struct logger *logger, enum logger_level level)
 
 /* -- Logger thread -- */
 
-/* Return whether the flush deadline has passed during close. */
+/* Return whether the logger is closing and has run out of time to write the remaining lines. */
 static bool is_given_up(struct logger *logger)
 {
     if (!atomic_load(&logger->is_closing)) {
@@ -459,7 +459,8 @@ enum pyr_err logger_open(struct io *io,
         ASSERT(!file.is_truncated);
         logger->sink = sink_open(logger->file);
         if (logger->sink < 0) {
-            enum pyr_err err = err_set_errno(reterr, errno, "open the log file '%s'", logger->file);
+            enum pyr_err err =
+                err_set_errno(reterr, errno, "cannot open the log file '%s'", logger->file);
             logger_free(logger);
             return err;
         }

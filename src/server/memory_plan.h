@@ -7,8 +7,8 @@
  * uses little.
  *
  * Invariants:
- *   PLN-1  The total is the sum of the pools, and a node never starts with a total above the memory
- *          limit.
+ *   PLN-1  A node's planned memory use is the sum of its memory pools, and the node never starts if
+ *          that sum exceeds the memory limit.
  */
 #ifndef SERVER_MEMORY_PLAN_H
 #define SERVER_MEMORY_PLAN_H

@@ -29,15 +29,16 @@ enum pyr_err notify_send(const char *address, const char *state, struct pyr_erro
     }
     int file = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (file < 0) {
-        return err_set_errno(reterr, errno, "notify the service manager");
+        return err_set_errno(reterr, errno, "cannot notify the service manager");
     }
     socklen_t bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + count);
     ssize_t sent = sendto(file, state, strlen(state), MSG_DONTWAIT | MSG_NOSIGNAL,
                           (const struct sockaddr *)&to, bytes);
     int error = sent < 0 ? errno : 0;
     (void)close(file);
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "notify the service manager at '%s'", address);
+    return error == 0
+               ? PYR_OK
+               : err_set_errno(reterr, error, "cannot notify the service manager at '%s'", address);
 }
 
 uint64_t notify_watchdog_ms(const char *watchdog_usec)

@@ -396,8 +396,8 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         err = worker_start(&server->workers[index], &options, reterr);
         server->worker_count += err == PYR_OK ? 1 : 0;
     }
-    /* Mark the directory ready before any shard votes or acknowledges a write, since both rely on
-     * its WAL. */
+    /* Record in the data directory that all WALs exist. This must precede any vote or acknowledged
+     * write, since both rely on a WAL. */
     if (err == PYR_OK) {
         err = dir_set_ready(&server->dir, reterr);
     }

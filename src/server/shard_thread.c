@@ -165,7 +165,8 @@ static void fail(struct worker *worker, const struct pyr_error *error)
     }
 }
 
-/* Take over socket reads on a single-shard node, which saves a thread handoff per request. */
+/* On a single-shard node, make the shard's thread read the sockets itself, which saves a thread
+ * handoff per request. */
 static void start_network_reads(struct worker *worker)
 {
     ASSERT(worker->network_fd < 0);
@@ -178,7 +179,7 @@ static void start_network_reads(struct worker *worker)
 /* Wait for work until @deadline_ns, then read the sockets. */
 static void wait_and_receive(struct worker *worker, uint64_t deadline_ns)
 {
-    /* While the WAL cannot start another flush, waking up for each request gains nothing. Let
+    /* While the WAL cannot start another write, waking up for each request gains nothing. Let
      * requests accumulate in the sockets, but only briefly, so that fetches are not delayed. */
     bool is_watched = shard_can_flush(broker_storage_shard(worker->broker));
     uint64_t gather_ns = io_now_mono_ns(worker->options.io) + GATHER_NS;
@@ -247,7 +248,7 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
                                 shard_msgs_receive, worker);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "create the event loop of shard %u",
+        return err_set_errno(reterr, error, "cannot create the event loop of shard %u",
                              options->broker.shard.index);
     }
     struct stats_counters *numbers = stats_counters(options->slot);
@@ -327,7 +328,7 @@ enum pyr_err worker_start(struct worker *worker,
     error = kernel_thread_start(&worker->thread, name, worker_run, worker);
     if (error != 0) {
         (void)sem_destroy(&worker->reached);
-        return err_set_errno(reterr, error, "start the thread of shard %u",
+        return err_set_errno(reterr, error, "cannot start the thread of shard %u",
                              options->broker.shard.index);
     }
     bool is_reached = worker_await(worker, IO_TIME_NEVER);

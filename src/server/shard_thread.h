@@ -77,7 +77,7 @@ struct worker {
     struct io_mailbox shard_msgs;
     struct broker_shard *broker;
     uint64_t received;
-    int network_fd; /* Descriptor that signals network input, or -1. */
+    int network_fd; /* Descriptor that becomes readable when network data arrives, or -1. */
 
     /* Result of opening the shard; valid once OPEN is reached. */
     enum pyr_err err;

@@ -16,8 +16,8 @@
  *      }
  *
  * Invariants:
- *   BRD-1  A snapshot does not change while it is being read, and a later read never returns an
- *          older one.
+ *   BRD-1  A snapshot of the statistics does not change while it is being read, and a later read
+ *          never returns an older snapshot.
  *   BRD-2  A partition omitted for lack of memory is counted in `partitions_hidden`.
  *
  * Threads: only the shard's thread writes to its slot; one reader at a time calls stats_read.
@@ -39,7 +39,7 @@ enum stats_request {
     STATS_REQUEST_FETCH, /* Excludes time spent waiting for new records. */
     STATS_REQUEST_META,  /* Metadata and offset lookups. */
     STATS_REQUEST_ADMIN, /* Changes to topics or replica sets. */
-    STATS_REQUEST_GROUP, /* Consumer groups and their offsets. */
+    STATS_REQUEST_GROUP, /* Requests about consumer groups and their offsets. */
     STATS_REQUEST_KV,
     STATS_REQUEST_COUNT,
 };
@@ -66,7 +66,7 @@ struct stats_requests {
 struct stats_wal {
     uint64_t append_count; /* Batches made durable. */
     uint64_t append_bytes;
-    uint64_t flush_count; /* Each flush is a write and an fsync. */
+    uint64_t flush_count; /* Number of WAL flushes, each one write and one fsync. */
     uint64_t flush_bytes;
     uint64_t roll_count;        /* WAL files started. */
     uint64_t active_bytes;      /* Size of the active WAL file. */
@@ -121,7 +121,7 @@ struct stats_partition {
 struct stats_peer {
     uint32_t node;
     bool is_live;           /* The failure detector considers the peer alive. */
-    uint64_t silent_ns;     /* Time since its last heartbeat response. */
+    uint64_t silent_ns;     /* Time since the peer's last heartbeat response. */
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if none. */
 };
 

@@ -89,7 +89,8 @@ static void connection_finish(struct connection *connection)
 }
 
 /* Clear *@activity (is_reading or is_writing) and release the lock. If @connection is now closed
- * and idle, finalize it if @may_call allows callbacks, or else wake the housekeeper. */
+ * and idle, finalize it: here if @may_call allows callbacks, otherwise on the transport's
+ * background thread. */
 static void connection_end_activity(struct connection *connection, bool *activity, bool may_call)
 {
     ASSERT(*activity); /* CON-2 */
@@ -210,7 +211,7 @@ static bool connection_prepare(struct connection *connection, bool may_call)
 }
 
 /* Write while the socket accepts data, then let the backend continue asynchronously. The caller
- * owns is_writing. */
+ * must be the thread that set is_writing. */
 static void connection_write(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
@@ -432,7 +433,8 @@ static void connection_read(struct connection *connection)
     stream_read(&connection->stream, spans, span_count);
 }
 
-/* Deliver all complete frames, then read more. The caller owns is_reading. */
+/* Deliver all complete frames, then read more. The caller must be the thread that set
+ * is_reading. */
 static void connection_receive(struct connection *connection)
 {
     const struct transport_limits *limits = &connection->transport->limits;

@@ -79,7 +79,7 @@ struct connection {
     char reason[CONNECTION_REASON_BYTES];
 
     /* The next two fields belong to the thread that is reading the connection. */
-    /* The handshake has succeeded or is not needed, so on_open is called. */
+    /* The handshake has succeeded or is not needed. on_open is called once this is set. */
     _Atomic bool is_established;
     struct frame_reader reader;
 
@@ -93,7 +93,7 @@ struct connection {
     uint64_t read_ns;
     uint64_t written_ns;
     uint64_t write_progress_ns; /* Last time that writing made progress or was not needed. */
-    uint64_t ending_ns;         /* Approximate start of the ENDING state. */
+    uint64_t ending_ns; /* Approximate time at which the connection entered CONNECTION_ENDING. */
 };
 
 /* Parameters of a new connection. */

@@ -41,7 +41,8 @@ static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
     return (struct bytes_mut){inbox->small, sizeof inbox->small};
 }
 
-/* Switch between the small and large read buffer. At most a partial length prefix is buffered. */
+/* Switch between the small and the large read buffer. Only part of a frame's length prefix may
+ * still be buffered. */
 static void read_buffer_adapt(struct frame_reader *inbox)
 {
     uint32_t count = inbox->end - inbox->first;

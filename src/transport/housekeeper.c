@@ -65,7 +65,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
 
 /* -- The thread -- */
 
-/* Housekeeper passes per idle timeout. */
+/* How many times the background thread checks the connections per idle timeout. */
 #define ROUNDS_PER_IDLE 16
 
 /* Retry interval for work that could not proceed, such as a read waiting for memory. */

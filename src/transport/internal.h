@@ -34,7 +34,7 @@ struct dial {
 };
 
 enum link_state {
-    LINK_WAITING, /* Backing off, or the peer was removed. */
+    LINK_WAITING, /* Not connected: waiting to retry, or the peer was removed. */
     LINK_DIALING,
     LINK_OPEN,
 };
@@ -46,7 +46,8 @@ struct link {
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
     _Atomic bool is_refused;     /* The last connection attempt was refused. */
     _Atomic bool
-        has_peer_connected; /* The peer has connected to us since this link was last open. */
+        /* The peer has connected to this node since the outgoing connection to it was last open. */
+        has_peer_connected;
 
     /* A connection to this peer should be kept open. Written under the transport's lock. */
     _Atomic bool is_wanted;
@@ -116,10 +117,12 @@ struct transport {
     bool has_work;         /* The background housekeeper thread has work to do. */
     _Atomic bool is_stopping;
     _Atomic bool
-        is_starved;      /* A connection needs memory, so a buffer release wakes the housekeeper. */
-    uint32_t connecting; /* Number of threads in transport_connect. */
-    uint64_t serial;     /* Serial number of the newest connection. */
-    uint32_t open_count; /* Connections in use. */
+        /* A connection is waiting for memory, so releasing a buffer must wake the background
+         * thread. */
+        is_starved;
+    uint32_t connecting;     /* Number of threads in transport_connect. */
+    uint64_t serial;         /* Serial number of the newest connection. */
+    uint32_t open_count;     /* Connections in use. */
     uint32_t open_counts[4]; /* Connections in use, indexed by enum transport_kind. */
     uint32_t slot_count;     /* Connection structs allocated. */
     uint32_t slots_max;

@@ -13,8 +13,8 @@
 #include "io/io.h"
 #include "io/system.h"
 
-/* Bits of watch.state. The ready bits are the values of enum watch_direction; the wanted bits are
- * the same, shifted left. */
+/* Bits of watch.state. The low bits (enum watch_direction) say whether the socket is ready to read
+ * or write. The same bits shifted left say which of those a caller is waiting for. */
 #define READY_MASK UINT32_C(0x03)
 #define WANT_SHIFT 2
 #define HUNG_UP    UINT32_C(0x10) /* The peer hung up; a read will report it. */
@@ -270,7 +270,8 @@ bool poller_poll_once(struct poller *poller)
     bool is_borrowed = poller->is_borrowed;
     if (is_borrowed) {
         poller_serve(poller, false);
-        /* From here on, new work for the poller must wake the thread that polls in its place. */
+        /* Another thread is polling on behalf of the poller thread. From here on, new work must
+         * wake it. */
         atomic_store(&poller->is_asleep, true);
         if (atomic_load(&poller->kicked)) {
             poller_wake(poller);

@@ -18,9 +18,9 @@
  * stops.
  *
  * Invariants:
- *   POLL-1  a watch's `ready` callback never runs on two threads at once
- *   POLL-2  an operation that is wanted and ready always runs: no edge-triggered epoll event is
- *           lost
+ *   POLL-1  the `ready` callback of a watched file descriptor never runs on two threads at once
+ *   POLL-2  if a socket operation has been requested and the socket is ready for it, the operation
+ *           runs: no edge-triggered epoll event is lost
  *
  * Thread-safe. A watch must stay allocated until the poller has stopped, because a stale event can
  * still point to it. It may be reopened in the meantime.

@@ -82,8 +82,8 @@ bool send_queue_has_full_write(const struct send_queue *send_queue);
  * queued. */
 uint64_t send_queue_fill(struct send_queue *send_queue, struct batch *batch);
 
-/** Build spans from the next frames of @batch, once all previous spans are written. Small frames
- * are coalesced if @pool has a buffer. Return whether there are any spans. */
+/** Build I/O vectors from the next frames of @batch; all previous vectors must have been written.
+ * Small frames are coalesced if @pool has a buffer. Return whether there is anything to write. */
 bool batch_build_spans(struct batch *batch, struct pool *pool);
 
 /** Advance past @count written bytes and release the finished buffers. Return whether all spans are

@@ -215,7 +215,8 @@ static int socket_bind(int fd, const struct socket_address *address, const char 
     if (address->storage.ss_family == AF_INET6) {
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
     }
-    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) { /* The file inherits the socket's mode. */
+    /* The Unix socket file that bind() creates inherits this mode. */
+    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) {
         return errno;
     }
     if (bind(fd, name, address->bytes) == 0) {

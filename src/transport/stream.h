@@ -39,9 +39,10 @@ struct stream_socket {
 /* Completion of a read or write. @error is 0 or a code for stream_error_text. */
 typedef void stream_done(void *ctx, int error, size_t count);
 
-/* I/O state that is reused for successive sockets. */
+/* The read and write state of one connection. It is reused for the next socket after a close. */
 struct stream {
-    struct stream_socket stream_socket; /* Its ops is NULL while closed. */
+    /* The current socket; its `ops` field is NULL while the stream is closed. */
+    struct stream_socket stream_socket;
     stream_done *on_read;
     stream_done *on_write;
     void *ctx;

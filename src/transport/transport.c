@@ -172,7 +172,7 @@ void transport_free_slot(struct transport *transport, struct connection *connect
 void transport_defer_flush(struct transport *transport, struct connection *connection)
 {
     if (atomic_exchange(&connection->is_listed, true)) {
-        /* The connection is already on the flush list, and that flush will include the new
+        /* The connection is already queued for transport_flush, which will also send the new
          * frames. */
         return;
     }
@@ -285,7 +285,7 @@ static enum pyr_err backends_start(struct transport *transport,
                : poller_start(transport->io, &transport->poller, reterr);
 }
 
-/* Initialize the locks and start the housekeeper with all signals blocked. */
+/* Initialize the locks, and start the background thread with all signals blocked. */
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
@@ -436,8 +436,8 @@ void transport_destroy(struct transport *transport)
 
 int transport_enable_inline_poll(struct transport *transport)
 {
-    /* Hold the lock, so that a concurrent transport_stop either runs first or takes polling back
-     * from the caller. */
+    /* Hold the lock while handing polling to the caller, so that a concurrent transport_stop either
+     * prevents the handover or undoes it. */
     (void)pthread_mutex_lock(&transport->lock);
     int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
     (void)pthread_mutex_unlock(&transport->lock);

@@ -64,8 +64,8 @@ void wal_buffered_advance(struct wal *wal)
     ASSERT(wal->written_position >= wal->durable_position);
 }
 
-/* Write the bytes newly added to @flush to the page cache. The first write to a page covers all of
- * it, so that the kernel need not read the page first. */
+/* Write the entries newly added to the buffer @flush to the page cache. The first write to a page
+ * covers the whole page, so that the kernel need not read it first. */
 static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struct pyr_error *reterr)
 {
     uint32_t from = flush->written;

@@ -195,7 +195,7 @@ void wal_resume_point_add(struct wal *wal, const struct wal_link *link)
     }
 }
 
-/* Return the last resume point at or below @position (CHK-1, CHK-2). */
+/* Return the last point at or below @position from which WAL replay can start (CHK-1, CHK-2). */
 static struct wal_link find_resume_point(const struct wal *wal, uint64_t position)
 {
     ASSERT(wal->resume.position <= wal->link.position);
@@ -324,9 +324,8 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
     return PYR_OK;
 }
 
-/* Try to append the WAL entry that records the checkpoint; on failure, the next poll retries. If
- * the disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are
- * freed. */
+/* Append the WAL entry that records the checkpoint; on failure, the next wal_poll() retries. If the
+ * disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are freed. */
 static void mark_append(struct wal *wal)
 {
     ASSERT(wal->checkpoint.state == WAL_CHECKPOINT_MARKING);
@@ -360,8 +359,8 @@ static void files_free(struct wal *wal)
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         if (file->state == WAL_FILE_USED && file->generation < generation) {
-            /* WAL-5: the file precedes the checkpoint's WAL entry, which is durable, so it has been
-             * synced. */
+            /* WAL-5: this file has been synced, because the checkpoint's WAL entry comes after it
+             * and is durable. */
             ASSERT(!file->is_unsynced); /* WAL-5 */
             file->state = WAL_FILE_FREE;
         }

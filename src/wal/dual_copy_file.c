@@ -251,7 +251,7 @@ static enum pyr_err load_file(struct io *io,
     int64_t bytes = 0;
     int error = io_bytes(io, file, &bytes);
     if (error != 0) {
-        return err_set_errno(reterr, error, "get the length of '%s'", path);
+        return err_set_errno(reterr, error, "cannot get the length of '%s'", path);
     }
     if (bytes <= 0 || bytes > DUAL_FILE_BYTES_MAX ||
         bytes % (INT64_C(1) * COPIES * BLOCK_BYTES) != 0) {

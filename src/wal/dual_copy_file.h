@@ -22,8 +22,9 @@
  *   TWIN-1  After wal_dual_file_write() succeeds, the new contents survive any crash. Before that,
  *           a crash leaves either the old or the new contents.
  *   TWIN-2  Damage to one copy does not change what is read.
- *   TWIN-3  Space for the next version of the same size is reserved in `<name>.new`, so a full disk
- *           prevents neither startup nor the checkpoint that frees WAL files.
+ *   TWIN-3  The file `<name>.new` reserves enough disk space to rewrite the file `<name>` at its
+ *           current size. A full disk therefore prevents neither startup nor the checkpoint that
+ *           frees WAL files.
  *
  * Threads: any; blocks.
  */

@@ -79,7 +79,7 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Take from @identity whatever @files does not know yet. */
+/* Adopt the WAL identity and file size in @identity, where @files does not know them yet. */
 static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
 {
     if (files->identity.file_bytes == 0) {
@@ -137,8 +137,8 @@ static enum pyr_err validate_headers(struct wal_files *files,
     return PYR_OK;
 }
 
-/* Compare the actual length @bytes of @file with its headers. A crash during growth can leave the
- * file longer than they say. The extra space is adopted, so that replay never overlooks a flush. */
+/* Compare the actual length @bytes of @file with the length in its headers. A crash while extending
+ * the file can leave it longer. The actual length is then used, so that replay misses no data. */
 static enum pyr_err length_check(const struct wal_files *files,
                                  struct wal_file *file,
                                  uint64_t bytes,
@@ -173,7 +173,7 @@ static enum pyr_err file_examine(struct wal_files *files,
     int64_t bytes = 0;
     error = io_bytes(files->io, file->file, &bytes);
     if (error != 0) {
-        return err_set_errno(reterr, error, "get the length of '%s'", path);
+        return err_set_errno(reterr, error, "cannot get the length of '%s'", path);
     }
     if (bytes < WAL_FILE_DATA_POSITION) {
         file->state = WAL_FILE_DAMAGED;
@@ -183,7 +183,7 @@ static enum pyr_err file_examine(struct wal_files *files,
     error = wal_read_exact(files->io, file->file,
                            (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
     if (error != 0) {
-        return err_set_errno(reterr, error, "read the headers of '%s'", path);
+        return err_set_errno(reterr, error, "cannot read the headers of '%s'", path);
     }
     enum pyr_err err = validate_headers(files, file, blocks, path, reterr);
     return err == PYR_OK ? length_check(files, file, (uint64_t)bytes, path, reterr) : err;
@@ -601,7 +601,7 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     if (error == 0) {
         return;
     }
-    prepare->err = err_set_errno(&prepare->reason, error, "grow '%s' to %llu bytes", path,
+    prepare->err = err_set_errno(&prepare->reason, error, "cannot grow '%s' to %llu bytes", path,
                                  (unsigned long long)prepare->header.bytes);
     if (is_extended) {
         /* The file's header may already record the new length, so return an error that is not
@@ -630,7 +630,7 @@ enum pyr_err wal_files_repair_headers(struct wal_files *files,
     int error = headers_write(&prepare, true);
     io_free(files->io, block);
     if (error != 0) {
-        return err_set_errno(reterr, error, "repair the header of '%s/%08u.wal'", files->dir,
+        return err_set_errno(reterr, error, "cannot repair the header of '%s/%08u.wal'", files->dir,
                              file->slot);
     }
     file->headers_bad = 0;

@@ -81,8 +81,8 @@ struct wal_files_options {
         /* The WAL that the files must belong to, or NULL for any. Its file_bytes may be 0 if
          * unknown. */
         *identity;
-    uint32_t rows_max; /* Table capacity; raised if more files exist. */
-    bool is_read_only; /* Inspection: sync nothing, change nothing. */
+    uint32_t rows_max; /* Capacity of the table of WAL files; raised if more files exist. */
+    bool is_read_only; /* For offline inspection: never sync or modify a file. */
     bool without_direct;
 };
 
@@ -113,7 +113,7 @@ MUST_CHECK enum pyr_err wal_files_repair_headers(struct wal_files *files,
                                                  struct wal_file *file,
                                                  struct pyr_error *reterr);
 
-/** Return how many bytes of @file are left for flushes from the WAL position @position on. */
+/** Return how many bytes can still be written to @file from the WAL position @position on. */
 static inline uint64_t wal_files_left(const struct wal_files *files,
                                       const struct wal_file *file,
                                       uint64_t position)
@@ -143,7 +143,7 @@ struct wal_prepare {
     bool is_recycling;
     const char *dir;
     uint8_t *zeros;          /* An aligned buffer of wal_zero_bytes() zeros; borrowed. */
-    uint8_t *block;          /* BLOCK_BYTES, aligned, borrowed; holds the header. */
+    uint8_t *block;          /* Borrowed, aligned buffer of BLOCK_BYTES for the file header. */
     int64_t zeros_end;       /* This job fills the file with zeros up to here. */
     int64_t zeros_done;      /* Result: bytes of the file filled with zeros so far. */
     enum pyr_err err;        /* Result. */

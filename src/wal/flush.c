@@ -49,7 +49,8 @@ static void pool_release(struct wal *wal, struct wal_flush *flush)
     if (is_large) {
         wal->large = flush;
     } else {
-        flush->next = wal->free_first; /* LIFO, since this buffer is still in the CPU cache. */
+        /* Reuse this buffer first, since it is still in the CPU cache. */
+        flush->next = wal->free_first;
         wal->free_first = flush;
     }
 }
@@ -101,7 +102,8 @@ static uint64_t space_left(const struct wal *wal,
     return left > WAL_GROWTH_HEADROOM_BYTES ? left - WAL_GROWTH_HEADROOM_BYTES : 0;
 }
 
-/* Make the ready file @next the active one. The caller must have checked class_is_allowed(). */
+/* Switch writing to the preallocated WAL file @next. The caller must have checked
+ * class_is_allowed(). */
 static void file_roll(struct wal *wal, struct wal_file *next)
 {
     uint32_t ready = wal_files_count(&wal->files, WAL_FILE_READY);
@@ -169,7 +171,7 @@ static enum pyr_err find_space(struct wal *wal,
     return PYR_OK;
 }
 
-/* -- Opening and closing a flush -- */
+/* -- Opening and closing a WAL flush (one group-commit write) -- */
 
 static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
 {
@@ -178,7 +180,8 @@ static struct wal_repeat *repeats_of(struct wal *wal, uint32_t list)
     return wal->repeats + (size_t)list * WAL_STATE_ENTRIES_MAX;
 }
 
-/* Return the size of a flush header plus the entries that are repeated from the previous flush. */
+/* Return the size of the next WAL write before any new entries: its header plus the entries
+ * repeated from the previous write. */
 static uint64_t repeats_bytes(struct wal *wal)
 {
     ASSERT(wal->repeat_count <= WAL_STATE_ENTRIES_MAX);
@@ -192,8 +195,8 @@ static uint64_t repeats_bytes(struct wal *wal)
     return bytes;
 }
 
-/* Assign @flush the position at the end of the WAL, and repeat in it the previous flush's truncate,
- * promise and restart entries. */
+/* Place the new WAL write @flush at the end of the WAL. For redundancy, copy into it the previous
+ * write's truncation, promised-epoch and log reset entries. */
 static void flush_place(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(!wal->gathering);
@@ -268,7 +271,7 @@ void wal_flush_close(struct wal *wal)
 
 /* -- Appending -- */
 
-/* Return whether @bytes more fit into the flush that is collecting entries. */
+/* Return whether @bytes more fit into the WAL write that is collecting entries. */
 static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_class class)
 {
     ASSERT(bytes >= WAL_ENTRY_HEADER_BYTES);
@@ -419,7 +422,8 @@ void wal_flush_fail(struct wal *wal, const struct wal_file *file, const char *wh
     wal_fail(wal, &reason);
 }
 
-/* Remove the oldest flush from the list. Everything up to its end has been written. */
+/* Remove @flush, the oldest WAL write, from the pending list, and advance the written position to
+ * its end. */
 static void flush_retire(struct wal *wal, struct wal_flush *flush)
 {
     bool is_open = (flush->header.flags & WAL_FLUSH_OPEN) != 0;
@@ -437,8 +441,8 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
     }
     wal->written_position = end;
     if (!flush->needs_durable) {
-        /* A later sync makes this flush durable. For a flush of buffered appends, that may already
-         * have happened. */
+        /* This write did not ask for durability, so a separate sync provides it. For buffered
+         * appends, that sync may already have happened. */
     } else if (wal->unsynced_end == 0) {
         wal->durable_position = end; /* WAL-1 */
     } else {
@@ -508,8 +512,8 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     }
 }
 
-/* Return whether the flush that is collecting entries must be written now. If not, set the timer to
- * its deadline. */
+/* Return whether the WAL write that is collecting entries must be submitted now. If not, set the
+ * timer to its deadline. */
 static bool gathering_is_due(struct wal *wal)
 {
     ASSERT(wal->gathering->state == WAL_FLUSH_STATE_GATHERING);
@@ -526,8 +530,8 @@ static bool gathering_is_due(struct wal *wal)
     return false;
 }
 
-/* Return the next queued flush after @flush, or NULL. Flushes written through the page cache are
- * never queued, and are skipped. */
+/* Return the next queued WAL write after @flush, or NULL. Skips writes that go through the page
+ * cache, which are never queued. */
 static struct wal_flush *next_queued(const struct wal_flush *flush)
 {
     struct wal_flush *next = flush->next;

@@ -44,8 +44,11 @@
  * Invariants:
  *   WALF-1  For any input, decoding reads only inside the buffer and returns lengths that fit in
  *           it.
- *   WALF-2  A flush header is valid only at the position and in the generation that it records.
- *   WALF-3  An entry's checksum is valid only at its own position in its own flush.
+ *   WALF-2  The header of a flush (one group-commit write) records its WAL position and is valid
+ *           only there. It becomes invalid when its file is recycled and gets a new generation
+ *           number.
+ *   WALF-3  A WAL entry's checksum is valid only at the entry's original position in its original
+ *           flush (group-commit write).
  *
  * When you change a field, also update docs/reference/formats/wal.md, the golden test and the
  * version.
@@ -76,16 +79,16 @@ enum wal_flush_flag {
     /* This WAL write has no new entries. It only records the durable position and repeats the
      * previous write's truncate, promised-epoch and reset entries. */
     WAL_FLUSH_EMPTY = 1 << 0,
-    WAL_FLUSH_CLEAN = 1 << 1, /* The last flush of a clean shutdown. */
-    /* Filled entry by entry through the page cache; the next flush's header records where the
-     * entries end. */
+    WAL_FLUSH_CLEAN = 1 << 1, /* The last WAL write of a clean shutdown. */
+    /* This WAL flush is written entry by entry through the page cache, so only the next flush's
+     * header records where its entries end. */
     WAL_FLUSH_OPEN = 1 << 2,
     WAL_FLUSH_CUT = 1 << 3, /* Written by a WAL repair, which discarded everything after it. */
 };
 
 enum wal_entry_flag {
-    /* A redundant copy of an entry in the previous flush that records a truncation, an epoch
-     * promise or a log reset. */
+    /* A redundant copy of a truncation, promised-epoch or log reset entry from the previous WAL
+     * write. */
     WAL_ENTRY_REPEAT = 1 << 0,
 };
 
@@ -113,22 +116,22 @@ struct wal_flush_header {
     uint32_t bytes;         /* A multiple of BLOCK_BYTES. */
     uint32_t bytes_used;    /* Size of the header and the entries, without padding. */
     uint32_t entry_count;   /* Repeats included. */
-    uint32_t previous_used; /* Final bytes_used of the previous flush. */
+    uint32_t previous_used; /* Final bytes_used of the previous flush (one WAL write). */
     uint64_t checksum;      /* Checksum of this header. */
 };
 
 /* The location of a flush (one WAL write), which is included in its entries' checksums. */
 struct wal_flush_location {
-    uint64_t position; /* WAL position of the flush. */
+    uint64_t position; /* Position at which this write starts in the WAL. */
     uint64_t run;
     uint64_t sequence;
 };
 
-/* Where the WAL ends. The next flush must continue from this position and name the last flush as
- * its predecessor (WAL-3). */
+/* Where the WAL ends. The next WAL flush (one group-commit write) must start here and name the last
+ * one as its predecessor (WAL-3). */
 struct wal_link {
     uint64_t position; /* Where the next flush goes, if it fits in the file. */
-    uint64_t sequence; /* This and the following fields describe the last flush. */
+    uint64_t sequence; /* This and the following fields describe the last flush (one WAL write). */
     uint64_t run;
     uint64_t checksum;
     uint32_t used;
@@ -186,7 +189,8 @@ enum wal_header_status {
 enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
                                               struct wal_file_header *ret_header);
 
-/** Return the checksum seed for the flush headers in the WAL file of @generation. */
+/** Return the checksum seed for the headers of the flushes (WAL writes) in file number
+ * @generation. */
 uint64_t wal_flush_seed(const struct wal_identity *identity, uint64_t generation);
 
 /** Write @header at @data, and set header->checksum. */
@@ -194,8 +198,8 @@ void wal_flush_header_encode(const struct wal_identity *identity,
                              struct wal_flush_header *header,
                              uint8_t data[WAL_FLUSH_HEADER_BYTES]);
 
-/** Decode the flush header at @data, and return whether it is valid at the WAL position @position
- * (WALF-2). *@ret_header is set only if it is. */
+/** Decode the header of a flush (one WAL write) at @data, and return whether it is valid at the WAL
+ * position @position (WALF-2). *@ret_header is set only if it is. */
 bool wal_flush_header_decode(const struct wal_identity *identity,
                              uint64_t position,
                              const uint8_t data[WAL_FLUSH_HEADER_BYTES],
@@ -224,7 +228,7 @@ void wal_entry_encode(const struct wal_entry *entry,
 struct wal_entry_view {
     struct wal_entry entry; /* Its payload, parts[0], points into the buffer that was decoded. */
     uint8_t flags;
-    uint32_t bytes; /* Distance to the next entry. */
+    uint32_t bytes; /* Encoded size of the entry, which is the distance to the next one. */
 };
 
 /** Decode the entry at offset @at of @flush with the checksum seed @seed, and return whether it is
@@ -235,10 +239,11 @@ bool wal_entry_decode(struct bytes flush,
                       uint64_t seed,
                       struct wal_entry_view *ret_view);
 
-/** Write @mark as a payload. */
+/** Encode @mark as the payload of the WAL entry that records a checkpoint. */
 void wal_mark_encode(const struct wal_mark *mark, uint8_t data[WAL_MARK_BYTES]);
 
-/** Decode the @payload of a WAL checkpoint entry; return whether it has the right length. */
+/** Decode the @payload of the WAL entry that records a checkpoint. Return false if its length is
+ * wrong. */
 bool wal_mark_decode(struct bytes payload, struct wal_mark *ret_mark);
 
 #endif /* WAL_FORMAT_H */

@@ -164,7 +164,7 @@ static void record_run(struct wal_inspect *inspect, const struct wal_flush_heade
     inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
 }
 
-/* Return whether startup would fail for a reason other than a bad flush, and describe it in
+/* Return whether startup would fail for a reason other than a corrupt WAL write, and describe it in
  * @reason. */
 static bool is_refused(const struct wal_inspect *inspect,
                        const struct wal_file *last,
@@ -187,7 +187,7 @@ static bool is_refused(const struct wal_inspect *inspect,
         }
     }
     if (!inspect->is_run_readable || inspect->run.run < inspect->replay.link.run) {
-        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s/run' is missing, damaged or old",
+        (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s/run' is missing, damaged or out of date",
                        inspect->dir);
         return true;
     }
@@ -215,7 +215,8 @@ static void record_end(struct wal_inspect *inspect, enum pyr_err err, const stru
         err == PYR_ERR_CORRUPT ? error->message : inspect->replay.report.truncate_reason;
     (void)snprintf(inspect->end.reason, sizeof inspect->end.reason, "%s", reason);
     char refusal[PYR_ERROR_MESSAGE_MAX];
-    /* Whether replay gave no specific error. If it gave one, its more precise message is kept. */
+    /* True if replay gave no specific error. A specific error is more precise, so it is not
+     * overwritten. */
     bool is_silent = err == PYR_OK || !file;
     if (is_refused(inspect, file, refusal)) {
         inspect->end.is_corrupt = true;
@@ -335,8 +336,8 @@ static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", inspect->dir);
 }
 
-/* Return the file and position at which a WAL repair writes its flush: after the last good flush,
- * or at the start of the next file if the current one is full. */
+/* Return the file and position at which a WAL repair writes: after the last valid WAL write, or at
+ * the start of the next file if the current one is full. */
 static const struct wal_file *find_repair_position(const struct wal_inspect *inspect,
                                                    uint64_t *ret_position)
 {
@@ -421,8 +422,9 @@ static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
         io_close(inspect->io, file);
     }
     io_free(inspect->io, block);
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "write the repair marker to '%s'", path);
+    return error == 0
+               ? PYR_OK
+               : err_set_errno(reterr, error, "cannot write the repair marker to '%s'", path);
 }
 
 enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr)

@@ -23,7 +23,8 @@
  *
  * Invariants:
  *   INSP-1  Only wal_inspect_repair() writes.
- *   INSP-2  A repair discards only what follows the unbroken chain of valid WAL flushes.
+ *   INSP-2  A repair keeps all flushes (group-commit writes) up to the first invalid or missing
+ *           one, and discards only what follows them in the WAL.
  *
  * Threads: one; blocks.
  */
@@ -94,14 +95,14 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
                       uint32_t index,
                       struct wal_inspect_file *ret_file);
 
-/** Return the next flush header, valid until the next call, or NULL at the end of the chain. Return
- * PYR_ERR_CORRUPT where startup would. Blocks. */
+/** Return the header of the next WAL flush (one group-commit write), valid until the next call, or
+ * NULL after the last. Return PYR_ERR_CORRUPT for damage that would fail startup. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                           const struct wal_flush_header **ret_header,
                                           struct pyr_error *reterr);
 
-/** Read the next intact entry of the current flush, or return false if there is none. Its payload
- * is valid until the next flush. */
+/** Read the next intact entry of the current WAL flush (one group-commit write), or return false if
+ * there is none. Its payload is valid until the next WAL flush is read. */
 bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *ret_entry);
 
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */

@@ -20,46 +20,46 @@
 #include "wal/files.h"
 #include "wal/replay.h"
 
-/* Maximum payload of a state entry (any entry but an append). It is copied, because the next flush
- * repeats it for redundancy. */
+/* Maximum payload of a WAL entry other than an append. Such payloads are copied, because the next
+ * WAL write repeats these entries for redundancy. */
 #define WAL_STATE_PAYLOAD_BYTES_MAX 128
 
 enum wal_flush_state {
     WAL_FLUSH_STATE_FREE,
-    /* The flush is collecting entries in memory; its WAL position is already assigned. */
+    /* This WAL write is still collecting entries in memory; its position is already assigned. */
     WAL_FLUSH_STATE_GATHERING,
-    WAL_FLUSH_STATE_QUEUED,    /* Closed and ready to submit. */
+    WAL_FLUSH_STATE_QUEUED,    /* Accepts no more entries, and is ready to be written. */
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
     WAL_FLUSH_STATE_OPEN,      /* Being filled by small blocking writes; see buffered_append.c. */
-    WAL_FLUSH_STATE_WRITTEN,   /* Complete; waits for earlier flushes. */
+    WAL_FLUSH_STATE_WRITTEN, /* The write is complete; earlier WAL writes may still be in flight. */
 };
 
-/* One flush and its buffer. */
+/* A WAL flush (one group-commit write) and its buffer. */
 struct wal_flush {
     enum wal_flush_state state;
     uint8_t *data;
     uint32_t capacity;
     struct wal *wal;
-    struct wal_flush *next; /* In the ordered list or the free list. */
+    struct wal_flush *next; /* Link in the list of flushes in WAL order, or in the free list. */
     struct wal_file *file;
     struct wal_flush_header header;
     uint64_t seed; /* Seed for the checksums of this flush's entries. */
     /* Bytes of the header, the entries repeated from the previous flush, and the new entries. */
     uint32_t used;
     uint32_t entry_count; /* Repeats included. */
-    /* Number of truncate, promise and restart entries, which the next flush repeats for
-     * redundancy. */
+    /* Number of truncation, promised-epoch and log reset entries, which the next WAL write repeats
+     * for redundancy. */
     uint32_t state_count;
     uint32_t written;     /* For buffered appends: bytes already in the page cache. */
-    bool needs_durable;   /* An entry in this flush must reach stable storage. */
-    bool is_due;          /* Submit as soon as possible. */
+    bool needs_durable;   /* An entry in this WAL write must reach stable storage. */
+    bool is_due;          /* Submit this WAL write as soon as possible. */
     uint64_t deadline_ns; /* Submit by this time. */
     uint64_t start_ns;    /* Submission time, if latency is measured. */
     struct io_transfer transfer;
 };
 
-/* A copy of a truncate, promised-epoch or reset entry. The next flush repeats it, so that a repair
- * can recover it. */
+/* A copy of a truncation, promised-epoch or log reset entry. The next WAL write repeats it, so that
+ * a repair can recover it if the original is damaged. */
 struct wal_repeat {
     struct wal_entry entry;
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
@@ -116,7 +116,7 @@ struct wal {
 
     /* Files. */
     struct wal_files files;
-    struct wal_file *active; /* The file that the next flush goes to, if it fits. */
+    struct wal_file *active; /* The WAL file that receives the next write, if that write fits. */
     uint64_t run;
     /* The spare WAL file reserved for non-data entries is in use; data appends wait until there is
      * a new spare. */
@@ -124,8 +124,8 @@ struct wal {
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
-    /* The count of appends that had waited for a spare WAL file, as of when the current file was
-     * started. */
+    /* Snapshot, taken when the current WAL file became active, of how many appends had waited for a
+     * spare file. */
     uint64_t waits_spare_before;
     struct io_job prepare_job;
     struct wal_prepare prepare;
@@ -140,34 +140,39 @@ struct wal {
     struct wal_replay replay;
 
     /* Flushes. */
-    struct wal_link link; /* The end of the last closed flush. */
+    /* The end of the last WAL flush (one group-commit write) that no longer accepts entries. */
+    struct wal_link link;
     uint64_t entries_end; /* WAL position after the last entry. */
     struct wal_flush *flushes;
-    /* Number of flush buffers: gather_count, plus one for oversized entries. */
+    /* Number of WAL write buffers: the configured number, plus one for oversized entries. */
     uint32_t flush_count;
-    uint8_t *gather_memory; /* Memory of all flush buffers except the one for oversized entries. */
+    /* One allocation for all WAL write buffers except the one for oversized entries. */
+    uint8_t *gather_memory;
     uint8_t *large_memory;
     struct wal_flush *free_first;
-    struct wal_flush *large; /* The flush buffer for oversized entries; NULL while in use. */
+    struct wal_flush *large; /* The WAL write buffer for oversized entries; NULL while in use. */
     struct wal_flush *order_first;
     struct wal_flush *order_last;
     struct wal_flush *queue_first;
     struct wal_flush *gathering;
-    struct wal_flush *open; /* The flush that buffered appends are filling, or NULL. */
-    /* WAL space reserved for the current run of appends through the page cache; doubles with each
-     * run. */
+    /* The flush (group of WAL entries) being filled by appends through the page cache, or NULL. */
+    struct wal_flush *open;
+    /* Size of the WAL range reserved for appends that go through the page cache; doubles with each
+     * new range. */
     uint32_t extent_bytes;
-    /* WAL position, as callers see it, at the end of the last flush that no longer accepts
-     * entries. */
+    /* The end of the last WAL write that no longer accepts entries, as a position reported to
+     * callers. */
     uint64_t tail_end;
     uint32_t in_flight;
-    bool is_last_empty; /* The last flush closed is an empty one. */
+    /* The most recent WAL flush (one group-commit write) to be closed was empty. */
+    bool is_last_empty;
     /* Copies of non-append entries for the next flush to repeat: two alternating lists of
      * WAL_STATE_ENTRIES_MAX. */
     struct wal_repeat *repeats;
-    /* Which list in `repeats` collects entries for the flush that is being filled. */
+    /* Which of the two lists in `repeats` collects copies of the current WAL write's non-append
+     * entries. */
     uint32_t repeat_list;
-    /* Number of entries in the previous flush, other than appends, that the next flush copies for
+    /* Number of non-append entries in the previous WAL write. The next write repeats them for
      * redundancy. */
     uint32_t repeat_count;
 
@@ -188,7 +193,7 @@ struct wal {
     bool is_idle_timed;
     uint64_t idle_position; /* The durable position when the WAL became idle. */
     uint64_t idle_from_ns;  /* When the WAL became idle. */
-    bool is_clean_written;  /* The final flush of a shutdown has been started. */
+    bool is_clean_written; /* The last WAL write, which marks a clean shutdown, has been started. */
 
     /* Checkpoint. */
     struct wal_checkpoint_work checkpoint;
@@ -214,8 +219,8 @@ void wal_timers_init(struct wal *wal);
 
 /* -- flush.c -- */
 
-/** Copy @entry into the flush that is collecting entries, starting one if needed. Errors are those
- * of wal_append(). */
+/** Copy @entry into the WAL write that is collecting entries, starting one if needed. Errors are
+ * those of wal_append(). */
 MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
                                          const struct wal_entry *entry,
                                          enum wal_class class,
@@ -225,7 +230,8 @@ MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
 /** Close the flush that is accepting entries: write its header and queue it. */
 void wal_flush_close(struct wal *wal);
 
-/** Queue an empty flush with @flags. Return false if there is no space or buffer for it. */
+/** Queue a WAL write with @flags and no new entries. Return false if there is no space or buffer
+ * for it. */
 bool wal_flush_empty(struct wal *wal, uint16_t flags);
 
 /** Close any current flush and start a new one with space for an entry of @entry_bytes. A nonzero
@@ -237,7 +243,8 @@ MUST_CHECK enum pyr_err wal_flush_begin(struct wal *wal,
                                         struct wal_flush **ret_flush,
                                         struct pyr_error *reterr);
 
-/** Retire completed flushes from the front of the list, and advance the positions. */
+/** Release the oldest WAL flushes (group-commit writes) that have completed, and advance the
+ * written and durable positions. */
 void wal_flush_retire(struct wal *wal);
 
 /** Submit the queued flushes, and the one still collecting entries if it is due, up to `depth` in
@@ -254,26 +261,28 @@ void wal_flush_sync(struct wal *wal);
 
 /* -- buffered_append.c -- */
 
-/** Write @entry to the page cache as part of the open flush, starting one if needed. Errors as for
- * wal_append(); a write error fails the WAL. May block. */
+/** Write @entry to the page cache, adding it to the current WAL flush (group of entries) or
+ * starting a new one. Errors as for wal_append(); a write error fails the WAL. May block. */
 MUST_CHECK enum pyr_err wal_buffered_append(struct wal *wal,
                                             const struct wal_entry *entry,
                                             uint64_t *ret_position,
                                             struct pyr_error *reterr);
 
-/** Close the open flush, to which appends are being written through the page cache. */
+/** Finish the WAL flush (group of entries) that is being filled through the page cache. */
 void wal_buffered_close(struct wal *wal);
 
-/** Advance the written position past the flush that buffered appends are still filling, if all
- * earlier flushes are complete. */
+/** Advance the WAL's written position past the entries appended through the page cache so far, if
+ * all earlier writes are complete. */
 void wal_buffered_advance(struct wal *wal);
 
 /* -- checkpoint.c -- */
 
-/** Record @link as a point at which replay can resume, if the previous one is far enough back. */
+/** Record @link as a point at which WAL replay can start, unless it is too close to the previous
+ * such point. */
 void wal_resume_point_add(struct wal *wal, const struct wal_link *link);
 
-/** Advance the running checkpoint: append its mark, or free files once that is durable (WAL-5). */
+/** Advance the running checkpoint: append the WAL entry that records it, or free old WAL files once
+ * that entry is durable (WAL-5). */
 void wal_checkpoint_advance(struct wal *wal);
 
 /* -- prealloc.c -- */
@@ -286,8 +295,8 @@ void wal_prealloc_on_timer(struct io_timer *timer);
 
 /* -- grow.c -- */
 
-/* Space that data appends leave free in a WAL file that is still growing, for control entries (such
- * as truncations and checkpoint marks) and empty flushes. */
+/* Space that data appends must leave free in a WAL file that is still growing. It is kept for
+ * control entries, such as truncations and checkpoints, and for writes without entries. */
 #define WAL_GROWTH_HEADROOM_BYTES (32 * KIB)
 
 /** Return the length for a file that is created now. */

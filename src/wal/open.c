@@ -2,14 +2,15 @@
 /*
  * Creates, opens, starts and destroys a WAL. All of these calls block.
  *
- * Creating writes the directory, the first file, checkpoint 0, and last the `run` file. A directory
- * without `run` is an interrupted creation and is created again, unless it contains a flush.
+ * Creating writes the directory, the first file, checkpoint 0, and last the `run` file, which
+ * counts the WAL's starts. A directory with neither `run` nor WAL data is an interrupted creation
+ * and is created again.
  *
  * Opening reads `run` and `checkpoint`, then syncs each file and reads its headers. The only change
  * that it makes is to remove partly created files.
  *
- * Starting repairs bad or stale file headers, marks the files past the end of the chain as ready,
- * and increments the run number (WAL-7).
+ * Starting repairs bad or stale file headers, marks the files past the end of the valid data as
+ * ready, and increments the count in `run` (WAL-7).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -19,8 +20,8 @@
 #include "wal/internal.h"
 #include "wal/read_exact.h"
 
-/* Points per file at which replay can start: one per 64th, plus one at the start and one for
- * rounding. */
+/* Maximum positions per WAL file at which replay can start: one for each 1/64 of the file, plus one
+ * at its start and one for rounding. */
 enum { RESUME_POINTS_PER_FILE_MAX = 66 };
 
 /* Space that a WAL flush needs besides its first entry's payload. */
@@ -28,7 +29,7 @@ enum { RESUME_POINTS_PER_FILE_MAX = 66 };
     (WAL_FLUSH_HEADER_BYTES + WAL_ENTRY_HEADER_BYTES + WAL_SEGMENT_REF_BYTES + BLOCK_BYTES + \
      INT64_C(1) * WAL_STATE_ENTRIES_MAX * (WAL_ENTRY_HEADER_BYTES + WAL_STATE_PAYLOAD_BYTES_MAX))
 
-/* Buffer space beyond flush_bytes_target, for the entry that crosses it. */
+/* Extra space in a WAL write buffer, for the entry that takes it past its target size. */
 #define FLUSH_SLACK_BYTES (64 * KIB)
 
 ASSERT_STATIC(WAL_FILE_BYTES_MIN - WAL_FILE_DATA_POSITION - BLOCK_BYTES >
@@ -184,7 +185,8 @@ static void memory_free(struct wal *wal)
 
 /* -- Creating -- */
 
-/* The `run` file is missing. Fail if any file holds a flush, since creation had then completed. */
+/* The `run` file, which counts WAL starts, is missing. That is normal after an interrupted
+ * creation, so fail only if a WAL file has been written to. */
 static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 {
     uint8_t *block = alloc_aligned(wal, BLOCK_BYTES);
@@ -199,7 +201,7 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
         struct wal_flush_header header;
         uint64_t place = file->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION;
         if (error != 0) {
-            err = err_set_errno(reterr, error, "read a WAL file in '%s'", wal->dir);
+            err = err_set_errno(reterr, error, "cannot read a WAL file in '%s'", wal->dir);
         } else if (wal_flush_header_decode(&wal->identity, place, block, &header)) {
             err = err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing, but the WAL contains data",
                           wal->dir);
@@ -308,7 +310,7 @@ static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->dir);
     }
     if (error != 0) {
-        return err_set_errno(reterr, error, "open the WAL directory '%s'", wal->dir);
+        return err_set_errno(reterr, error, "cannot open the WAL directory '%s'", wal->dir);
     }
     if (stat.kind != IO_KIND_DIR) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->dir);
@@ -465,8 +467,8 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* Record this flush as a point where replay can start. That needs an upper bound on the
-     * previous flush's run number (count of WAL starts), so use this flush's. */
+    /* Record this WAL write as a point where replay can start. Such a point needs an upper bound on
+     * the previous write's run number (count of WAL starts); this write's run number is one. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -498,14 +500,15 @@ void wal_replay_report(const struct wal *wal, struct wal_replay_report *ret_repo
     *ret_report = wal->replay.report;
 }
 
-/* Make the file in which the chain ends active, and mark later files as ready. */
+/* Make the file that holds the end of the WAL the active one, and mark later files as ready for
+ * use. */
 static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
 {
     uint64_t generation = wal_generation_of(&wal->identity, wal->link.position);
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        /* Also repair the headers of files past the end of the WAL, since the next replay may look
-         * for flushes in them. */
+        /* Also repair the headers of files past the end of the WAL, since the next replay may
+         * search those files for entries. */
         bool needs_repair =
             file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->has_stale_header);
         enum pyr_err err =

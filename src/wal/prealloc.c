@@ -28,7 +28,7 @@
  * two seconds. */
 #define PREPARE_PAUSE_NS (4 * NS_PER_MS)
 
-/* Empty WAL files to keep ready: one spare, plus those reserved for state entries. */
+/* Empty WAL files to keep ready: one spare, plus those reserved for entries other than appends. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
 
 /* Return how many bytes of the new WAL file should be zero-filled by now. */

@@ -11,8 +11,8 @@
 /* What was found at the expected position of the next flush. */
 enum flush_status {
     FLUSH_GOOD,
-    FLUSH_ABSENT, /* No valid successor to the previous flush. */
-    FLUSH_BAD,    /* The header follows from the previous flush, but an entry is invalid. */
+    FLUSH_ABSENT, /* No valid WAL write follows the previous one. */
+    FLUSH_BAD, /* The header correctly continues the previous WAL write, but an entry is invalid. */
 };
 
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options)
@@ -115,8 +115,8 @@ static bool entries_are_good(struct wal_replay *replay)
     return is_open || (at == flush.count && count == replay->header.entry_count);
 }
 
-/* Validate the flush at @position of @file. If its header shows that it follows the previous flush,
- * make it the one being replayed. */
+/* Validate the flush (one WAL write) at @position of @file. If its header shows that it follows the
+ * previous flush, make it the one being replayed. */
 static enum pyr_err validate_flush(struct wal_replay *replay,
                                    const struct wal_file *file,
                                    int64_t position,
@@ -185,18 +185,20 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
 
 /* -- Scanning past the last valid flush -- */
 
-/* Results of the scan past the last good flush. */
+/* Results of scanning the WAL past the point where replay ended. */
 struct scan {
     uint64_t bad_position; /* Where the next flush should have been. */
-    uint64_t good_end;     /* End of the last good flush. Anything durable past it has been lost. */
-    /* Highest WAL position that any scanned flush header records as durable; 0: none. */
+    /* End of the last valid WAL write. Anything durable past it has been lost. */
+    uint64_t good_end;
+    /* Highest WAL position known to have been durable, from the checkpoint or a scanned header; 0:
+     * none. */
     uint64_t proof_upto;
-    /* Position of the flush whose header supplied proof_upto; 0 if the checkpoint supplied it. */
+    /* WAL position of the header that reported `proof_upto` as durable; 0 if the checkpoint did. */
     uint64_t proof_where;
-    /* Size of the discarded flushes, excluding stale ones from before the WAL was last
-     * restarted. */
+    /* Total size of the discarded WAL writes, not counting stale ones from before an earlier
+     * restart. */
     uint64_t cut_bytes;
-    /* Number of stale flushes found, written before the WAL was last restarted. */
+    /* Number of stale WAL writes found, left over from before the WAL was last restarted. */
     uint64_t leftovers;
 };
 
@@ -233,7 +235,8 @@ void wal_replay_scan_start(struct wal_replay *replay)
     replay->end = 0;
 }
 
-/* Check whether a flush starts at the scan position, and if so decode it into replay->header. */
+/* Check whether a WAL flush (one group-commit write) starts at the scan position, and if so decode
+ * its header into replay->header. */
 static enum pyr_err scan_block(struct wal_replay *replay,
                                bool *ret_is_flush,
                                struct pyr_error *reterr)
@@ -296,7 +299,7 @@ enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error
         wal_files_find(replay->options.files, wal_generation_of(identity, place));
     ASSERT(file);
     if (replay->header.bytes > wal_files_left(replay->options.files, file, place)) {
-        return PYR_OK; /* The file was truncated inside this flush; no entries can be read. */
+        return PYR_OK; /* The file ends in the middle of this WAL write, so skip its entries. */
     }
     enum pyr_err err = read_range(replay, file, wal_file_position_of(identity, place),
                                   replay->header.bytes, &replay->flush, reterr);
@@ -362,7 +365,8 @@ static bool nothing_follows(const struct wal_replay *replay)
     return is_last || replay->options.run == 0; /* WAL-7 */
 }
 
-/* No valid flush follows: decide whether that is a torn write or corruption (REPL-2). */
+/* End replay after the last valid WAL write, and decide whether what follows is a torn write or
+ * corruption (REPL-2). */
 static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *reterr)
 {
     ASSERT(!replay->is_ended);
@@ -398,8 +402,8 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
 
 /* -- Iteration -- */
 
-/* Accept the current, verified flush, and record its position and checksum to validate the next
- * one. */
+/* Accept the flush (one WAL write) that was just verified, and record its position and checksum to
+ * validate the next one. */
 static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
@@ -507,9 +511,9 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
         if (err != PYR_OK) {
             return err;
         }
-        /* Skip the backup copies of state entries (such as truncations), which exist only for
-         * repair. The original was in the previous flush, which was replayed or is covered by the
-         * checkpoint. */
+        /* Skip the backup copies of non-append entries (such as truncations), which exist only for
+         * repair. The original was in the previous WAL write, which was replayed or is covered by
+         * the checkpoint. */
         bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
         *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
     }

@@ -31,8 +31,9 @@
  *   REPL-2  WAL replay never discards data that is known to have been durable, according to the
  *           checkpoint or to the durable_upto field of a valid flush header.
  *   REPL-3  Replay writes nothing.
- *   REPL-4  Replay bypasses the page cache and reads the device when it determines which flush is
- *           the last valid one, and how much of an unfinished flush was written.
+ *   REPL-4  Replay reads from the device, bypassing the page cache, when it determines which flush
+ *           (group-commit write to the WAL) is the last valid one, and how much of an unfinished
+ *           flush was written.
  *
  * Threads: the caller's; blocks.
  */
@@ -47,8 +48,10 @@ struct wal_replay_options {
     struct wal_link start;
     uint64_t checkpoint_number;
     uint64_t checkpoint_durable_upto;
-    bool has_run;         /* `run` is known. */
-    uint64_t run;         /* The number of WAL starts; no flush has a higher run number (WAL-7). */
+    bool has_run; /* `run` is known. */
+    /* How many times the WAL has been started; nothing in it carries a higher run number
+     * (WAL-7). */
+    uint64_t run;
     wal_verify_fn verify; /* May be NULL. */
     void *verify_ctx;
 };
@@ -58,10 +61,11 @@ struct wal_replay {
     /* The end and identity of the last valid flush, which the next flush must name as its
      * predecessor. */
     struct wal_link link;
-    /* End of the last valid flush, or of its valid entries if it was still being appended to. */
+    /* End of the last valid flush (one WAL write), or of its valid entries if it was still being
+     * appended to. */
     uint64_t good_end;
     bool is_ended;
-    /* The last valid flush holds no entries except copies from the flush before it. */
+    /* The last valid WAL write has no new entries, at most copies from the write before it. */
     bool is_last_empty;
     struct wal_window window;
     /* The flush being replayed, whose bytes are in the read buffer `window`. */
@@ -72,7 +76,7 @@ struct wal_replay {
     uint32_t end; /* Where the entries end. */
     struct wal_replay_entry entry;
     struct wal_replay_report report;
-    /* State of the search for intact flushes past the point where replay stopped. */
+    /* State of the search for intact WAL writes past the point where replay stopped. */
     const struct wal_file *scan_file; /* NULL: done. */
     int64_t scan_position;
     /* The highest position known to have been durable, once replay has ended. */
@@ -91,11 +95,11 @@ MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
                                          const struct wal_flush_header **ret_header,
                                          struct pyr_error *reterr);
 
-/** Read the next entry of the current flush, even if it only repeats an earlier entry or records a
- * checkpoint. Return false if there is none. */
+/** Read the next entry of the current WAL flush (one group-commit write), including redundant
+ * copies and checkpoint entries. Return false if there is none. */
 bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view);
 
-/** Return the next entry that was appended with wal_append(), or NULL after the last valid flush.
+/** Return the next entry that was appended with wal_append(), or NULL at the end of the valid data.
  * Errors as for wal_replay_next(). Blocks. */
 MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                               const struct wal_replay_entry **ret_entry,
@@ -103,11 +107,12 @@ MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 
 /* -- Scanning past the last good flush -- */
 
-/** Start scanning the WAL past the last good flush. Normal replay must have reached its end. */
+/** Start scanning the WAL past its last valid write. Normal replay must have reached its end. */
 void wal_replay_scan_start(struct wal_replay *replay);
 
-/** Return the next valid flush header past the point where replay ended, or NULL after the last
- * file. The flush was either cut off by damage or written before an earlier restart. Blocks. */
+/** Return the header of the next WAL flush (one group-commit write) past the point where replay
+ * ended, or NULL after the last file. Such a flush either follows damage or predates an earlier
+ * restart. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
                                              const struct wal_flush_header **ret_header,
                                              struct pyr_error *reterr);

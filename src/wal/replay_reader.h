@@ -58,7 +58,7 @@ struct wal_window {
     size_t headroom_bytes;
     uint8_t *buffers[2];
     size_t bytes_max[2];
-    uint32_t turn; /* Index of the current buffer. */
+    uint32_t turn; /* Which of the two read buffers is in use. */
     /* The current contents: `count` bytes of `file` from `position`. */
     const uint8_t *data;
     const struct wal_file *file;

@@ -43,7 +43,7 @@ static void sync_end(struct wal *wal)
     uint64_t position = wal->sync.upto;
     if (wal->unsynced_end == wal->sync.upto) {
         wal->unsynced_end = 0;
-        /* Any writes since the sync began were durable writes, which need no sync. */
+        /* All writes since this sync began were synchronous, so they are durable too. */
         position = wal->written_position;
     }
     wal->durable_position =
@@ -110,7 +110,7 @@ void wal_flush_sync(struct wal *wal)
         /* WAL-2: later appends must not share a block with the synced data. */
         wal_buffered_close(wal);
     }
-    /* The sync round covers only flushes whose writes have completed in WAL order. */
+    /* These fsyncs cover only the completed prefix of the WAL's writes. */
     for (uint32_t index = 0; index < wal->files.count; index++) {
         struct wal_file *file = &wal->files.rows[index];
         file->is_sync_due = file->is_unsynced;

@@ -2,8 +2,8 @@
 /*
  * The WAL's state machine, append path and timers.
  *
- * wal_poll() drives all background progress. It runs after every kick, completion, timer and
- * finished job, and costs a few comparisons when there is nothing to do.
+ * wal_poll() drives all background progress. It runs after every wal_kick(), I/O completion, timer
+ * and finished job, and costs a few comparisons when there is nothing to do.
  */
 #include "wal/wal.h"
 
@@ -71,7 +71,7 @@ enum wal_state wal_state(const struct wal *wal, struct pyr_error *ret_reason)
     return wal->state;
 }
 
-/* -- Idle flush and shutdown -- */
+/* -- Idle handling and shutdown -- */
 
 static bool tail_is_durable(const struct wal *wal)
 {
@@ -101,12 +101,14 @@ static void idle_fire(struct io_timer *timer)
         io_timer_start(wal->loop, &wal->idle_timer, deadline_ns);
         return;
     }
-    /* Best effort: the empty flush is skipped if the WAL has no space. */
+    /* Best effort: skip this empty write, which marks earlier writes as durable, if the WAL has no
+     * space. */
     (void)wal_flush_empty(wal, 0);
     wal_poll(wal);
 }
 
-/* Schedule an empty flush that records that the idle tail is durable (WAL-6). */
+/* Once the WAL is idle, schedule an empty write, which proves to recovery that the previous write
+ * was durable (WAL-6). */
 static void idle_watch(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN);
@@ -205,7 +207,7 @@ static void gather_fire(struct io_timer *timer)
     wal_poll(wal);
 }
 
-/* Tighten the deadline and durability of @flush to satisfy @need. */
+/* Make the pending WAL write @flush at least as urgent and as durable as @need requires. */
 static void need_apply(struct wal_flush *flush, struct wal_need need)
 {
     ASSERT(need.kind <= WAL_NEED_WRITTEN_NOW);

@@ -40,21 +40,24 @@
  * emptied.
  *
  * Invariants:
- *   WAL-1  wal_durable_position() passes an entry only after its flush and all earlier flushes are
- *          on stable storage.
- *   WAL-2  A durable flush is never overwritten before its file is recycled.
- *   WAL-3  Flushes form a chain: each has the next sequence number, directly follows its
- *          predecessor or starts the next file, and holds the checksum of its predecessor's header.
+ *   WAL-1  wal_durable_position() advances past an entry only after the flush (group-commit write)
+ *          that holds the entry, and all earlier flushes, are on stable storage.
+ *   WAL-2  Once a flush (one group-commit write) is durable, it is not overwritten until its WAL
+ *          file is recycled.
+ *   WAL-3  Flushes (group-commit writes to the WAL) form a chain. Each flush has the next sequence
+ *          number, directly follows the previous flush or starts the next file, and holds the
+ *          checksum of the previous flush's header.
  *   WAL-4  After the first failed write or sync, nothing is acknowledged or retried.
  *   WAL-5  A file is reused only after a checkpoint covers all its entries and the WAL entry that
  *          records this checkpoint is durable.
  *   WAL-6  An empty flush is never followed by another empty flush.
- *   WAL-7  The run number, which each start of the process increments, is durable before any flush
- *          with that number is written.
+ *   WAL-7  Each start of the process increments a counter, the run number. The new number is
+ *          durable before any flush (group-commit write to the WAL) that carries it is written.
  *   WAL-8  Two files stay reserved for truncations, epoch changes and checkpoint markers; data
  *          appends never use them.
  *   WAL-9  Replay returns a gapless prefix of the appended entries. It never discards an entry that
- *          a flush header or the checkpoint records as durable (durable_upto).
+ *          is recorded as durable, either by the checkpoint or by the durable_upto field in the
+ *          header of a flush (a group-commit write to the WAL).
  *
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
@@ -82,14 +85,15 @@ enum wal_state {
     WAL_STATE_FAILED,
 };
 
-/* These values are part of the file format. */
+/* Types of WAL entry. The values are part of the file format. */
 enum wal_entry_kind {
     WAL_ENTRY_APPEND = 1,          /* The bytes of a batch. */
     WAL_ENTRY_APPEND_INDIRECT = 2, /* A reference to a batch stored in a segment. */
     WAL_ENTRY_TRUNCATE = 3,        /* Truncates the log at `offset`. */
     WAL_ENTRY_PROMISE = 4,         /* The replica rejects leaders with an epoch below `epoch`. */
-    WAL_ENTRY_CHECKPOINT = 5,      /* A checkpoint mark, written by the WAL itself. */
-    WAL_ENTRY_COMMIT = 6,          /* A replicated log is committed below `offset`. */
+    /* Records that a checkpoint was written. The WAL appends this entry itself. */
+    WAL_ENTRY_CHECKPOINT = 5,
+    WAL_ENTRY_COMMIT = 6,  /* A replicated log is committed below `offset`. */
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
 };
 
@@ -113,8 +117,8 @@ struct wal_entry {
     enum wal_entry_kind kind;
     struct log_id log;
     int64_t offset; /* Append: base offset. Truncate, restart: the log's new end. */
-    /* By entry kind: APPEND, the batch's epoch; PROMISE, the promised epoch; RESTART, the epoch of
-     * the batch before `offset`. */
+    /* For an append, the batch's epoch. For a promise, the promised epoch. For a log reset
+     * (RESTART), the epoch of the batch before `offset`. */
     int32_t epoch;
     uint64_t number; /* Per-log entry sequence number. */
     /* 0 if the log is not replicated, else 1 + (`offset` - high watermark) at append time. See
@@ -144,7 +148,7 @@ static inline int64_t wal_entry_commit(const struct wal_entry *entry)
     return is_recorded ? entry->offset + 1 - (int64_t)entry->commit_lag : -1;
 }
 
-/* The durability that an entry requires, and by when. State entries are always durable at once. */
+/* The durability that an append requires, and by when. Other entries are always synced at once. */
 enum wal_need_kind {
     WAL_NEED_DURABLE_NOW, /* Sync policy `always`. */
     WAL_NEED_DURABLE_BY,  /* Sync policy `batch`: the durable write starts by the deadline. */
@@ -164,12 +168,12 @@ struct wal_replay_entry {
     struct wal_entry entry;  /* parts[0] is the whole payload; parts[1] is empty. */
     uint64_t position;       /* WAL position of its first byte. */
     uint64_t position_end;   /* WAL position of the entry's end, as wal_append() returned it. */
-    uint64_t flush_position; /* WAL position of the flush that holds the entry. */
+    uint64_t flush_position; /* Start position of the flush (one WAL write) that holds the entry. */
     uint64_t run;            /* The run number (count of WAL starts) when the entry was written. */
 };
 
 /** Return whether the payload of @entry passes its own checksum. Replay calls this for each append
- * that checked_bytes does not fully cover. */
+ * whose payload is not fully covered by the WAL's checksum. */
 typedef bool (*wal_verify_fn)(void *ctx, const struct wal_replay_entry *entry);
 
 struct histogram;
@@ -187,14 +191,15 @@ struct wal_options {
          * 0 means WAL_FILE_BYTES_INITIAL. */
         file_bytes_initial;
     uint32_t files_max;          /* Maximum files, excluding the two reserved; 0: the default. */
-    uint32_t depth;              /* Maximum flushes in flight; 0: the default. */
-    uint32_t gather_count;       /* Number of flush buffers; 0: the default. */
+    uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */
+    uint32_t gather_count;       /* Number of WAL write buffers; 0: the default. */
     uint32_t flush_bytes_target; /* A flush is submitted at this size; 0: the default. */
     uint32_t entry_bytes_max;    /* Largest payload; 0: what fits, at most BATCH_BYTES_MAX. */
-    /* Idle time after which an empty flush records that the tail is durable; 0: the default. */
+    /* Idle time after which an empty WAL write records that all earlier ones are durable; 0: the
+     * default. */
     uint64_t idle_ns;
     struct histogram
-        *flush_ns;       /* Receives flush latencies and must outlive the WAL; may be NULL. */
+        *flush_ns;       /* Histogram of WAL write latencies; must outlive the WAL. May be NULL. */
     bool without_direct; /* For tests: use the page cache instead of O_DIRECT. */
     /* Verifies payloads that have their own checksum. May be NULL if the entry checksum always
      * covers the whole payload. */
@@ -204,9 +209,10 @@ struct wal_options {
 
 /* Why replay ended where it did. */
 enum wal_cut {
-    WAL_CUT_NONE,     /* Nothing follows the last flush. */
-    WAL_CUT_TORN,     /* A torn flush, not known to be durable, was discarded. */
-    WAL_CUT_LEFTOVER, /* Only stale flushes, left by an earlier crash, follow the last good one. */
+    WAL_CUT_NONE, /* Nothing follows the last valid WAL write. */
+    WAL_CUT_TORN, /* A torn flush, not known to be durable, was discarded. */
+    /* Only stale WAL writes, left by an earlier crash, follow the last valid one. */
+    WAL_CUT_LEFTOVER,
 };
 
 struct wal_replay_report {
@@ -214,10 +220,10 @@ struct wal_replay_report {
     uint64_t flushes;
     uint64_t entries; /* Entries returned. */
     uint64_t bytes_scanned;
-    uint64_t bytes_truncated; /* Bytes of the discarded flushes. */
+    uint64_t bytes_truncated; /* Bytes that replay discarded from the end of the WAL. */
     uint64_t position;        /* Where the next flush goes. */
     uint64_t run;             /* The run number (count of WAL starts) of the last good flush. */
-    bool was_clean;           /* The last flush marks a clean shutdown. */
+    bool was_clean;           /* The last WAL write records a clean shutdown. */
     enum wal_cut cut;
     char truncate_reason
         /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
@@ -226,7 +232,7 @@ struct wal_replay_report {
 
 struct wal_usage {
     uint64_t position_oldest; /* Replay would begin here. */
-    uint64_t position_end;    /* The next flush goes here. */
+    uint64_t position_end;    /* Position of the next WAL write. */
     uint64_t file_bytes;
     uint32_t files_used; /* Files that a replay would read. */
     /* Preallocated files, including the two that appends may not use (WAL_FILES_RESERVED). */
@@ -239,11 +245,11 @@ struct wal_counters {
     uint64_t flushes;
     uint64_t flushes_empty;
     uint64_t bytes_entries; /* Entries with their headers. */
-    uint64_t bytes_written; /* Flushes with headers and padding. */
+    uint64_t bytes_written; /* Total size of all WAL writes, including headers and padding. */
     uint64_t syncs;
     uint64_t short_writes;
     uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
-    uint64_t waits_gather; /* Appends refused because all flush buffers were in use. */
+    uint64_t waits_gather; /* Appends refused because all write buffers were in use. */
     /* Appends refused because the WAL file had not yet been extended far enough. */
     uint64_t waits_growth;
     uint64_t disk_full; /* Times a file could not be created or grown on a full disk. */
@@ -313,8 +319,8 @@ MUST_CHECK enum pyr_err wal_append(struct wal *wal,
                                    uint64_t *ret_position,
                                    struct pyr_error *reterr);
 
-/** Submit the flushes that are due, and set a timer for the rest. Call this once after a group of
- * appends. */
+/** Submit the WAL writes that are due, and set a timer for the rest. Call this once after a group
+ * of appends. */
 void wal_kick(struct wal *wal);
 
 /** Stop or resume creating and growing files. On a full disk, freed space should go to segments,

@@ -20,7 +20,7 @@
 
 #include "base/bytes.h"
 
-/* A body plus three levels of nested rows. */
+/* Maximum nesting in a message: the body plus three levels of nested structs. */
 #define WIRE_DEPTH_MAX 4
 
 enum wire_type {
@@ -45,7 +45,8 @@ struct wire_body;
 struct wire_field {
     const char *name;
     const char *help;
-    const struct wire_body *body; /* PART, ROWS: the row type. */
+    /* For an embedded struct (PART) or an array (ROWS): the element's schema. */
+    const struct wire_body *body;
     uint32_t limit;    /* Maximum bytes of a TEXT field, or maximum rows of a ROWS field. */
     uint16_t at;       /* Offset in the struct. */
     uint16_t count_at; /* ROWS: offset of the count in the struct. */

@@ -122,7 +122,7 @@ TEST(serve, explains_startup_failures)
                   "lower storage.cache_config.max_size", 1);
     check_refused("--set=network.client_address=0.0.0.0:0", "set network.allow_insecure", 2);
     check_refused("--set=network.client_address=192.0.2.1:9", "allowed: a loopback address", 2);
-    check_refused("--set=log.file=nowhere/node.log", "log.file: open the log file", 1);
+    check_refused("--set=log.file=nowhere/node.log", "log.file: cannot open the log file", 1);
     CHECK_INT(mkdir("strange", 0700), 0);
     FILE *file = fopen("strange/notes", "w");
     CHECK(file != NULL);

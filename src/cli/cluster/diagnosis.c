@@ -144,7 +144,7 @@ struct group {
 static bool has_lost_replica(const struct view_replica *replica)
 {
     const struct view_partition *partition = replica->partition;
-    /* Some replica has records. Until then, a missing replica is assumed to be still being
+    /* Whether any replica has records. If none has, a missing replica is probably still being
      * created. */
     bool has_begun = false;
     ASSERT(partition->row != NULL);
@@ -205,8 +205,8 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
         if (its && its->has_response && !its->is_joining && is_available(view, its)) {
-            /* The awaited node is available, so it is only a fallback: prefer an awaited node that
-             * is down. */
+            /* The node that this replica waits for is available. Return it only if no replica waits
+             * for an unavailable node. */
             node = node > 0 ? node : awaited.value;
         } else if (awaited.value > 0) {
             return awaited.value;

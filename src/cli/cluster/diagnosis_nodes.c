@@ -16,7 +16,8 @@
 #define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
 #define CACHE_PERCENT 90
-#define CLOCK_MS      UINT64_C(60000) /* Skew from the median clock. */
+/* Report a node whose clock is this far from the median of all nodes' clocks. */
+#define CLOCK_MS UINT64_C(60000)
 
 /* Return whether @node hosts one of the selected partitions. */
 static bool node_matters(const struct diagnosis *diagnosis, struct node_id node)

@@ -122,10 +122,10 @@ static bool is_heard_by_all(const struct elect_options *options,
     return is_heard;
 }
 
-/* Refuse if a named node still reports a voting replica of @partition: replicas that cannot reach
- * it would accept the request, allowing two leaders. During a membership change that replica may be
- * the replacement of the lost one, which is safe if all recipients can reach it and distinguish the
- * two. */
+/* Fail if a node declared lost still reports a voting replica of @partition. Replicas that cannot
+ * reach that node would accept the forced election, allowing two leaders. Exception: during a
+ * membership change, the reported replica may be the lost one's replacement. That is safe if all
+ * surviving nodes can reach it and tell the two apart. */
 static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
                                          const struct view *view,
                                          const struct view_partition *partition,
@@ -135,7 +135,7 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
         const struct view_replica *replica = &partition->replicas[index];
         bool votes =
             replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
-        /* A large cluster does not report metadata log learners as joining, so treat an empty
+        /* In a large cluster, learners of the metadata log do not report is_joining. Treat an empty
          * replica of that log as a non-voter. */
         votes = votes && (partition != view->meta || replica->end > 0);
         if (votes && is_named(options, replica->node) &&

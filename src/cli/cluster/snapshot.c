@@ -450,8 +450,8 @@ bool node_sees_peer(const struct view_node *node, struct node_id other)
     return does;
 }
 
-/* Return whether the leader that @replica reports is stale: that node denies leading, or is
- * unreachable. A replica that cannot campaign never clears its leader by itself. */
+/* Return whether @replica names a leader that is unreachable or says that it is not the leader. A
+ * replica that cannot start elections keeps naming its old leader. */
 static bool has_stale_leader(const struct view *view, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_replica(replica->partition, replica->leader);

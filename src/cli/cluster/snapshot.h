@@ -49,10 +49,10 @@ struct view_node {
     uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
     uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
     uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
-    uint64_t cache_bytes;         /* Usage of the fullest shard cache. */
-    uint64_t cache_bytes_max;     /* Capacity of the fullest shard cache. */
-    uint64_t waiting;             /* Pending requests. */
-    uint64_t quarantined;         /* Number of entries in the node's quarantine/ directory. */
+    uint64_t cache_bytes; /* Bytes in the node's fullest write cache (there is one per shard). */
+    uint64_t cache_bytes_max; /* Capacity of the fullest shard cache. */
+    uint64_t waiting;         /* Pending requests. */
+    uint64_t quarantined;     /* Number of entries in the node's quarantine/ directory. */
     struct view_peer peers[CONFIG_NODES_MAX];
     uint32_t peer_count;
     struct view_counters work;
@@ -76,10 +76,11 @@ struct view_replica {
     bool is_joining;    /* Catching up as a learner; not yet a voter. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
     bool is_changing;   /* In a joint configuration. */
-    /* The only voter, waiting for the cluster metadata to confirm that this node still hosts it. */
+    /* This replica is the only voter, and waits for the cluster metadata to confirm that it is
+     * still assigned to its node. */
     bool is_unconfirmed;
     enum view_role role;
-    struct node_id leader;  /* Its leader; 0 if none. */
+    struct node_id leader;  /* The leader that this replica reports; 0 if none. */
     struct node_id awaited; /* The node that a recovering replica waits for; 0 if none. */
     int32_t epoch;
     int64_t start;
@@ -95,7 +96,7 @@ struct view_partition {
     const struct wire_topic *topic;
     const struct wire_partition *row;
     char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
-    struct node_id leader;         /* 0 if there is none. */
+    struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
     /* The row->replica_count assigned replicas, then the outgoing ones. */
     struct view_replica *replicas;

@@ -18,7 +18,7 @@ enum { NAMED_MAX = 20 };
 struct tally {
     uint32_t partitions;
     uint32_t online;
-    uint32_t in_sync; /* All replicas responded and have no lag. */
+    uint32_t in_sync; /* Partitions whose replicas all responded and have no lag. */
     int64_t max_lag;  /* Largest lag of any replica. */
 };
 

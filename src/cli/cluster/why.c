@@ -18,11 +18,12 @@ enum { STATUS_PROBLEMS = 4 };
 
 /* -- Latency -- */
 
-/* Append statistics between the two snapshots, on the leaders of the selected partitions. */
+/* Number and latency of appends on the selected partitions' leaders, between two cluster
+ * snapshots. */
 struct stats {
     uint64_t appends;
     uint64_t p50_ns;  /* Median append latency of the slowest node. */
-    uint64_t p99_ns;  /* Append p99 of the slowest node. */
+    uint64_t p99_ns;  /* The p99 append latency of the slowest node. */
     uint64_t disk_ns; /* Fsync p50 of the slowest node. */
 };
 

@@ -30,7 +30,7 @@ enum args_kind {
     ARGS_BYTES,     /* int64_t, bytes. */
     ARGS_DURATION,  /* int64_t, nanoseconds. */
     ARGS_TEXT,      /* const char *, borrowed from argv. */
-    ARGS_CHOICE,    /* int64_t, the index of the name. */
+    ARGS_CHOICE,    /* int64_t: index of the chosen value among those allowed. */
     ARGS_LIST,      /* struct args_list; may be repeated. */
     ARGS_DELIMITER, /* struct args_delimiter */
 };

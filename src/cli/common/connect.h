@@ -30,7 +30,8 @@ struct connect_options {
     int64_t timeout_ns;
     bool is_json;
     bool lists_internal;
-    bool fails_if_not_formed; /* Do not wait until --timeout for the cluster to form. */
+    /* Fail at once if the cluster has not formed yet, instead of waiting until --timeout. */
+    bool fails_if_not_formed;
 };
 
 /* Option table rows for a struct connect_options located at @offset in the command's options. */

@@ -15,7 +15,9 @@
 struct consume_options {
     struct connect_options reach;
     struct args_list partitions; /* Comma-separated partition numbers; empty for all. */
-    const char *from;            /* NULL for the log start, or the group's committed offset. */
+    /* Where to start reading. If NULL, start at the log start or, in a group, at the committed
+     * offset. */
+    const char *from;
     struct args_delimiter key_delimiter;
     struct args_delimiter delimiter;
     const char *format;

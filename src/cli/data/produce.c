@@ -73,9 +73,9 @@ struct batch_sent {
 /* Per-partition state: the open batch and the totals so far. */
 struct partition_queue {
     struct client_producer *producer; /* NULL until first used. */
-    struct client_batch batch;        /* Its frame is NULL if no batch is open. */
-    uint64_t line_first;              /* First input line in the open batch. */
-    uint64_t records;                 /* Records in the open batch. */
+    struct client_batch batch; /* The batch being filled; batch.frame is NULL if there is none. */
+    uint64_t line_first;       /* First input line in the open batch. */
+    uint64_t records;          /* Records in the open batch. */
     uint64_t records_done;
     struct adaptive adaptive; /* Skips compression while the data compresses poorly. */
     /* Combined receipt; replica counts are the minimum over all batches. */

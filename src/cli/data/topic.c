@@ -139,7 +139,8 @@ static void leaders_await(struct change *change)
     }
 }
 
-/* Return the topic name, truncating an overlong one to a length that is still rejected. */
+/* Return the topic name. An overlong name is cut to one byte over the limit, so that it is still
+ * rejected. */
 static struct bytes change_name(const struct change *change)
 {
     struct bytes name = bytes_of_text(change->name);

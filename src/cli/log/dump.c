@@ -332,8 +332,8 @@ static enum pyr_err flushes_dump(struct dump *dump,
     return err;
 }
 
-/* Print the intact flushes after the corruption in @error, which a repair would discard. The
- * command still fails. */
+/* Print the intact WAL entries that follow the corruption described by @error; a repair would
+ * discard them. The command still fails. */
 static enum pyr_err dump_after_damage(struct dump *dump,
                                       struct wal_inspect *inspect,
                                       const struct pyr_error *error)

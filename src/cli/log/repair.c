@@ -117,7 +117,7 @@ static void loss_print(const struct loss *loss)
         (void)printf("; offsets %" PRId64 " to %" PRId64 " are lost", loss->log->offset_end,
                      loss->offset_end - 1);
     }
-    (void)printf("\n    %s with %s still readable after the damage\n",
+    (void)printf("\n    %s (%s) still readable after the damage\n",
                  plural(loss->batches, "batch").text, plural(loss->records, "record").text);
     if (loss->unreadable > 0) {
         (void)printf("    unreadable entries: %s\n", format_count(loss->unreadable).text);
@@ -311,9 +311,10 @@ static int repair_run(const struct args_command *command, int argc, char **argv)
     if (status >= 0) {
         return status;
     }
-    enum pyr_err err = options.is_confirmed && options.is_dry_run
-                           ? err_set(&error, PYR_ERR_INVALID, "--dry-run or --yes, not both")
-                           : offline_open(found.operands[0], &offline, &error);
+    enum pyr_err err =
+        options.is_confirmed && options.is_dry_run
+            ? err_set(&error, PYR_ERR_INVALID, "use either --dry-run or --yes, not both")
+            : offline_open(found.operands[0], &offline, &error);
     if (err != PYR_OK) {
         return args_fail(command, &error);
     }

@@ -96,7 +96,7 @@ static enum pyr_err checkpoint_batches_keep(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Append a batch from the checkpoint row or the WAL to the replica @log. */
+/* Append a batch, read from the checkpoint or the WAL, to the replicated @log. */
 static enum pyr_err apply_replicated_append(struct offline_log *log,
                                             const struct batch_header *header,
                                             struct pyr_error *reterr)

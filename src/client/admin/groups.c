@@ -11,7 +11,7 @@
 #include "client/consumer/protocol.h"
 #include "client/result_arena.h"
 
-/* Return the group status code in @response, or DONE if it has none. */
+/* Return the group status code in @response, or success (WIRE_VERDICT_DONE) if it has none. */
 static enum wire_verdict group_status_of(const struct wire_message *response)
 {
     uint8_t verdict = WIRE_VERDICT_DONE;

@@ -76,7 +76,7 @@ static void commit_done(struct client_commit *commit)
         atomic_store(&membership->has_failed, true);
     }
     atomic_store(&membership->is_committing, false);
-    /* The consumer is not freed until this callback returns. */
+    /* Safe: the consumer cannot be freed until this callback returns. */
     consumer_notify(membership->consumer);
 }
 
@@ -165,7 +165,7 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
     if (source->offset_last_commit == offset && !atomic_load(&membership->has_failed)) {
         return PYR_OK;
     }
-    /* Retried on the next poll if it cannot start. */
+    /* If the commit cannot start, the next poll retries it. */
     (void)offsets_commit(consumer, false, 0, NULL);
     return PYR_ERR_TIMEOUT;
 }
@@ -216,7 +216,7 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
     }
     if (!consumer->membership || consumer->membership->options.commit_ms > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "cannot commit a chosen offset: join a group with commit_ms = 0 first");
+                       "cannot commit a specific offset: join a group with commit_ms = 0 first");
     }
     if (offset < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot commit the negative offset %" PRId64,

@@ -23,7 +23,7 @@ enum { EPOCH_HISTORY_ROWS = 8 };
 struct epoch_history {
     struct {
         int32_t epoch;
-        int64_t offset; /* First batch read in this epoch. */
+        int64_t offset; /* Offset of the first batch read in this epoch. */
     } rows[EPOCH_HISTORY_ROWS];
 
     uint32_t count;
@@ -35,9 +35,9 @@ void epoch_history_record(struct epoch_history *epoch_history, int32_t epoch, in
 /** Return the epoch of the record before @offset, or 0 if unknown. */
 int32_t epoch_history_epoch_before(const struct epoch_history *epoch_history, int64_t offset);
 
-/** Drop the entries that diverge from the leader's log, and return the offset to resume from, at
- * most @offset. @epoch and @end come from the leader: its newest epoch that is not above the
- * consumer's last epoch, and that epoch's end offset. */
+/** Forget the leader epochs that diverge from the leader's log, and return the offset to resume
+ * reading from, at most @offset. @epoch is the leader's newest epoch that is not above the last one
+ * that the consumer read, and @end is that epoch's end offset. */
 int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int64_t offset,
                                int32_t epoch,

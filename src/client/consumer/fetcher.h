@@ -22,9 +22,9 @@ struct client_reader;
 
 /* Read consistency level. */
 enum client_level {
-    CLIENT_LEVEL_LEADER, /* The leader confirms that it still leads. */
+    CLIENT_LEVEL_LEADER, /* Read from the leader, which first confirms that it still leads. */
     CLIENT_LEVEL_LOCAL,  /* The queried node's high watermark; may be stale. */
-    CLIENT_LEVEL_QUORUM, /* Confirmed by a quorum for each read. */
+    CLIENT_LEVEL_QUORUM, /* Each read is confirmed by a quorum of replicas. */
 };
 
 struct client_reader_options {

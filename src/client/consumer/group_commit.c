@@ -104,7 +104,8 @@ static void commit_done(struct client_call *call)
     (void)pthread_mutex_unlock(&group->lock);
 }
 
-/* Claim the group's single commit slot. Return false if it is taken and @is_waiting is false. */
+/* Make @commit the group's only offset commit in flight. If another is in flight, wait for it if
+ * @is_waiting is set, or else return false. */
 static bool commit_acquire(struct client_group *group,
                            struct client_commit *commit,
                            bool is_waiting)

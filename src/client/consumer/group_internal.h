@@ -78,7 +78,8 @@ struct client_group {
 /** Return the fields that identify this member in a request. Call under the lock. */
 struct wire_group_request group_identity(const struct client_group *group);
 
-/** Apply the coordinator's @verdict on a request of @generation that was sent at @sent_ns. */
+/** Handle the coordinator's result code @verdict for a request sent at @sent_ns in group generation
+ * @generation. */
 void group_apply_verdict(struct client_group *group,
                          enum wire_verdict verdict,
                          int32_t generation,

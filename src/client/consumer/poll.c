@@ -133,7 +133,8 @@ static enum pyr_err gap_handle(struct source *source, struct pyr_batch *batch)
     int64_t next = is_deleted ? start : committed;
 
     if (!is_deleted && committed >= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* The offset is in range again; the caller retries. */
+        /* The rejected offset is now within the log, so there is no gap; the caller retries. */
+        return PYR_ERR_OUT_OF_RANGE;
     }
     client_reader_seek(source->reader, next);
     batch->gap = is_deleted ? PYR_GAP_DELETED : PYR_GAP_LOST;
@@ -226,8 +227,8 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* If the last partition with unread records was paused or unassigned, the application must
-     * still be told that it has read everything, so another partition reports its end again. */
+    /* Pausing or unassigning the last partition with unread records leaves the consumer at the end
+     * of all the others. To tell the application, one of them reports its end again. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
@@ -274,7 +275,8 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
                              : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
 }
 
-/* Return when to stop sleeping. A group member wakes early to run its group step. */
+/* Return when a poll should stop sleeping. A group member wakes before @deadline_ns to handle
+ * rebalances. */
 static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
 {
     uint64_t step_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;

@@ -179,7 +179,8 @@ int32_t subscription_generation(struct subscription_walk *walk)
 
 void assignment_begin(struct subscription_walk *walk, struct bytes data)
 {
-    subscription_begin(walk, data); /* Both formats start with a version and a count. */
+    /* An assignment, like a subscription, starts with a version and a count. */
+    subscription_begin(walk, data);
     ASSERT(walk->parts == 0);
 }
 

@@ -308,8 +308,8 @@ static void on_form(struct broker_shard *broker, const struct wire_message *mess
     send_form_response(broker, message->sender.node, &error);
 }
 
-/* Handle BOOTSTRAP_RESPONSE. Only the proposer and formed nodes react; otherwise two waiting nodes
- * would reply to each other forever. */
+/* Handle BOOTSTRAP_RESPONSE. Only the node that proposed the cluster and nodes that have already
+ * joined it react; otherwise two waiting nodes would reply to each other forever. */
 static void on_form_response(struct bootstrap *bootstrap, const struct wire_message *message)
 {
     struct broker_shard *broker = bootstrap->broker;

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Changes are handled by reading the current state from the metadata image, not from the record.
- * Handling is therefore idempotent, and a node that is far behind rescans everything once.
+ * A metadata change is handled by reading the current in-memory metadata, not the log record that
+ * caused the change. Handling is therefore idempotent, and a node that is far behind rescans
+ * everything once.
  */
 #include "node/controller/metadata_manager.h"
 
@@ -53,8 +54,8 @@ static void reset_image(void *ctx, int64_t offset)
 {
     struct metadata_manager *manager = ctx;
 
-    /* A nonempty image means that a running node fell behind the log start, and must catch up
-     * before it serves metadata again. At startup, the local log is enough. */
+    /* If metadata was already applied, this running node fell behind the log start offset and must
+     * catch up before serving metadata again. At startup, applying the local log is enough. */
     bool was_behind = metadata_image_end(manager->meta) > 0;
     manager->known_end = was_behind ? INT64_MAX : manager->log->partition->offset_committed;
     metadata_image_reset(manager->meta, offset);
@@ -208,8 +209,8 @@ static struct shard_msg *make_partition_msg(struct metadata_manager *manager,
     return msg;
 }
 
-/* Tell the owning shard to start or stop @partition. Return false if the message was kept for a
- * retry. */
+/* Tell the owning shard to start or stop its replica of @partition. Return false if the message
+ * could not be delivered yet and was saved for a retry. */
 static bool notify_partition(struct metadata_manager *manager,
                              const struct cluster_partition *partition)
 {
@@ -398,8 +399,8 @@ void manager_on_leader_changed(struct metadata_manager *manager, const struct sh
     }
 }
 
-/* Return whether log @id was reassigned away from this node. If so, all assignment epochs up to
- * *@ret_assignment_epoch have ended. */
+/* Return whether log @id was reassigned away from this node. If so, any local replica whose
+ * assignment epoch is at most *@ret_assignment_epoch is obsolete. */
 static bool has_left(const struct metadata_manager *manager,
                      const struct log_id *id,
                      uint32_t *ret_assignment_epoch)
@@ -456,8 +457,8 @@ static void handle_producer_id(struct metadata_manager *manager,
 {
     struct broker_shard *broker = manager->broker;
     if (broker->node->identity->state != IDENTITY_FORMED) {
-        /* Producer ids derive from the node's incarnation (start count), which may repeat one from
-         * a lost disk until the node has joined a cluster. */
+        /* Producer ids are derived from the node's start count. After a disk loss, that count can
+         * repeat an earlier value until the node has joined a cluster. */
         const struct pyr_error error = {.code = PYR_ERR_BUSY,
                                         .message = "the node has not joined a cluster yet"};
         request_fail(broker, request, &error, (struct node_id){0});

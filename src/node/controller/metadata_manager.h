@@ -9,7 +9,8 @@
  *
  * Invariants:
  *   OFC-1  only committed metadata records are acted on
- *   OFC-2  a metadata change is retried until every affected shard has received its message
+ *   OFC-2  a node keeps trying to notify its shards of a metadata change until every affected shard
+ *          has received the notification
  *   OFC-3  a node never creates a log from metadata that may be out of date. Otherwise it could
  *          recreate a replica that it had deleted, with the old identity but none of the data
  *
@@ -59,7 +60,7 @@ struct metadata_manager {
     enum manager_walk walk; /* The scan in progress. */
     struct cluster_partition walked;
     struct shard_msg *undelivered; /* Message to resend because the shard's mailbox was full. */
-    bool is_current;               /* All records committed before startup have been applied. */
+    bool is_current; /* All metadata records committed before startup have been applied. */
     /* After the in-memory metadata is reset, requests for topics are served only once this offset
      * is applied. */
     int64_t known_end;

@@ -23,7 +23,7 @@ static bool is_steady(const struct broker_shard *broker)
 
 /* -- Per-peer-shard state -- */
 
-/* Return the state for the peer shard that hosts @hosted's log. */
+/* Return the heartbeat state for the shard of @peer that hosts the log of @hosted. */
 static struct heartbeat_pair *pair_of(const struct hosted_partition *hosted,
                                       const struct peer *peer)
 {
@@ -79,7 +79,8 @@ void heartbeat_remove_peer(struct broker_shard *broker, struct peer *peer)
     peer->pairs = NULL;
 }
 
-/* Record a late heartbeat, and make all followers resume frequent leader liveness checks. */
+/* Record that a heartbeat was late, and make this shard's followers go back to checking often
+ * whether their leaders are alive. */
 static void on_late_heartbeat(struct broker_shard *broker)
 {
     bool was_steady = is_steady(broker);
@@ -464,7 +465,8 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
     }
     for (uint32_t row = 0; row < response.exception_count; row++) {
         struct hosted_partition *hosted = hosted_find(broker, &response.exceptions[row].log);
-        /* The peer does not follow the local leader of this log, which may have to step down. */
+        /* The peer rejected this replica's leadership, so let the replica check whether to step
+         * down. */
         if (hosted) {
             replica_step(hosted->replica);
         }

@@ -61,11 +61,12 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
 /** Handle a heartbeat response. */
 void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message);
 
-/** Return when a heartbeat from @leader in @epoch last covered the hosted partition @ctx
- * (replica_options.heard_ns). */
+/** Return when a heartbeat last said that @leader leads the hosted partition @ctx in @epoch.
+ * Implements replica_options.heard_ns. */
 uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t epoch);
 
-/** Implement replica_options.confirmed_ns for the hosted partition @ctx. */
+/** Return the send time of the latest heartbeat that @voter confirmed for the hosted partition @ctx
+ * in @epoch, or 0 (replica_options.confirmed_ns). */
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch);
 
 /** Return whether heartbeat monitoring will wake the hosted partition @ctx when a node that it

@@ -223,7 +223,7 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
         return;
     }
     if (out->version_sent == out->version_first) {
-        /* The peer has not been sent any of the list of led logs yet, so it need not be told of
+        /* No heartbeat has told the peer yet which logs this shard leads, so it need not be told of
          * this removal. */
         unchain(out, number);
         free_row(out, number);
@@ -512,8 +512,8 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     in->heard_ns = now_ns;
     bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
     if (!fits || heartbeat->list_version <= in->version) {
-        /* Nothing to apply. The response tells the peer which version of its list of led logs this
-         * shard has, and the peer sends the changes since then. */
+        /* Ignore changes to the peer's list of logs that it leads if they are old or follow a gap.
+         * The response reports the list version held here, and the peer resends from there. */
         return PYR_OK;
     }
     if (heartbeat->is_full) {

@@ -29,8 +29,8 @@
  * Invariants:
  *   BEA-1  After a heartbeat is applied, the receiver's copy of the list of logs that the sender
  *          leads equals the sender's list at the version that the heartbeat names
- *   BEA-2  A heartbeat confirms the leader's lease on a log only if the receiver followed that
- *          leader in that epoch
+ *   BEA-2  A node's response to a heartbeat confirms the sender's lease on a log only if the node
+ *          was following the sender as that log's leader, in the epoch of the lease
  *   BEA-3  A heartbeat or response that is late, duplicated or from before a restart changes
  *          nothing
  *
@@ -67,7 +67,7 @@ struct heartbeat {
     const struct log_id *unleds;      /* Logs that the heartbeat's sender no longer leads. */
 };
 
-/* A log that a heartbeat's sender claims to lead, but for which the receiver does not follow it. */
+/* A log for which the receiver of a heartbeat does not accept the sender as leader. */
 struct heartbeat_exception {
     struct log_id log;
     /* The receiver's promised epoch. If it is above the leader's epoch, the leader must step
@@ -90,7 +90,7 @@ struct heartbeats_out_row {
     struct heartbeat_led led;
     /* Version of the list of led logs when this row last changed; rows are linked in this order. */
     uint64_t version;
-    uint64_t since; /* List version at which the log's leader epoch last changed. */
+    uint64_t since; /* Version of the list of led logs when this log's leader epoch last changed. */
     /* Sequence number of the last heartbeat response in which the peer reported not following this
      * log. */
     uint64_t excepted;
@@ -104,24 +104,26 @@ struct heartbeats_out_row {
 struct heartbeats_out {
     struct io *io;
     uint64_t boot_id;
-    /* Heartbeats sent since this process started have sequence numbers above this. */
+    /* Starting value of the heartbeat sequence number in this process. */
     uint64_t sequence_first;
     uint64_t sequence;
     uint64_t version_first;
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* The peer knows all leader epoch changes up to this version of the list of led logs. */
+    /* Heartbeats carry a versioned list of the logs that this shard leads. The peer knows all epoch
+     * changes up to this version. */
     uint64_t covered;
-    /* Version of the list of led logs in the first complete heartbeat since the last one that was
-     * too small for all pending changes; UINT64_MAX if none yet. */
+    /* Heartbeats carry changes to a versioned list of the logs that this shard leads, and may be
+     * too small for all of them. This is the version sent by the first heartbeat to fit all changes
+     * since the last overflow; UINT64_MAX if none yet. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
     uint64_t confirmed_ns;           /* Send time of the last acknowledged heartbeat. */
     struct kv_map row_index;         /* Maps a log id to its row index. */
     struct heartbeats_out_row *rows; /* Row 0 is the list's sentinel. */
-    uint32_t row_count;              /* Includes free rows and the sentinel. */
+    uint32_t row_count;              /* Length of `rows`, including free rows and the sentinel. */
     uint32_t row_capacity;
     uint32_t free_first; /* Head of the free list; 0 if empty. */
     uint32_t unled_count;
@@ -153,8 +155,8 @@ void heartbeats_out_build(struct heartbeats_out *out,
                           uint32_t count_max,
                           struct heartbeat *ret_heartbeat);
 
-/** Process @response and return false if it is stale. Otherwise the caller must notify the leader
- * of each log that the peer reports not following. */
+/** Process the heartbeat @response; return false if it is stale. Otherwise, for each log in which
+ * the peer says it does not follow this node, the caller must notify the local replica. */
 bool heartbeats_out_on_response(struct heartbeats_out *out,
                                 const struct heartbeat_response *response);
 
@@ -169,7 +171,8 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 /* A log that the peer's heartbeats say it leads. Fields are private. */
 struct heartbeats_in_row {
     struct heartbeat_led led;
-    int32_t promise; /* The local replica's promised epoch, if it rejects this leader. */
+    /* If the local replica rejects the peer as leader: the epoch that the replica has promised. */
+    int32_t promise;
     bool is_followed;
     /* This log's index in `exceptions`, which lists the logs whose local replica does not accept
      * the peer as leader. */
@@ -224,9 +227,9 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           bool is_followed,
                           int32_t promise);
 
-/** Return entry @index of the logs that the peer claims to lead but whose local replica does not
- * follow it. The caller offers each claim to its replica again on every heartbeat. Iterate from
- * last to first, because heartbeats_in_follow may remove the current entry. */
+/** Return entry @index in the list of logs where the local replica does not accept the peer's claim
+ * to lead. The caller passes each claim to the replica again on every heartbeat. Iterate from last
+ * to first, because heartbeats_in_follow may remove the current entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. It lists the logs for which this node does not follow the

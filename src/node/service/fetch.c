@@ -237,8 +237,8 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Get a view at the requested offset. Returns PYR_ERR_BUSY until the consistency level is
- * satisfied. */
+/* Locate the data at the requested offset, in the cache or a segment. Returns PYR_ERR_BUSY until
+ * the request's consistency level is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct request *request,
                                struct partition_view *ret_view,

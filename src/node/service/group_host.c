@@ -85,7 +85,7 @@ void groups_close(struct groups *groups)
     while (*place && *place != groups) {
         place = &(*place)->next;
     }
-    if (*place) { /* The struct is not in the shard's list if opening it failed. */
+    if (*place) { /* @groups is not in the shard's list if opening it failed. */
         *place = groups->next;
     }
     coordinator_destroy(groups->coordinator);
@@ -292,8 +292,8 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     } else if (groups->pause_ns > now_ns) {
         groups->expiry_ns = now_ns;
     } else {
-        /* In-flight writes did not drain in time; resume commits and retry at the next expiry
-         * check. */
+        /* Offset commits were paused to expire a group, but those in flight did not finish in time.
+         * Resume them, and retry at the next expiry check. */
         groups->pause_ns = 0;
     }
 }
@@ -445,8 +445,8 @@ bool groups_poll(struct groups *groups)
         }
         expire_idle_group(groups);
         schedule_poll(groups, groups->waiting_ns);
-        /* Set a timer for the next group expiry check, unless offset commits are paused: then the
-         * partition is polled anyway. */
+        /* Set a timer for the next check for expired groups. None is needed while offset commits
+         * are paused, because the partition is then polled continuously. */
         if (groups->pause_ns == 0) {
             schedule_poll(groups, groups->expiry_ns);
         }

@@ -33,7 +33,7 @@ struct groups {
     struct applier applier;
     bool has_failed;    /* The log could not be applied, so all requests fail. */
     int32_t epoch;      /* Leader epoch of the running coordinator; 0 if none. */
-    uint64_t since_ns;  /* When leadership was first observed. */
+    uint64_t since_ns;  /* When this node first saw that it leads this `__offsets` partition. */
     uint64_t expiry_ns; /* Next check for expired groups. */
     /* Offset commits are paused until this time, so that an expired group can be deleted. */
     uint64_t pause_ns;
@@ -44,7 +44,8 @@ struct groups {
     struct request_queue committing; /* Requests whose records are appended but not committed. */
     struct group_save saves[GROUP_SAVES_MAX];
     uint32_t save_count;
-    struct group *unsaved; /* A group whose record failed to append and must be retried. */
+    /* A group whose state could not be appended to `__offsets`; the append must be retried. */
+    struct group *unsaved;
 };
 
 /** Create the group host if @hosted is a partition of `__offsets`. Fails with

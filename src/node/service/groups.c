@@ -45,7 +45,7 @@ static const char *verdict_text(enum wire_verdict verdict)
     case WIRE_VERDICT_NO_MEMBER:
         return "the group has no such member";
     case WIRE_VERDICT_OLD:
-        return "the group is in another generation";
+        return "the request's generation is not the group's current one: rejoin";
     case WIRE_VERDICT_FENCED:
         return "fenced by another member with the same instance id";
     case WIRE_VERDICT_PROTOCOL:

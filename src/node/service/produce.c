@@ -141,8 +141,9 @@ static void respond_to_committed(struct hosted_partition *hosted)
     }
 }
 
-/* Respond to LOG_TRIMs once the log start offset has advanced, so that the client cannot read older
- * records afterward. A timeout also succeeds, since the trim is committed. */
+/* Respond to LOG_TRIM requests once the log start offset has advanced, so that the client cannot
+ * read older records afterward. A request that times out here still succeeds, since its trim is
+ * committed. */
 static void respond_to_trims(struct hosted_partition *hosted)
 {
     struct request_queue *queue = &hosted->awaiting_trim;

@@ -299,8 +299,8 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* An unsplittable arena is used whole and written immediately, so count its memory as
-     * resident. */
+    /* An arena of nonstandard size is used as one block and written immediately, so count its pages
+     * as faulted in. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {

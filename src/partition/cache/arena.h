@@ -48,7 +48,7 @@ struct arena_block {
     struct arena_block *prev; /* Free list links, most recently freed first. */
     struct arena_block *next;
     uint8_t *data;
-    size_t bytes; /* 0 if no block starts at this unit. */
+    size_t bytes; /* Size of the block; 0 if no block starts at this position in the arena. */
     bool is_free;
 };
 

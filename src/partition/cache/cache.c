@@ -113,8 +113,8 @@ static size_t block_bytes(size_t needed)
     return bytes;
 }
 
-/* Return the size limit for a free oversized block, which cannot be split, to be reused for @needed
- * bytes. */
+/* Return the largest size of a free, unsplittable block that may be reused for an allocation of
+ * @needed bytes. */
 static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
@@ -416,8 +416,8 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
     log->chunk_bytes = preferred < log->chunk_bytes ? preferred : log->chunk_bytes;
 }
 
-/* A partition's chunks are flushed in order, so the head of the eviction list is the first chunk of
- * its partition. */
+/* A partition's cache chunks are written to segments in order, so the next chunk to evict is always
+ * the oldest of its partition. */
 bool cache_evict_one(struct cache *cache)
 {
     struct cache_chunk *chunk = cache->evictable_first;
@@ -444,8 +444,8 @@ size_t cache_chunk_needed(size_t bytes)
     return (size_t)align_up(bytes, step);
 }
 
-/* Return the preferred chunk size for a batch of @bytes. Small batches never get the largest
- * chunks, where a reader would have to scan too many of them. */
+/* Return the preferred chunk size for a batch of @bytes. Chunks for small batches are capped in
+ * size, so that a reader need not scan too many batches in one chunk. */
 static size_t log_preferred_chunk_bytes(const struct cache *cache,
                                         const struct cache_log *log,
                                         size_t bytes)

@@ -27,12 +27,14 @@
  *   CCH-2  a chunk of the write cache can be evicted exactly when all its data is flushed to
  *          segments and no space in it is reserved. An empty chunk can be evicted only if it is
  *          also its log's first chunk
- *   CCH-3  bytes below a chunk's `bytes_used` never change while a reference is held
+ *   CCH-3  the filled part of a write cache chunk (below `bytes_used`) never changes while a
+ *          reference to the chunk is held
  *   CCH-5  a saved read position (cursor) belongs to one chunk of the write cache. It is never used
  *          with another chunk, or after its chunk has been truncated
  *   CCH-6  the memory that the write cache holds, in use or free, is at most its size limit plus
  *          CACHE_FREE_BYTES_MAX. If nothing can be evicted, it may exceed that by one batch
- *   CCH-7  only the last chunk of a log can be empty, so chunks are evicted in offset order
+ *   CCH-7  the write cache holds a log's batches in chunks of memory. Only the last chunk of a log
+ *          can be empty, so chunks are evicted in offset order
  *
  * Threads: the shard's thread. Any thread that holds a reference may read committed bytes.
  */
@@ -52,7 +54,7 @@ struct cache;
 /* Sparse index entry: the start of a batch in a chunk. */
 struct cache_mark {
     uint32_t position;
-    uint32_t records; /* The batch's offset relative to the chunk's first. */
+    uint32_t records; /* The batch's log offset minus the first log offset in the chunk. */
 };
 
 /* A buffer of consecutive batches from the cached tail of one log. */
@@ -66,10 +68,11 @@ struct cache_chunk {
     struct cache_chunk *evict_prev; /* Links in the eviction list. */
     struct cache_chunk *evict_next;
     bool is_evictable; /* The chunk is in the eviction list. */
-    bool is_reserved;  /* A batch is being built at the end. */
+    /* Space at the end of this chunk is reserved for a batch that is being built. */
+    bool is_reserved;
     uint8_t *data;
     size_t bytes_max;
-    size_t bytes_used;    /* Always a whole number of batches. */
+    size_t bytes_used;    /* Bytes filled so far; always whole batches. */
     size_t bytes_written; /* Prefix that has been flushed to a segment. */
     /* Highest value that bytes_used had before a log truncation lowered it. */
     size_t bytes_touched;
@@ -132,15 +135,15 @@ uint8_t *cache_reserve(struct cache *cache,
 /** Return the size of the smallest chunk that holds a batch of @bytes. */
 size_t cache_chunk_needed(size_t bytes);
 
-/** Add the first @bytes of the reservation to @log as a batch with offsets [@offset_first,
- * @offset_end). */
+/** Turn the first @bytes of the cache space reserved for @log into a batch with offsets
+ * [@offset_first, @offset_end). */
 void cache_commit(struct cache *cache,
                   struct cache_log *log,
                   size_t bytes,
                   int64_t offset_first,
                   int64_t offset_end);
 
-/** Cancel the reservation of @log, if any. */
+/** Release the cache space reserved for the next batch of @log, if any. */
 void cache_unreserve(struct cache *cache, struct cache_log *log);
 
 /** Mark the next @bytes unflushed bytes of @log as written to its segments. */
@@ -168,7 +171,8 @@ static inline uint64_t cache_free_bytes(const struct cache *cache)
     return arena_free_bytes(&cache->arenas);
 }
 
-/** Return the total memory of @cache, excluding descriptors (CCH-6). */
+/** Return the memory that @cache holds for data, used or free, excluding bookkeeping structs
+ * (CCH-6). */
 static inline uint64_t cache_footprint(const struct cache *cache)
 {
     return cache->bytes + cache_free_bytes(cache);

@@ -27,8 +27,8 @@ void partition_purge_below(struct partition *partition, int64_t offset);
  * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
 
-/** Return the purge round (a counter of tombstone purges) that a reader starting at @offset must
- * pass to partition_purge_check(). */
+/** Return the tombstone purge counter for a reader that starts at @offset. The reader passes it to
+ * partition_purge_check() to detect missed tombstones. */
 uint64_t partition_purge_round(const struct partition *partition, int64_t offset);
 
 /**

@@ -53,7 +53,8 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
     int64_t before = partition->keyless_done > partition->offset_start ? partition->keyless_done
                                                                        : partition->offset_start;
     int64_t had = partition->offset_end - partition->offset_start;
-    /* Records in the log. Too high if compaction dropped some before the last restart. */
+    /* Number of records in the log. This overestimates if compaction dropped some before the last
+     * restart. */
     int64_t held = had - (int64_t)partition->records_compacted;
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }

@@ -94,8 +94,7 @@ void hints_load(struct shard *shard)
     }
     int error = io_open(io, path, IO_OPEN_READ, &file);
     shard->hints.may_exist = error != ENOENT;
-    /* Until the file is read, assume that it has deletion timers for logs that are no longer
-     * deleted. */
+    /* Until the file is read, assume that it still lists restored logs as deleted. */
     shard->hints.may_list_live_logs = shard->hints.may_exist;
     if (error != 0) {
         return;
@@ -290,7 +289,8 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     }
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The other logs' elapsed times were removed too, so rewrite the file soon. */
+    /* The removed file also held the other deleted logs' elapsed grace periods, so rewrite it
+     * soon. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;
     return PYR_OK;

@@ -104,7 +104,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
-    /* With unflushed data, the flush rolls the segment, or this check runs again after it. */
+    /* Consider rolling the segment only if all data has been written to it. Otherwise the pending
+     * write rolls it, or this check runs again after that write. */
     bool may_roll = partition->offset_written == partition->offset_end &&
                     !has_only_clock_records(partition, base);
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
@@ -140,8 +141,8 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
     return segment_retention_start(partition->segments, &retention);
 }
 
-/* On the leader, propose @start as the log start offset, or as much of it as the voters allow. On
- * failure, the next check retries. */
+/* On the leader, propose @start as the log start offset, or a lower one if a lagging voter still
+ * needs the data. On failure, the next retention check retries. */
 static void propose_log_start(struct partition *partition, int64_t start)
 {
     ASSERT(partition->is_replicated);
@@ -176,8 +177,8 @@ static void retention_apply(struct partition *partition)
     }
 }
 
-/* Return when @partition next needs a retention check, or IO_TIME_NEVER if time alone changes
- * nothing. */
+/* Return when @partition next needs a retention check, or IO_TIME_NEVER if nothing is due to
+ * expire. */
 static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
 {
     int64_t wanted_ms = partition->is_deleting ? INT64_MAX : next_expiry_ms(partition);

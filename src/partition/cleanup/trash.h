@@ -16,7 +16,8 @@
  * deleted.state first, then the segments, then the metadata file.
  *
  * Invariants:
- *   DEL-1  once a log's directory has been durably renamed, only a restore brings the log back
+ *   DEL-1  deleting a log renames its directory. Once that rename is durable, only an explicit
+ *          restore brings the log back
  *   DEL-2  a deleted directory is removed only when neither the checkpoint nor the WAL mentions its
  *          log
  *
@@ -45,7 +46,8 @@ struct deleted {
     uint32_t assignment_epoch;
     /* The original name, or the shortened one if deleted.state is missing. */
     char name[LOG_NAME_BYTES_MAX];
-    uint64_t since_ns; /* Time of deletion, or of the startup that found it. */
+    /* When the log was deleted or, if that was in an earlier run, when this run started. */
+    uint64_t since_ns;
     /* Part of the deletion grace period that had elapsed before since_ns, in earlier runs. */
     uint64_t waited_ns;
     /* The deleted log's directory may be removed only once the shard's checkpoint count reaches

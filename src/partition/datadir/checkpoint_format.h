@@ -76,13 +76,16 @@ struct log_state {
     struct bytes tail;
     struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
     bool
-        /* The replica may have acknowledged unsynced writes that a crash loses. */
+        /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
+         * data. */
         has_relaxed_acks;
     bool is_replicated;
     uint32_t
-        /* Set only for a log being created; an existing log stores it in partition.metadata. */
+        /* Distinguishes successive replicas of a log on one node. Set only for a new log; an
+         * existing one stores it in partition.metadata. */
         assignment_epoch;
-    /* Encoded peer acknowledgements (partition/replica/peer_acks.c). Borrowed. */
+    /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
+     * Borrowed. */
     struct bytes peer_acks;
     struct quorum_position
         /* Where the log ended before damage cut off its last batches; see

@@ -195,7 +195,7 @@ static int marker_print(const struct dir *dir, char *text)
     return written + check;
 }
 
-/* Replace the marker file atomically and durably. */
+/* Atomically and durably replace the marker file that identifies the data directory. */
 static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
@@ -539,7 +539,8 @@ static enum pyr_err find_quarantine_path(struct dir *dir,
             return PYR_OK;
         }
     }
-    return err_set(reterr, PYR_ERR_IO, "no free name for '%s' in '%s'", name, to);
+    return err_set(reterr, PYR_ERR_IO,
+                   "cannot quarantine '%s': too many old copies in '%s'; remove some", name, to);
 }
 
 /* Sync both directories after moving entries from @dir to @path. */
@@ -615,7 +616,8 @@ enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_er
     }
     int error = store_move(dir, ret_path);
     if (error != 0) {
-        return err_set_errno(reterr, error, "move the store '%s' to '%s'", dir->path, ret_path);
+        return err_set_errno(reterr, error, "cannot move the store '%s' to '%s'", dir->path,
+                             ret_path);
     }
     dir->quarantined++;
     return dir_init_store(dir, dir->shards, reterr);

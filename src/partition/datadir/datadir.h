@@ -43,7 +43,8 @@ struct dir {
     uint8_t storage_id[DIR_STORAGE_ID_BYTES];
     uint32_t shards;         /* One WAL per shard. */
     uint32_t wal_generation; /* The current WAL generation; raised when the shard count changes. */
-    bool is_new; /* Not all WALs have been created yet, so a missing one is not an error. */
+    /* The store is new and not all of its WALs exist yet, so a missing one is not an error. */
+    bool is_new;
     uint64_t quarantined; /* Entries quarantined since opening. */
     /* Entries already in the quarantine directory when the data directory was opened. */
     uint64_t quarantined_before;

@@ -40,8 +40,8 @@ static bool is_single_clock_record(const struct partition *partition, const stru
            clock_read(batch, &header, &clock_ms);
 }
 
-/* Base the log's clock on the newest time recorded in the log, or on the wall clock if there is
- * none or @accepts_step allows a jump. */
+/* Start the log's retention clock from the newest time recorded in the log. Use the wall clock
+ * instead if no time is recorded, or if the operator has accepted a clock jump (@accepts_step). */
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
@@ -56,8 +56,8 @@ void clock_start(struct partition *partition, bool accepts_step)
     ASSERT(partition->clock_ms >= 0);
 
     clock_set_base(partition, accepts_step);
-    /* Detect a last segment that holds only a clock record (a stored time). Mistaking it for data
-     * costs at most one extra clock record. */
+    /* Detect a last segment that holds only a control record with the time. Mistaking that for data
+     * would cost at most one more such record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {

@@ -29,8 +29,8 @@ void lost_tail_on_append(struct partition *partition,
  * crash. */
 void lost_tail_on_truncate(struct partition *partition, int64_t offset);
 
-/** Record a replayed reset to @position, for computing where the log ended before it lost its
- * tail. */
+/** Note that WAL replay reset the log to @position. Used to compute where the log ended before
+ * recovery dropped a damaged segment. */
 void lost_tail_on_reset(struct partition *partition, struct quorum_position position);
 
 /** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
@@ -50,8 +50,9 @@ struct wal_need append_durability(const struct partition *partition,
                                   int32_t epoch,
                                   uint64_t since_ns);
 
-/** Append a promise or truncation entry to the WAL and to the pending queue. @offset_end is the log
- * end after the entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
+/** Append an entry that records a promised epoch or a truncation to the WAL, and to the shard's
+ * queue of entries awaiting durability. @offset_end is the log end after the entry. On
+ * PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
                                            const struct wal_entry *entry,
                                            int64_t offset_end,
@@ -66,8 +67,8 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
                                      const struct wal_entry *entry,
                                      struct pyr_error *reterr);
 
-/** Start the log's retention clock at the newest time recorded in the log, or at the wall clock if
- * @accepts_step allows a jump. */
+/** Start the clock that retention uses, at the newest time recorded in the log. If @accepts_step is
+ * set, the clock may jump to the wall-clock time instead. */
 void clock_start(struct partition *partition, bool accepts_step);
 
 /** Return the time to store in the log now. It is never below the newest time stored there. */
@@ -92,9 +93,9 @@ void clock_follow(struct partition *partition, int64_t clock_ms);
  * remains. */
 void clock_on_truncate(struct partition *partition);
 
-/** Set the log's retention clock back to @clock_ms, the newest time recorded in the log, if it is
- * ahead. That happens when a segment carries a time from the next segment, which recovery dropped
- * (partition/log/lost_tail.c). */
+/** Set the log's retention clock back to @clock_ms, the newest time recorded in the log, if the
+ * clock is ahead of it. That happens when the clock's value came from a segment that recovery
+ * dropped (partition/log/lost_tail.c). */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 
 /** Set the clock of a log that was just reset to @clock_ms. */

@@ -55,7 +55,7 @@ void lost_tail_on_append(struct partition *partition,
 
     int32_t last = epochs_last(epochs)->epoch;
     if (offset != epochs->offset_end || epoch < last) {
-        return; /* This batch does not extend the epoch history being tracked. */
+        return; /* Ignore a batch that does not continue the log as replayed so far. */
     }
     /* If the epoch table is full, merge its two oldest rows, keeping the newer epoch. */
     if (epoch > last && !epochs_has_space(epochs)) {

@@ -17,12 +17,14 @@
  *   PAR-4  under sync policy `always`, an unreplicated log commits only records that are durable in
  *          its WAL. A replica may commit records that are not yet durable locally, because other
  *          nodes can form the write quorum
- *   PAR-5  after the checkpoint, a log's WAL entry numbers have no gaps
+ *   PAR-5  each log numbers its WAL entries consecutively, and no number is missing from the
+ *          entries that follow the checkpoint
  *   PAR-6  no two logs of a shard have the same id or the same name
- *   PAR-8  a replicated log accepts no batch whose epoch is above its promised epoch or below its
- *          last batch's
- *   CMP-1  a reader that consumes a compacted log from its start either ends up with the same keys
- *          as if it had applied every record ever appended, or gets an error
+ *   PAR-8  a replica rejects a batch whose epoch is higher than the replica's promised epoch
+ *          (Raft's currentTerm), or lower than the epoch of the last batch in its log
+ *   CMP-1  a reader that consumes a compacted log from its start ends up with the same keys as if
+ *          it had applied every record ever appended. If that is not possible, the reader gets an
+ *          error
  *   PAR-9  the segments of a replicated log hold only committed batches, so truncation never
  *          touches a segment
  *
@@ -129,7 +131,7 @@ MUST_CHECK enum pyr_err partition_truncate(struct partition *partition,
 /* The offset at which a reset log continues, and a summary of the batches before it. */
 struct partition_reset_point {
     int64_t offset;
-    int32_t epoch;    /* Epoch of the preceding batch. */
+    int32_t epoch;    /* Epoch of the batch just before `offset`. */
     uint64_t digest;  /* Digest of all preceding batches. */
     int64_t clock_ms; /* The log's clock. */
 };
@@ -154,9 +156,10 @@ int64_t partition_durable_end(const struct partition *partition);
 /* -- Read -- */
 
 enum partition_view_kind {
-    PARTITION_VIEW_NONE,    /* No data: the requested offset is the commit offset. */
-    PARTITION_VIEW_CACHE,   /* `data` holds the batches. */
-    PARTITION_VIEW_SEGMENT, /* Pass `segment` to segment_view_read(), on any thread. */
+    PARTITION_VIEW_NONE,  /* No data: the requested offset is the commit offset. */
+    PARTITION_VIEW_CACHE, /* `data` holds the batches. */
+    /* The data is on disk; read it with segment_view_read(), on any thread. */
+    PARTITION_VIEW_SEGMENT,
 };
 
 /* A reference to log data that a reader can use on its own thread. */

@@ -6,8 +6,8 @@
  * otherwise keeps the old log. The previous checkpoint still refers to the old segments, so they
  * stay until the next checkpoint is durable.
  *
- * Earlier entries in the pending queue no longer advance the durable offset. The reset's own entry
- * advances it to the new start.
+ * Earlier WAL entries that are still unsynced no longer advance the log's durable offset. The
+ * reset's own entry advances it to the new start.
  */
 #include <inttypes.h>
 
@@ -69,8 +69,9 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
     return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
 }
 
-/* Clear the end offsets of @partition's WAL entries that are not yet durable, keeping their
- * promised epochs. If @is_new, skip the last entry, which records the log reset itself. */
+/* After a log reset, zero the end offsets of @partition's unsynced WAL entries, so that syncing
+ * them does not advance its durable offset. If @is_new, skip the last entry, which records the
+ * reset itself. */
 static void pending_clear_offsets(struct partition *partition, bool is_new)
 {
     struct shard *shard = partition->shard;

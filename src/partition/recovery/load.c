@@ -72,14 +72,14 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     }
     io_close(io, file);
     if (error != 0) {
-        return err_set_errno(reterr, error, "log '%s': restore the end of '%s'", partition->name,
-                             path);
+        return err_set_errno(reterr, error, "log '%s': cannot restore the end of '%s'",
+                             partition->name, path);
     }
     return PYR_OK;
 }
 
-/* Open the segments of @partition up to the recovery point in @state. If the tail is lost, the
- * newest segment is quarantined. */
+/* Open the segments of @partition up to the recovery point in @state. If the newest segment is
+ * being dropped as damaged, it is moved to quarantine/. */
 static enum pyr_err partition_segments_open(struct partition *partition,
                                             const struct log_state *state,
                                             struct segment_report *ret_found,
@@ -197,7 +197,7 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
         io_close(io, file);
     }
     if (error != 0 || count != partition->tail_bytes) {
-        return err_set_errno(reterr, error != 0 ? error : EIO, "read the end of '%s'", path);
+        return err_set_errno(reterr, error != 0 ? error : EIO, "cannot read the end of '%s'", path);
     }
     return PYR_OK;
 }
@@ -348,7 +348,7 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
     if (err != PYR_OK) {
         return err;
     }
-    /* The cached batches came from a durable checkpoint entry. */
+    /* The batches just loaded into the cache came from the checkpoint, so they are durable. */
     partition->offset_durable = partition->offset_end;
     logs_add(shard, partition);
     load->partition = NULL;

@@ -101,8 +101,9 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Quarantine a log directory that the checkpoint does not list, or add it to the shard. One with a
- * deleted.state file is handled afterward, and one with segments during WAL replay. */
+/* Handle a log directory that the checkpoint does not list: quarantine it or add it to the shard.
+ * Directories with a deleted.state file are handled later, and those with segments are handled
+ * during WAL replay. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)

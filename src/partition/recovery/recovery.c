@@ -320,9 +320,9 @@ static enum pyr_err recover_truncate(struct partition *partition,
     return PYR_OK;
 }
 
-/* Check that the number of @entry follows the previous one (PAR-5). Numbers covered by the
- * checkpoint may have gaps: a crash can lose unsynced WAL entries whose data is already in
- * segments. */
+/* Check that the sequence number of the WAL @entry follows the log's previous one (PAR-5). Numbers
+ * covered by the checkpoint may have gaps: a crash can lose unsynced WAL entries whose data is
+ * already in segments. */
 static enum pyr_err recover_number(struct partition *partition,
                                    const struct wal_entry *entry,
                                    struct pyr_error *reterr)

@@ -17,7 +17,8 @@ enum {
     COPY_INLINE_RECORDS = 1000, /* Maximum committed records to scan on the shard's thread. */
     COPY_MAP_ROW_BYTES = 64,    /* Key map bytes per key, with slack so that the map never fills. */
     COPIES_MAX = 2,             /* Concurrent compactions per shard; each has a key map. */
-    COPY_GROWTH_SHARE = 4,      /* A mostly live log is rechecked after growing by a quarter. */
+    /* If a log has little to compact, check it again after it has grown by a quarter. */
+    COPY_GROWTH_SHARE = 4,
 };
 
 enum copy_phase {

@@ -22,7 +22,8 @@
  * Invariants:
  *   CMP-2  when compaction copies a record to the end of the log, the copy never lands after a
  *          newer record with the same key
- *   CMP-3  the log start never passes a live record that has not been copied
+ *   CMP-3  during compaction, the log start offset never moves past a live record (the latest one
+ *          for its key) until that record has been copied to the end of the log
  *
  * Threads: the shard's thread; reading and filtering run as jobs. See
  * docs/internals/decisions/0011-replicated-compaction-copies-forward.md.

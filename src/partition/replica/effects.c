@@ -37,8 +37,8 @@ void replica_send_to(struct replica *replica,
     const struct peer_msg msg = {.envelope = replica->consensus.self,
                                  .message = *message,
                                  .batches = batches};
-    /* A recipient with this node's id is a replica from its previous disk, which no longer
-     * exists. */
+    /* A recipient with this node's own id is the replica that was on the node's previous disk, and
+     * no longer exists. */
     bool is_former = node_id_equal(to->node, replica->options.self.node);
     if (!replica->is_stopping && !is_former) {
         replica->options.send(replica->options.ctx, to, &msg);
@@ -157,8 +157,8 @@ static enum pyr_err effect_run(struct replica *replica,
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
         counts->promises += err == PYR_OK;
-        /* Call the `changed` callback before sending any message that depends on the promised
-         * epoch. */
+        /* Notify the replica's owner of the new promised epoch before sending any message that
+         * depends on it. */
         replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
@@ -243,8 +243,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    /* A deferred append has already passed the log-matching check, so the same leader's commit
-     * offset can be applied (RPL-5). */
+    /* An append that is waiting for space has already passed the log-matching check, so a commit
+     * offset from the same leader is safe to apply (RPL-5). */
     bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
                     epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
@@ -254,8 +254,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     }
 }
 
-/* Raise the cache limit if an append failed with @err for lack of space and nothing more can commit
- * until that append succeeds. Returns whether to retry it. */
+/* Raise the cache limit if an append failed (@err) because the cache is full and that append is
+ * holding up all further commits. Returns whether to retry the append. */
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;

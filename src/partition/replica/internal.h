@@ -32,8 +32,8 @@ struct follower_stream {
     int64_t offset_end;
     uint64_t bytes;
     struct peer_read *read; /* A running or finished segment read, or NULL. */
-    /* The message to send to this follower when the event loop iteration or the segment read ends,
-     * if any. */
+    /* The pending message for this follower, if any. It is sent at the end of the event loop
+     * iteration, or once its batches are read from disk. */
     struct consensus_message next;
     uint64_t throttled_until_ns; /* The follower is throttled until this time; 0 if it is not. */
     struct throttle_debt debt;
@@ -70,8 +70,8 @@ struct replica {
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
     uint64_t
-        /* When the learners were given catch_up_end as their target offset; 0 if none is catching
-         * up. See reconfigure.c. */
+        /* Time at which catch_up_end was set as the offset that learners must reach; 0 if no
+         * learner is catching up. See reconfigure.c. */
         catch_up_ns;
     struct io_timer timer;
     /* The replica's status as last reported to the code that opened it. */
@@ -146,8 +146,8 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 /** Schedule @replica for the next shard_replicas_step(). */
 void replica_schedule(struct replica *replica);
 
-/** Pass newly received heartbeats to the consensus state machine, unless its earlier effects are
- * still waiting for space. */
+/** Pass newly received heartbeats to the consensus state machine. Does nothing while actions that
+ * it requested earlier are waiting for cache or WAL space. */
 void replica_poll_heartbeats(struct replica *replica);
 
 /** Notify the owner if the status of @replica has changed. */
@@ -246,15 +246,15 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
 /** Return when to give up on the consensus actions that were deferred for lack of space. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
-/** Give up on a received append that is waiting for space, as if the message had held only the
- * batches already appended. */
+/** Drop the rest of a leader's APPEND message that is waiting for cache or WAL space. The batches
+ * already appended stay. */
 void effects_abandon_append(struct replica *replica);
 
 /** Discard the deferred effects. */
 void effects_drop(struct replica *replica);
 
-/** Return whether the durable offset may be reported to the consensus state machine now. A range
- * that is about to be truncated must not be (MEM-2). */
+/** Return whether the durable offset may be reported to the consensus state machine now. It must
+ * not cover records that are about to be truncated (MEM-2). */
 bool effects_allow_durable(const struct replica *replica);
 
 /** Send @message with @batches to @to, which need not be a known peer. */
@@ -339,8 +339,8 @@ bool replica_can_propose(const struct replica *replica);
 /** Return how far toward @wanted the leader may advance the log start now, or 0 if not at all. */
 int64_t replica_start_limit(struct replica *replica, int64_t wanted);
 
-/** Advance the local log start offset to the one that the leader has committed, once a snapshot
- * covers the records to be deleted. */
+/** Advance the local log start offset to the committed one, once a snapshot covers the records to
+ * be deleted. */
 void replica_start_step(struct replica *replica);
 
 /** Return when to retry advancing the log start offset with replica_start_step(). */

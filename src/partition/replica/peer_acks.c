@@ -52,7 +52,9 @@ void peer_acks_collect(struct replica *replica)
     ASSERT(partition->peer_acks || partition->peer_acks_bytes == 0);
 
     if (replica->is_config_unknown) {
-        return; /* Keep the peer positions saved earlier; they are still valid. */
+        /* Keep the previously saved record of what each peer has acknowledged; it is still
+         * valid. */
+        return;
     }
     const struct consensus *consensus = &replica->consensus;
     uint8_t peer_acks[PEER_ACKS_BYTES_MAX];

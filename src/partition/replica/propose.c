@@ -53,7 +53,8 @@ enum pyr_err replica_reserve(struct replica *replica,
     ASSERT(!replica->has_reserved);
     ASSERT(bytes > 0);
 
-    /* Leave enough space for the control batch that replaces a rejected append. */
+    /* If the append's condition fails, a control batch is written in its place, so reserve at least
+     * that much. */
     size_t least = CONTROL_BATCH_BYTES_MAX;
     enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK) {
@@ -174,8 +175,8 @@ enum replica_commit_status replica_commit_status(const struct replica *replica,
     int64_t committed = replica->partition->offset_committed;
     ASSERT(committed <= replica->partition->offset_end);
 
-    /* A proposal that is missing from the log can never commit once the commit offset has passed it
-     * or has reached a newer epoch. */
+    /* A proposed batch that is missing from the log can never commit once its offset, or a batch of
+     * a newer epoch, is committed. */
     bool is_overtaken =
         committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
     if (!is_in_log(replica, proposal)) {
@@ -201,7 +202,8 @@ enum pyr_err replica_receipt(const struct replica *replica,
     ASSERT(proposal->offset < proposal->offset_end);
 
     if (consensus->role != CONSENSUS_LEADER || replica->failure.code != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s': only the leader can issue a receipt",
+        return err_set(reterr, PYR_ERR_NOT_LEADER,
+                       "log '%s': cannot confirm the append: this node is no longer the leader",
                        replica->partition->name);
     }
     if (!is_in_log(replica, proposal)) {

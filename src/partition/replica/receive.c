@@ -34,7 +34,8 @@ static enum pyr_err msg_check(const struct replica *replica,
         reterr);
 }
 
-/* Record the catch-up target if @message shows that this follower is behind. */
+/* If @message shows that this follower is behind, remember the leader's commit offset as the offset
+ * to catch up to. */
 static void note_catch_up_target(struct partition *partition,
                                  const struct consensus_message *message)
 {
@@ -92,7 +93,8 @@ enum pyr_err replica_receive(struct replica *replica,
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
-    /* Snapshots and repair data add no configuration batches to the log. */
+    /* Snapshots and repair data add no membership changes to the log, so they need no space
+     * reserved for any. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
     err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);

@@ -232,14 +232,14 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* If the snapshot is ahead of the log, the configuration will come from it once the log has
-     * caught up. */
+    /* If the snapshot is ahead of the log, its membership configuration is adopted once the log
+     * catches up. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* Ask peers for a repair at the log start: any snapshot past that offset contains the
-     * membership configuration (BLD-1). */
+    /* Report damage at the log start offset, so that a peer sends a snapshot. Any snapshot past
+     * that offset contains the membership configuration (BLD-1). */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
@@ -263,7 +263,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
      * current again. */
     for (uint32_t index = 0; index < membership->count; index++) {
         if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica",
+            return err_set(reterr, PYR_ERR_NO_MEMORY,
+                           "log '%s': cannot open its replica: out of memory",
                            replica->partition->name);
         }
     }
@@ -473,12 +474,13 @@ static enum pyr_err catch_up_check(struct replica *replica,
                        replica->partition->name, caught_up, least);
     }
     bool is_soon = now_ns - replica->catch_up_ns <= consensus->timeout_ns;
-    /* The learners took too long to catch up; start another catch-up round. */
+    /* If the learners took longer than an election timeout to catch up, start another catch-up
+     * round. */
     replica->catch_up_ns = is_soon ? replica->catch_up_ns : 0;
-    return is_soon
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_BUSY, "log '%s': its future voters have nearly caught up",
-                         replica->partition->name);
+    return is_soon ? PYR_OK
+                   : err_set(reterr, PYR_ERR_BUSY,
+                             "log '%s': its future voters are still catching up; retry",
+                             replica->partition->name);
 }
 
 /* Append the next configuration on the way from the committed @now to @wanted. */

@@ -14,9 +14,9 @@
  * Invariants:
  *   HST-1  before a replica acknowledges writes that it has not synced, it sets a flag that says so
  *          in every checkpoint that crash recovery could load
- *   HST-2  a checkpoint flags each log that may have acknowledged writes that are not yet synced.
- *          If a log is not flagged, every write that it acknowledged before fsync is in its
- *          segments or in the checkpoint itself
+ *   HST-2  a checkpoint flags each log whose replica may have acknowledged writes that are not yet
+ *          synced. If a log is not flagged, all writes that were acknowledged before fsync are
+ *          already stored in the log's segments or in the checkpoint itself
  */
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -41,8 +41,8 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
         return;
     }
     relaxed_ack->is_wanted = is_wanted;
-    /* HST-1: the next checkpoint may no longer record that this replica acknowledges before
-     * fsync. */
+    /* HST-1: the setting that allows acknowledging before fsync has changed, and no checkpoint
+     * records that yet. */
     relaxed_ack->is_written = false;
     relaxed_ack->is_saved = false;
     shard_checkpoint_request(partition->shard);

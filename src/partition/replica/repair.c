@@ -312,8 +312,9 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Return how many requests to send before giving up. A replica without a configuration also asks
- * the peer that sends it batches, because its initial peers may all be gone. */
+/* Return how many repair requests to send before giving up. A replica that cannot read its
+ * membership configuration also asks the node that replicates to it, because its original peers may
+ * all be gone. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
@@ -421,7 +422,8 @@ static void repair_on_write_done(struct replica *replica)
     ASSERT(repair->is_done);
 
     if (repair->err == PYR_ERR_INVALID && repair->requests < requests_max(replica)) {
-        repair->count = 0; /* Another peer may have a good copy. */
+        /* The received batches are invalid. Discard them and ask another peer. */
+        repair->count = 0;
         repair->next = repair->place.before.offset;
         repair->state = REPAIR_ASKING;
         repair_request(replica);
@@ -452,7 +454,8 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
                    msg->batches.count > 0;
     if (is_ours && consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
-        repair_finish(replica); /* The peer's snapshot makes the damaged batches unnecessary. */
+        /* The peer's snapshot covers the damaged batches, so they need no repair. */
+        repair_finish(replica);
         return;
     }
     bool has_batches = is_ours && response->offset_end > repair->next &&
@@ -466,8 +469,8 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
     if (repair->count == repair->space.count) {
         repair_start_job(repair, REPAIR_WRITING);
     } else {
-        /* Undo the request count, which selects the peer, so that the same peer is asked for the
-         * rest. */
+        /* The request count selects the peer, so decrement it to ask the same peer for the
+         * remaining batches. */
         repair->requests--;
         repair_request(replica);
     }

@@ -206,7 +206,8 @@ enum pyr_err replica_open(struct partition *partition,
         if (replica) {
             replica_free(replica);
         }
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': open its replica", partition->name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "log '%s': cannot open its replica: out of memory", partition->name);
     }
     replica->options = *options;
     replica->timer =
@@ -262,7 +263,8 @@ void replica_close(struct replica *replica)
     ASSERT(replica_is_idle(replica));
     ASSERT(!replica->quorum_reads); /* Callers must end their quorum reads first. */
     replica_halt(replica);
-    while (replicator_send(replica)) { /* Free data that was read but not sent. */
+    /* Each call frees batches that were read for a follower but not sent. */
+    while (replicator_send(replica)) {
     }
     replicator_free_orphaned_reads(replica);
     copy_forward_stop(replica);

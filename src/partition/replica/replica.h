@@ -16,17 +16,20 @@
  * to truncate committed data.
  *
  * Invariants:
- *   MEM-1  the consensus state machine's table of epochs ends where the log ends. There are two
- *          exceptions: actions that the state machine requested may still be pending, and a leader
- *          may have new appends, which it reports to the state machine before any other event
- *   MEM-2  a range that is about to be truncated is never reported as durable
+ *   MEM-1  the consensus state machine keeps a table of the epochs in the log, and that table ends
+ *          at the log's end offset. The two may differ in two cases: while log changes that the
+ *          state machine requested are still pending, and while a leader has new appends to report.
+ *          The leader reports those before any other event
+ *   MEM-2  a replica never reports records as durable if they are about to be truncated from its
+ *          log
  *   MEM-3  all batches of a message are validated before the consensus core sees it
  *   MEM-4  a replica with pending work is in the shard's schedule list or has a timer running
  *   MEM-5  if a node has confirmed a heartbeat from a log's leader, the node's replica of that log
  *          processes the heartbeat before it handles any vote request
  *   MEM-6  the consensus core receives the log's newest configuration before any other event
- *   MEM-7  only a replica that has caught up becomes a voter, and a membership change starts only
- *          if enough of its voters have caught up to commit and elect
+ *   MEM-7  a replica becomes a voter only after it has caught up. A membership change starts only
+ *          if enough voters of the new configuration have caught up to commit records and to elect
+ *          a leader
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md.
  */
@@ -62,7 +65,8 @@ struct replica_options {
     uint64_t boot_id;     /* Identifies this start of the process. */
     uint64_t timeout_ns;  /* The minimum election timeout. */
     uint64_t seed;
-    /* How long advancing the log start waits for the slowest voter; 0 means START_WAIT_NS. */
+    /* How long the leader waits for the slowest voter before it advances the log start offset; 0
+     * means START_WAIT_NS. */
     uint64_t start_wait_ns;
     uint64_t snapshot_interval_bytes; /* Bytes appended between snapshots; 0 means the default. */
     /* The cluster has other nodes, so the log may have replicas unknown to this disk
@@ -107,17 +111,20 @@ struct replica_counts {
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
     uint64_t msgs_bad;        /* Messages rejected as invalid. */
     uint64_t msgs_busy;
-    uint64_t deferrals; /* Steps whose effects were deferred. */
+    uint64_t deferrals; /* Consensus steps whose actions had to wait for cache or WAL space. */
     /* Appends that were abandoned while waiting for cache or WAL space. */
     uint64_t appends_abandoned;
     uint64_t segment_reads;
     uint64_t segment_read_errors;
     uint64_t forced_reconfigurations; /* Forced reconfigurations. */
-    uint64_t missing;                 /* Records known to be lost in forced reconfigurations. */
-    uint64_t repairs;                 /* Damaged ranges repaired. */
-    uint64_t configs_recovered;       /* Configurations recovered from a peer's snapshot. */
-    uint64_t repairs_failed;          /* Repair attempts that failed. */
-    uint64_t state_builds;            /* State rebuilds, including the one at open. */
+    /* Number of records known to be lost when an operator forced a quorum without lost voters. */
+    uint64_t missing;
+    uint64_t repairs;           /* Damaged ranges repaired. */
+    uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
+    uint64_t repairs_failed;    /* Repair attempts that failed. */
+    /* Times that the state derived from the log (such as producer state) was rebuilt, including at
+     * open. */
+    uint64_t state_builds;
     uint64_t snapshots_loaded; /* Rebuilds of the log-derived state that started from a snapshot. */
     uint64_t snapshots_saved;
 };
@@ -187,8 +194,9 @@ struct replica_proposal {
 enum replica_commit_status {
     COMMIT_STATUS_PENDING,
     COMMIT_STATUS_COMMITTED,
-    /* W voters have it, but only in memory (relaxed_ack.c) or where an unclean election could lose
-     * it (quorum/commit.h). It may be acknowledged to the client, but not relied on. */
+    /* A write quorum has the batch, but only in memory (relaxed_ack.c) or where an unclean election
+     * could lose it (quorum/commit.h). It may be acknowledged to the client, but is not
+     * committed. */
     COMMIT_STATUS_ACKNOWLEDGED,
     COMMIT_STATUS_LOST, /* Other data was committed at its offset. */
     /* The log no longer retains the append's offset, so its outcome is unknown. */
@@ -272,7 +280,8 @@ struct replica_request {
 enum replica_append_result {
     REPLICA_APPENDED,
     REPLICA_REPEATED, /* A duplicate; the response has the original offsets. */
-    /* The token or end condition failed. The producer's sequence numbers are still consumed. */
+    /* The fencing token or the expected end offset did not match. The producer's sequence numbers
+     * are still consumed. */
     REPLICA_REFUSED,
     REPLICA_OLD, /* This and the following values mean the same as in enum producer_result. */
     REPLICA_GAP,
@@ -284,8 +293,8 @@ enum replica_append_result {
 struct replica_response {
     enum replica_append_result result;
     enum condition_reason reason; /* For a refused append: which condition failed. */
-    /* Log position of the batch or, if the append was refused, of the control record written
-     * instead; offset is -1 if there is neither. */
+    /* Log position of the appended batch. For a refused append, the position of the control batch
+     * that records the refusal. The offset is -1 if nothing was written. */
     struct replica_proposal proposal;
 
     /* The remaining fields determine when the response may be sent; see
@@ -431,8 +440,8 @@ MUST_CHECK enum pyr_err replica_reconfigure(struct replica *replica,
  * log is then read as usual, up to the commit offset.
  */
 
-/** Return whether a heartbeat round sent at or after local time @since_ns confirmed this leader, so
- * that everything committed before then is committed here. */
+/** Return whether a quorum has confirmed this leader through heartbeats sent at or after @since_ns
+ * (as in Raft's ReadIndex). If so, it has everything that was committed before then. */
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);
 
 /* A quorum read. The caller owns it and must not move it while it is in progress. */

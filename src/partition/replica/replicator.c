@@ -279,8 +279,8 @@ static bool is_peer(const struct replica *replica, const struct replica_id *owne
     return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
 }
 
-/* Return the index, from @first on, of the replication state of the follower @owner, or else of a
- * slot that no current peer uses. One always exists. */
+/* Return the index of the replication state of the follower @owner, searching from @first. If it
+ * has none, return an unused index, which always exists. */
 static int32_t stream_find(const struct replica *replica,
                            int32_t first,
                            const struct replica_id *owner)

@@ -57,8 +57,8 @@ static bool is_following(const struct replica *replica)
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
     *ret_epoch = replica->consensus.promised_epoch;
-    /* A new leader sends no heartbeats while the first batch of its epoch is still waiting for
-     * space. That is the only action that a leader defers. */
+    /* A new leader sends no heartbeats while the first batch of its epoch waits for cache or WAL
+     * space. On a leader, that append is the only action that can be deferred. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);
 }

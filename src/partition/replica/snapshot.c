@@ -107,8 +107,9 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
 }
 
-/* Initialize the state from the snapshot if the log contains its position, or else empty if the log
- * starts at 0. Otherwise wait for the log to reach the snapshot. */
+/* Initialize the replica's log-derived state. Use the snapshot if the log contains the snapshot's
+ * position. Failing that, start empty if the log starts at offset 0. Otherwise wait for the log to
+ * reach the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica)
 {
     struct partition *partition = replica->partition;

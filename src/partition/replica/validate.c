@@ -55,8 +55,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* The epoch cache lacks only a time-stamping control batch that this leader just appended, and
-     * that batch has the current epoch. */
+    /* An offset past the end of the epoch cache can only belong to a timestamp control batch that
+     * this leader just appended, in the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -92,7 +92,7 @@ static enum replica_append_result append_result_of(enum producer_result verdict,
     return REPLICA_FULL;
 }
 
-/* Build the response for @result when nothing is appended. */
+/* Build the response to an append that validation (@result) decided not to write. */
 static struct replica_response response_of(const struct replica *replica,
                                            const struct condition_response *result)
 {
@@ -139,8 +139,8 @@ static struct replica_response response_appended(const struct replica *replica,
                                      .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
-/* Append a control batch that uses up the producer sequence numbers of @batch, whose append
- * condition failed. */
+/* Record that the append condition of @batch failed, by appending a control batch that uses up its
+ * producer sequence numbers. */
 static enum pyr_err append_refusal(struct replica *replica,
                                    const struct producer_batch *batch,
                                    enum condition_reason reason,
@@ -207,7 +207,7 @@ static enum pyr_err validate_batch(struct replica *replica,
 
     if (request->token < CONDITION_NONE || request->expected_end < CONDITION_NONE) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "log '%s': the token and the expected end must be at least -1",
+                       "log '%s': the fencing token and expected end offset must be at least -1",
                        replica->partition->name);
     }
     enum pyr_err err = partition_state_reserve(state, batch->id);

@@ -25,8 +25,8 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Claim the extra cache space that lets one log at a time catch up to its leader's epoch. Returns
- * false if a log with a lower id holds it. */
+/* Claim the right to exceed the cache limit, which one lagging log at a time gets in order to reach
+ * its leader's epoch. Returns false if a log with a lower id has it. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -68,15 +68,15 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    /* Use a higher limit for batches of earlier epochs: the log cannot commit until it has them
-     * all. */
+    /* Batches of earlier leader epochs get a higher cache limit, because nothing can commit until
+     * the log has all of them. */
     if (is_old) {
         most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
     bool is_within = partition->cached.bytes_unwritten + bytes <= log_max &&
                      shard->cache.bytes_unwritten + bytes <= all_max;
-    /* The first batch is always admitted, whatever its size. */
+    /* A log with no unflushed data may always add one batch, whatever its size. */
     bool is_first = partition->cached.bytes_unwritten == 0;
     if (!partition->is_replicated || is_first) {
         return PYR_OK;
@@ -130,7 +130,8 @@ void uncommitted_shrink_cache(struct shard *shard)
     }
     while (cache->bytes > bytes_max && cache_evict_one(cache)) {
     }
-    /* CCH-1: if readers keep the cache above the lower limit, retry after the next flush. */
+    /* CCH-1: restore the configured limit only if the cache fits in it. Readers may still hold
+     * chunks; if so, retry after the next flush. */
     if (cache->bytes <= bytes_max) {
         cache->bytes_max = bytes_max;
     }

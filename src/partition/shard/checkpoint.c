@@ -44,7 +44,8 @@ static void checkpoint_start(struct shard *shard)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     shard->is_checkpoint_requested = false;
-    /* Checkpoint up to the WAL's end: anything after the last append is only WAL bookkeeping. */
+    /* The checkpoint can cover the whole WAL, since only bookkeeping entries follow the last
+     * append. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     shard->checkpoint_position =
@@ -144,8 +145,8 @@ static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target,
     return part;
 }
 
-/* Return the size of the cached batches that belong in the checkpoint entry, and copy them to @data
- * unless it is NULL. */
+/* Return the size of the cached batches that the checkpoint must store because they are not in
+ * synced segments. Also copy them to @data, if it is not NULL. */
 static size_t copy_cached_batches(const struct partition *partition, uint8_t *data)
 {
     ASSERT(partition->checkpoint_target <= partition->offset_end);

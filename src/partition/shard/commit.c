@@ -123,7 +123,8 @@ void commit_write_entry(struct partition *partition)
                                     .number = partition->entry_number + 1,
                                     .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
                                     .commit_lag = wal_commit_lag(0, 0)};
-    /* No caller waits for the commit entry; the next WAL write or a timer syncs it. */
+    /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
+     * timer syncs it. */
     const struct wal_need need = {WAL_NEED_DURABLE_BY,
                                   io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
     uint64_t position = 0;

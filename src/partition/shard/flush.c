@@ -42,7 +42,8 @@ void shard_flush_timer(struct shard *shard)
         deadline_ns = is_sooner ? quiet_ns : deadline_ns;
     }
     if (shard->is_disk_full) {
-        deadline_ns = shard->disk_retry_ns; /* No flush starts before the retry time. */
+        /* The disk is full, so postpone all flushes until the next retry. */
+        deadline_ns = shard->disk_retry_ns;
     }
     shard->flush_timer.fire = flush_timer_fire;
     if (deadline_ns == IO_TIME_NEVER) {
@@ -238,7 +239,7 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     struct batch_header header;
     enum pyr_err err = batch_header_read(first, &header, NULL);
     ASSERT(err == PYR_OK);
-    /* Only the first batch of a flush can be a control record that sets the log's time. */
+    /* In one segment write, only the first batch can be a timestamp control batch. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->clock_written_ms);
 }
@@ -381,8 +382,8 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* Record the flush's retention timestamp only if data was written; otherwise it belongs to the
-     * next segment. */
+    /* Advance the time that retention uses only if data was written. Otherwise that time belongs to
+     * the next segment. */
     if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
@@ -395,8 +396,8 @@ static void append_apply(struct partition *partition, struct work *work)
          * at once. */
         partition->dirty_since_ns =
             is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
-        /* If the flush was partial, put the log first in the dirty list, whose head sets the flush
-         * timer. */
+        /* If only part of the log's cached data was written, put it first in the list of logs to
+         * flush, so that it sets the flush timer. */
         partition->flush_continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->is_large);
     }
@@ -429,7 +430,7 @@ static void sync_apply(struct partition *partition, struct work *work)
         return;
     }
     if (work->tail_error != 0) {
-        (void)err_set_errno(&error, work->tail_error, "read back the end of log '%s'",
+        (void)err_set_errno(&error, work->tail_error, "cannot read back the end of log '%s'",
                             partition->name);
         shard_fail(shard, &error);
         return;
@@ -445,8 +446,8 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
-/* Finish a segment removal. The background job only renamed the files; running it again, or
- * reopening the log, deletes them. */
+/* Finish removing segments. The background job only renamed their files, so run it a second time to
+ * delete them. Reopening the log would also delete them. */
 static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
@@ -496,7 +497,8 @@ void flush_apply(struct work *work)
 
 /* -- Scheduling -- */
 
-/* Track the time of the last append, so that the timer fires when a burst ends. */
+/* Track the time of the last append, so that segment writes postponed during a burst of appends
+ * start when it ends. */
 static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 {
     ASSERT(shard->appended_seen <= shard->position_end);
@@ -565,7 +567,8 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
     return NULL;
 }
 
-/* After a flush, start the sync that the log's options require and preallocate the next segment. */
+/* After a write to a segment, start an fsync if the log's options require one, and preallocate the
+ * next segment. */
 static void flush_start_follow_up(struct shard *shard, struct partition *partition)
 {
     struct work *work = shard_work_free(shard);
@@ -595,8 +598,9 @@ static void flush_finish(struct shard *shard, struct work *work)
     }
 }
 
-/* Apply finished jobs. A sync is applied last, and not while its log is being flushed: the kernel
- * reports a writeback error only once, possibly to the flush. */
+/* Process the results of finished background jobs. Segment syncs come last, and wait for any
+ * running write to the same log: the kernel reports a writeback error only once, and that write may
+ * have received it. */
 static void flush_finish_all(struct shard *shard)
 {
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {

@@ -28,8 +28,8 @@ struct shard_orphan {
     bool is_known;   /* Already opened or quarantined. */
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
-    /* The directory has segments. Unless it also has a deleted.state file, the log can be opened
-     * only during WAL replay. */
+    /* The directory has segments. If it has no deleted.state file, the log can be opened only
+     * during WAL replay. */
     bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
 };
@@ -64,7 +64,8 @@ struct shard_hints {
     bool may_exist; /* The file may exist. */
     /* The file that saves the scrub position and the deletion timers needs rewriting. */
     bool is_stale;
-    /* The file of saved deletion timers may still list a log that is no longer deleted. */
+    /* The file that saves deleted logs' elapsed grace periods may still list a log that is no
+     * longer deleted. */
     bool may_list_live_logs;
     bool is_running; /* A job is saving the scrub position and deletion timers. */
     /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
@@ -133,7 +134,7 @@ struct shard {
     struct io_timer deleted_timer;
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
 
-    uint64_t retention_due_ns; /* Earliest time of the next maintenance check. */
+    uint64_t retention_due_ns; /* Earliest time of the next retention and compaction check. */
     uint32_t compactions;      /* Logs that are being compacted. */
     uint32_t
         /* Number of replicated-log compactions that currently hold a key map in memory; see
@@ -161,8 +162,9 @@ struct shard {
     char disk_full_reason[256];
     uint64_t disk_retry_ns;
 
-    uint64_t slept_ns; /* The machine's total suspend time at the last lease check. */
-    uint64_t woke_ns;  /* When a suspend was last detected, or 0. */
+    /* Total time that the machine had spent suspended, as of the last leader lease check. */
+    uint64_t slept_ns;
+    uint64_t woke_ns; /* When a suspend was last detected, or 0. */
 
     bool is_stopping;
     struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
@@ -187,10 +189,10 @@ uint64_t shard_waiting_ns(const struct shard *shard);
 /** Return how long the disk has been full. */
 uint64_t shard_full_ns(const struct shard *shard);
 
-/** Add @partition, which has flushable bytes, to the dirty list. */
+/** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
-/** Remove @partition from the dirty list. */
+/** Remove @partition from the shard's list of logs with unflushed data. */
 void dirty_unlink(struct partition *partition);
 
 /** Return the offset up to which @partition may be flushed (PAR-9). */
@@ -213,7 +215,8 @@ void uncommitted_release_turn(struct partition *partition);
  * maximum. */
 bool uncommitted_grow_cache(struct partition *partition, size_t bytes);
 
-/** Restore the configured cache limit, if the unflushed data allows it. */
+/** Lower a temporarily raised cache limit back to the configured one, if the unflushed data
+ * fits. */
 void uncommitted_shrink_cache(struct shard *shard);
 
 /** Record in the WAL that the replicated @partition is committed up to the end of its segments.
@@ -229,7 +232,7 @@ void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 /** Return a free slot for background work, or NULL. */
 struct work *shard_work_free(struct shard *shard);
 
-/** Schedule the shard's first maintenance check. */
+/** Schedule the shard's first retention and compaction check. */
 void shard_idle_start(struct shard *shard);
 
 /** Stop the idle timer. */
@@ -241,7 +244,7 @@ void shard_check_soon(struct shard *shard);
 /** Record that a maintenance check finished and that the next is needed at @due_ns. */
 void shard_check_done(struct shard *shard, uint64_t due_ns);
 
-/** Schedule a maintenance check if anything happened since the last one. */
+/** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
 /** Return whether nothing was appended since the last maintenance check. */
@@ -280,14 +283,15 @@ void shard_flush_step(struct shard *shard);
 /** Set the timer to when the next write to a segment is due. */
 void shard_flush_timer(struct shard *shard);
 
-/** Prepare a flush of @partition in the free slot @work. Returns false if none can start. */
+/** Prepare a job in the unused @work that writes the cached batches of @partition to a segment.
+ * Returns false if none can start. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
 /** Prepare a job in the unused @work that syncs the segments of @partition. Returns false if no
  * sync can start. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
-/** Apply the result of the finished @work and free its slot. */
+/** Apply the result of the finished background job @work, and free its slot. */
 void flush_apply(struct work *work);
 
 /** Flush @partition synchronously, without running the event loop. */
@@ -316,7 +320,7 @@ void partition_commit_durable(struct partition *partition, int64_t offset_end);
 /** Advance the log end to @offset_end after an append. */
 void partition_commit_appended(struct partition *partition, int64_t offset_end);
 
-/** Update the commit offset after a flush or a segment sync. */
+/** Update the commit offset after a segment write or sync. */
 void partition_commit_written(struct partition *partition);
 
 #endif /* SHARD_INTERNAL_H */

@@ -35,7 +35,8 @@ enum work_kind {
     WORK_COMPACT, /* One step of a compaction. */
     WORK_SCRUB,   /* One step of the scrub. */
     WORK_CLEAR,   /* Remove a deleted log's directory. Has no partition. */
-    WORK_HINTS,   /* Save the shard's scrub position and deletion timers. Has no partition. */
+    /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
+    WORK_HINTS,
     WORK_KINDS,
 };
 

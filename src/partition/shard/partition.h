@@ -21,7 +21,7 @@ struct replica;
 /* The sync policy: where an append is when it is acknowledged. */
 enum partition_policy {
     PARTITION_POLICY_ALWAYS, /* On stable storage. */
-    PARTITION_POLICY_BATCH,  /* In memory; synced within the interval. */
+    PARTITION_POLICY_BATCH,  /* Acknowledge once in memory; sync within interval_ns. */
     /* Acknowledge once in memory; write to the kernel within interval_ns, or at once with
      * write_through. */
     PARTITION_POLICY_OS,
@@ -52,7 +52,7 @@ struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
     int64_t offset_end;
-    int32_t promised_epoch; /* The promised epoch as of this entry. */
+    int32_t promised_epoch; /* The log's promised epoch when this WAL entry was appended. */
     uint64_t since_ns;      /* When the WAL entry was appended, if latency is being measured. */
 };
 
@@ -70,10 +70,11 @@ struct partition_scrub {
 /* State of the checkpoint flag that allows acknowledging before fsync; see
  * partition/replica/relaxed_ack.c. */
 struct partition_relaxed_ack {
-    /* The replica may acknowledge before fsync, or is recovering from a crash during which it
-     * did. */
+    /* The replica may acknowledge before fsync, or is recovering from a crash that may have lost
+     * such writes. */
     bool is_wanted;
-    /* Whether acknowledging before fsync was on (is_wanted) when the newest checkpoint started. */
+    /* The value of `is_wanted` (may acknowledge before fsync) when the newest checkpoint
+     * started. */
     bool was_wanted;
     /* The newest checkpoint records that writes may be acknowledged before fsync. */
     bool is_written;
@@ -98,13 +99,15 @@ struct partition {
     struct partition *next_by_id; /* Hash chains; see partition/shard/shard.c. */
     struct partition *next_by_name;
     struct log_id id;
-    uint32_t assignment_epoch; /* Replicated: the assignment epoch in which this node created it. */
+    /* For a replicated log: identifies the partition reassignment under which this node created
+     * it. */
+    uint32_t assignment_epoch;
     char name[LOG_NAME_BYTES_MAX];
     struct partition_options options;
-    bool is_open;     /* A caller has it open. */
+    bool is_open;     /* A caller holds an open handle to this log. */
     bool is_deleting; /* All calls fail with PYR_ERR_NOT_FOUND. */
     bool is_deleted;  /* Removed from the shard but still open; see partition/delete.c. */
-    /* The log was restored; its deleted.state file must stay until the next checkpoint. */
+    /* The log was undeleted; its deleted.state marker file must stay until the next checkpoint. */
     bool has_state_file;
 
     /* Log start offset. For this and the offsets below, see the diagram in log/partition.h. */
@@ -124,14 +127,15 @@ struct partition {
     uint32_t pending_count;
     int32_t epoch_replayed; /* During recovery: epoch of the last append replayed. */
     uint64_t entry_number;  /* Sequence number of this log's last WAL entry. */
-    uint64_t entry_seen;    /* During recovery: number of this log's last WAL entry read. */
-    /* During recovery: number of the last entry that the checkpoint covers. */
+    /* During recovery: sequence number of the last WAL entry read for this log. */
+    uint64_t entry_seen;
+    /* During recovery: number of this log's last WAL entry that the checkpoint covers. */
     uint64_t entry_checkpointed;
-    uint64_t position_end; /* WAL position after its last append since startup. */
+    uint64_t position_end; /* WAL position after this log's last append since startup. */
 
     /* Retention measures age by timestamps stored in the log as control records; see clock.c. */
     int64_t clock_ms; /* The newest clock record. */
-    /* Replicated logs only: the newest retention timestamp that has been flushed to a segment. */
+    /* Replicated logs only: the time in the newest timestamp control batch written to a segment. */
     int64_t clock_written_ms;
     /* Replicated logs only: the newest time recorded in the log below `offset_synced`. */
     int64_t clock_synced_ms;
@@ -168,7 +172,7 @@ struct partition {
     int64_t purged_to;    /* Tombstones may be gone below this offset. */
     int64_t keyless_end;  /* Records without a key may be dropped below this offset. */
     int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
-    /* Counts tombstone purges: 1 plus the number of times that purge_written has advanced. */
+    /* Counts tombstone purges: starts at 1 and increases whenever purge_written advances. */
     uint64_t round;
     /* Value of `round`, the tombstone purge counter, when purge_durable was set. */
     uint64_t round_durable;
@@ -188,9 +192,11 @@ struct partition {
     /* Replicated: the log end before recovery dropped a damaged segment, or zero; see
      * partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
-    /* The log end from before a damaged segment was dropped is not yet in a durable checkpoint. */
+    /* Recovery dropped a damaged segment, and no durable checkpoint records the earlier log end
+     * yet. */
     bool is_previous_end_unsaved;
-    /* The log end from before a damaged segment was dropped is in the checkpoint being written. */
+    /* Recovery dropped a damaged segment, and the checkpoint being written records the earlier log
+     * end. */
     bool is_previous_end_written;
     struct lost_tail *lost_tail; /* Used only during recovery. */
 
@@ -198,13 +204,14 @@ struct partition {
 
     struct replica *replica;             /* The replica that drives this log, or NULL. */
     const struct partition_hooks *hooks; /* Valid while `replica` is set. */
-    /* The replica's derived state, updated on every change to the log; or NULL. */
+    /* State derived from the log, such as producer sequence numbers, and updated with each change
+     * to it; may be NULL. */
     struct partition_state *state;
 
     struct cache_log cached;
     struct cache_cursor commit_cursor; /* Cache cursor at the commit offset. */
     struct segment_log *segments;
-    uint8_t *tail; /* A copy of the partly filled block in which the synced segment data ends. */
+    uint8_t *tail; /* A copy of the last, partly filled disk block of the synced segment data. */
     uint32_t tail_bytes;
     bool works[WORK_KINDS]; /* Which kinds of background job are running. */
 
@@ -214,8 +221,9 @@ struct partition {
     uint64_t dirty_since_ns; /* When the oldest unflushed byte arrived. */
     int64_t offset_awaited;  /* While catching up: the leader's commit offset. */
     bool is_dirty;
-    bool is_large;        /* Has at least FLUSH_BYTES_TARGET unflushed bytes. */
-    bool flush_continues; /* The last flush was cut short; flush the rest at once. */
+    bool is_large; /* Has at least FLUSH_BYTES_TARGET unflushed bytes. */
+    /* The last segment write took only part of the cached data; write the rest at once. */
+    bool flush_continues;
 
     /* Targets of the checkpoint in progress. */
     int64_t checkpoint_target;  /* The checkpoint needs the log synced up to this offset. */

@@ -33,8 +33,8 @@ struct shard_options {
     uint64_t wal_file_bytes;  /* 0: the default. */
     uint32_t wal_files_max;   /* 0: the default. */
     uint32_t wal_depth;       /* WAL writes in flight; 0: the default. */
-    /* An append whose first batch is at least this large uses direct I/O. Here and in the next
-     * field, 0 selects the default. */
+    /* A segment write whose first batch is at least this large uses direct I/O. Here and in the
+     * next field, 0 selects the default. */
     uint32_t direct_batch_bytes;
     uint32_t direct_buffer_bytes; /* A multiple of BLOCK_BYTES. */
     /* Scrub rate; 0 disables the scrub. See partition/cleanup/scrub.c. */

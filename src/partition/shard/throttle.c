@@ -5,7 +5,8 @@
 #include "base/limits.h"
 
 enum {
-    /* The throttle adjusts its pause in steps of 1/STEP_PARTS of the current value. */
+    /* The delay between sends to a lagging follower changes in steps of 1/STEP_PARTS of its
+     * value. */
     STEP_PARTS = 512,
     LATE_STEPS = 99,
     /* One slow commit counts as at most this many, so that a single disk stall does not throttle
@@ -18,16 +19,17 @@ enum {
     /* A throttled follower is sent at least this many records per record appended, so that it
      * catches up. */
     GAIN = 2,
-    /* The initial and maximum number of messages by which a throttled follower may lag its minimum
-     * catch-up rate. */
+    /* A throttled follower must catch up at a minimum rate. It may fall at most this many messages
+     * behind that rate, and starts that far behind. */
     DEBT_PIECES = 16,
 };
 
-/* When commits are rare, the throttle adjusts as if one happened at this interval. */
+/* Each commit adjusts the throttle on lagging followers. When commits are rare, it adjusts as if
+ * one happened at this interval. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* Minimum pause between sends to a lagging follower. The pause grows by a factor, which would take
- * too long from a lower value. */
+/* Minimum delay between sends to a lagging follower. The delay grows multiplicatively, so from a
+ * lower value it would rise too slowly. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
 /* Return @value_ns raised by the fraction LATE_STEPS / @parts if a commit was slow (@is_late), or
@@ -53,8 +55,8 @@ static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
     return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
 }
 
-/* Return the new delay between catch-up messages, after a commit that took @spent_ns. Only one
- * commit is timed at a time, so a very late one also counts for those that waited with it. */
+/* Return the new delay between messages to a lagging follower, after a commit that took @spent_ns.
+ * Commit latency is sampled, so a very slow commit counts as several. */
 static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;

@@ -55,8 +55,8 @@ uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now
  * @offset_end. */
 void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offset_end);
 
-/** Return whether a throttled follower must be sent more now, or it would stop catching up with the
- * leader's log end @offset_end. */
+/** Return whether a throttled follower needs more data now to keep gaining on the leader's log end,
+ * @offset_end. */
 bool throttle_debt_is_due(const struct throttle_debt *debt, int64_t offset_end);
 
 #endif /* SHARD_THROTTLE_H */

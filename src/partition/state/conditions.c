@@ -123,7 +123,7 @@ int64_t conditions_start(const struct conditions *conditions)
     if (conditions->undo_start > conditions->committed) {
         return 0;
     }
-    /* The oldest undo record holds the state as of the commit offset. */
+    /* The oldest undo record holds the log start offset from before the first uncommitted batch. */
     return conditions->undo_count > 0 ? conditions->undos[conditions->undo_first].start
                                       : conditions->start;
 }

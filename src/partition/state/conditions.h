@@ -62,7 +62,8 @@ struct condition_request {
 
 enum condition_action {
     CONDITION_APPEND, /* Append the batch. */
-    /* Refuse the batch, and append a control batch that consumes its sequence numbers. */
+    /* Refuse the batch, and append a control batch that uses up the refused batch's producer
+     * sequence numbers. */
     CONDITION_REFUSE,
     CONDITION_RESPONSE, /* Respond without appending anything. */
 };

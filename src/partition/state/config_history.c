@@ -164,8 +164,8 @@ void membership_truncate(struct membership *membership, int64_t offset)
     ASSERT(membership->count <= membership->count_max);
     ASSERT(offset >= 0);
 
-    /* Ignore truncation below the commit offset. It happens only while a reset or damaged log
-     * catches up to its snapshot. */
+    /* Never truncate below the commit offset. That is requested only while a reset or damaged log
+     * is still behind its snapshot. */
     offset = offset > membership->committed ? offset : membership->committed;
     if (offset >= membership->offset_end) {
         return;

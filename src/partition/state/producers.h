@@ -23,8 +23,8 @@
  *   PRD-1  a duplicate of a remembered batch gets its original offsets and is never appended again
  *   PRD-2  a producer's remembered batches have consecutive sequence numbers and increasing offsets
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
- *   PRD-4  if the response to a producer depends on batches in the log, it carries an offset, and
- *          it is not sent until that offset is committed
+ *   PRD-4  if the response to a producer depends on batches in the log, the response is held back
+ *          until those batches are committed. It carries the offset that it must wait for
  *   PRD-5  if a producer's state was evicted from the producer table before it expired, the
  *          producer gets the error PRODUCER_LOST instead of being treated as a new producer
  *   PRD-6  a producer that the log does not know must start at sequence number 0. Otherwise, if its
@@ -131,29 +131,31 @@ struct producers {
 struct producers_options {
     /* The caller owns this array, `heads` and `undos`; they must outlive struct producers. */
     struct producer_row *rows;
-    int32_t row_count; /* May be 0, but must grow before a producer's batch is applied. */
-    int32_t *heads;    /* Hash buckets, one per row. */
+    /* Number of elements in `rows`. If 0, grow the array before applying a producer's batch. */
+    int32_t row_count;
+    int32_t *heads; /* Hash buckets, one per row. */
     struct producer_undo *undos;
-    /* Capacity of `undos`; each uncommitted batch needs one. If 0, grow it before applying a
-     * batch. */
+    /* Capacity of the `undos` array, which needs one undo record per uncommitted batch. If it is 0,
+     * grow the array before applying a batch. */
     uint32_t undo_count;
     int64_t expiry_ms;
 };
 
-/** Switch to the arrays @rows and @heads, of @row_count entries each, no fewer than before. The
- * caller may then free the old arrays. */
+/** Move the producer table to the arrays @rows and @heads (hash buckets), of @row_count entries
+ * each, no fewer than before. The caller may then free the old arrays. */
 void producers_move_rows(struct producers *producers,
                          struct producer_row *rows,
                          int32_t *heads,
                          int32_t row_count);
 
-/** Switch to the array @undos, which must hold all undo records in use. */
+/** Move the undo records to the array @undos, which must be large enough for them. */
 void producers_move_undos(struct producers *producers,
                           struct producer_undo *undos,
                           uint32_t undo_count);
 
-/** Copy @producers into @ret_copy, using @rows and @heads of the same capacity. The copy shares the
- * undo records, so it may be truncated but not appended to. */
+/** Copy @producers into @ret_copy, using the arrays @rows and @heads, which must be as large as the
+ * originals. The copy shares the original's undo records, so it supports log truncation but not
+ * appends. */
 void producers_copy(const struct producers *producers,
                     struct producer_row *rows,
                     int32_t *heads,
@@ -173,7 +175,9 @@ enum producer_result {
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
     /* The producer's state may have been evicted from the table; it must start a new epoch. */
     PRODUCER_LOST,
-    PRODUCER_FULL, /* No row can be evicted now, because all have uncommitted batches. */
+    /* The producer table is full, and every producer in it has uncommitted batches, so none can be
+     * evicted. */
+    PRODUCER_FULL,
 };
 
 struct producer_response {
@@ -189,7 +193,7 @@ void producers_init(struct producers *producers,
                     const struct producers_options *options,
                     int64_t offset_start);
 
-/** Clear the state, to reapply the log from @offset_start. Keeps the commit offset. */
+/** Clear the producer state, to reapply the log from @offset_start. Keeps the commit offset. */
 void producers_reset(struct producers *producers, int64_t offset_start);
 
 /** Decide whether @batch may be appended now. Its offsets are ignored. */

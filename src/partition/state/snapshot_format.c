@@ -190,8 +190,8 @@ static enum pyr_err load_producers(struct partition_state *state, struct bytes d
     return producers_decode(&state->producers, data);
 }
 
-/* Load the snapshot's membership configuration, unless @state does not track membership or already
- * knows it. */
+/* Load the snapshot's membership configuration if @state tracks membership and does not know it
+ * yet. */
 static enum pyr_err load_config(struct partition_state *state,
                                 struct bytes data,
                                 int64_t offset,

@@ -32,7 +32,8 @@
  * Invariants:
  *   FOL-1  a replica's derived state (such as producer sequences and the fencing token), when
  *          known, equals the result of applying all batches of the log in order
- *   FOL-2  a snapshot is loaded only if the log has the snapshot's epoch at the snapshot's offset
+ *   FOL-2  a snapshot of a replica's derived state is loaded only if it matches the log: the epoch
+ *          that the log has at the snapshot's offset must equal the epoch stored in the snapshot
  *   FOL-3  a snapshot holds only data that was committed when it was made
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and

@@ -109,7 +109,7 @@ TEST(config_override, rejects_invalid_and_unknown_keys)
                               "to 64"},
         {"storage.shrads=1", "--set: storage.shrads: unknown key; did you mean 'storage.shards'?"},
         {"shards=1", "--set: shards: unknown key; did you mean 'storage.shards'?"},
-        {"storage=1", "--set: storage: is a section; allowed: a key of it, as in "
+        {"storage=1", "--set: storage: is a section, not a key; set one of its keys with "
                       "section.key=value"},
         {"tls.key=1", "--set: tls.key: unknown key; docs/reference/configuration.md has all keys"},
         {"=1", "--set: : unknown key; docs/reference/configuration.md has all keys"},

@@ -28,14 +28,16 @@ static const struct bad_file bad_files[] = {
     {"", "c.json:1:1: the file is empty; allowed: one object, {...}"},
     {" \n\n ", "c.json:3:2: the file is empty; allowed: one object, {...}"},
     {"// nothing", "c.json:1:11: the file is empty; allowed: one object, {...}"},
-    {"\xEF\xBB\xBF{}", "c.json:1:1: a byte order mark; allowed: UTF-8 without one"},
-    {"{\"a\": \"\xC3\x28\"}", "c.json:1:8: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{\n  \"\xC0\xAF\": 1}", "c.json:2:4: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{\"\xED\xA0\x80\": 1}", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{\"\xF4\x90\x80\x80\": 1}", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{\"\xE2\x82", "c.json:1:3: bytes that are not UTF-8; allowed: UTF-8 text"},
-    {"{} {}", "c.json:1:4: found '{'; expected end of file after the top-level value"},
-    {"{}\nmore", "c.json:2:1: found 'more'; expected end of file after the top-level value"},
+    {"\xEF\xBB\xBF{}",
+     "c.json:1:1: the file starts with a byte order mark (BOM); save it as UTF-8 without a BOM"},
+    {"{\"a\": \"\xC3\x28\"}", "c.json:1:8: invalid UTF-8; save the file as UTF-8 text"},
+    {"{\n  \"\xC0\xAF\": 1}", "c.json:2:4: invalid UTF-8; save the file as UTF-8 text"},
+    {"{\"\xED\xA0\x80\": 1}", "c.json:1:3: invalid UTF-8; save the file as UTF-8 text"},
+    {"{\"\xF4\x90\x80\x80\": 1}", "c.json:1:3: invalid UTF-8; save the file as UTF-8 text"},
+    {"{\"\xE2\x82", "c.json:1:3: invalid UTF-8; save the file as UTF-8 text"},
+    {"{} {}", "c.json:1:4: found '{'; expected nothing more, because the JSON document has ended"},
+    {"{}\nmore",
+     "c.json:2:1: found 'more'; expected nothing more, because the JSON document has ended"},
     {"{", "c.json:1:2: the file ends too early; expected a key in double quotes"},
     {"{\"storage\"", "c.json:1:11: the file ends too early; expected ':' after the key"},
     {"{\"storage\":", "c.json:1:12: the file ends too early; expected a value"},
@@ -61,7 +63,7 @@ static const struct bad_file bad_files[] = {
     {"{\"a\": 64MiB}", "c.json:1:7: found '64MiB'; " VALUE},
     {"{\"a\": -}", "c.json:1:7: found '-'; " VALUE},
     {"{\"a\": 123456789012345678901234567890123}",
-     "c.json:1:7: a number of too many digits; allowed: 32 at most"},
+     "c.json:1:7: the number is too long (maximum 32 characters)"},
     {"{\"a\": [1}", "c.json:1:9: found '}'; expected ',' or ']'"},
     {"{\"a\": \"b\n\"}", "c.json:1:7: a string without its closing quote on the same line"},
     {"{\"a\": \"b", "c.json:1:7: a string without its closing quote on the same line"},
@@ -69,12 +71,14 @@ static const struct bad_file bad_files[] = {
     {"{\"a\": \"\\x\"}",
      "c.json:1:8: an unknown escape; allowed: \\\" \\\\ \\/ \\b \\f \\n \\r \\t \\uXXXX"},
     {"{\"a\": \"\\u12G4\"}", "c.json:1:8: an escape \\u without four hexadecimal digits"},
-    {"{\"a\": \"\\u0000\"}", "c.json:1:8: the escape \\u0000; allowed: text without zero bytes"},
-    {"{\"a\": \"\\uD800\"}", "c.json:1:8: half of a surrogate pair; allowed: both halves"},
-    {"{\"a\": \"\\uDC00\\uD800\"}", "c.json:1:8: half of a surrogate pair; allowed: both halves"},
-    {"{\n/* old */\n}", "c.json:2:1: a comment with '/*'; allowed: // to the end of the line"},
-    {"{} # end", "c.json:1:4: a comment with '#'; allowed: // to the end of the line"},
-    {"[[[[[[[[[1]]]]]]]]]", "c.json:1:9: nested too deep; allowed: 8 levels"},
+    {"{\"a\": \"\\u0000\"}", "c.json:1:8: a string must not contain \\u0000 (NUL)"},
+    {"{\"a\": \"\\uD800\"}",
+     "c.json:1:8: unpaired UTF-16 surrogate escape; write the character itself"},
+    {"{\"a\": \"\\uDC00\\uD800\"}",
+     "c.json:1:8: unpaired UTF-16 surrogate escape; write the character itself"},
+    {"{\n/* old */\n}", "c.json:2:1: '/*' comments are not supported; use // instead"},
+    {"{} # end", "c.json:1:4: '#' comments are not supported; use // instead"},
+    {"[[[[[[[[[1]]]]]]]]]", "c.json:1:9: objects and lists are nested more than 8 levels deep"},
     /* Not a configuration. */
     {"[]", "c.json:1:1: found a list; allowed: an object, {...}"},
     {" 12", "c.json:1:2: found 12; allowed: an object, {...}"},
@@ -153,7 +157,7 @@ static const struct bad_file bad_files[] = {
      "milliseconds, such as 10 or \"10ms\", from 1ms to 4294967295ms"},
     {"{\"topics\": {\"defaults\": {\"retention_ms\": -5}}}",
      "c.json:1:42: topics.defaults.retention_ms: found -5; allowed: a time in milliseconds, such "
-     "as 10 or \"10ms\", from 0ms on"},
+     "as 10 or \"10ms\", at least 0ms"},
 };
 
 /* CFG-5. */
@@ -190,7 +194,7 @@ TEST(config_read, refuses_a_zero_byte)
     config_case_init(&one);
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, sizeof text - 1});
 
-    config_case_check(&one, "c.json:2:1: a zero byte; allowed: UTF-8 text");
+    config_case_check(&one, "c.json:2:1: unexpected NUL byte; save the file as UTF-8 text");
 }
 
 /* CFG-4: at the limits, and one past them. */
@@ -221,7 +225,7 @@ TEST(config_read, enforces_its_limits)
     text[end - 2] = ',';
     text[end] = ']';
     config_case_read_bytes(&one, (struct bytes){(const uint8_t *)text, end + 1});
-    config_case_check(&one, "c.json:1:2048: too many values; allowed: 1024 in a file");
+    config_case_check(&one, "c.json:1:2048: the file has too many values (maximum 1024)");
 }
 
 /* CFG-3. */
@@ -427,7 +431,7 @@ TEST(config_read, reports_every_allocation_failure)
         CHECK_INT(one.loaded.config.node.shards, err == PYR_OK ? 2 : 0);
         if (err != PYR_OK) {
             CHECK_INT(err, PYR_ERR_NO_MEMORY);
-            CHECK_TEXT(error.message, "read 'c.json': out of memory");
+            CHECK_TEXT(error.message, "cannot read 'c.json': out of memory");
             failures++;
         }
     }

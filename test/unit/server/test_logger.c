@@ -248,7 +248,8 @@ TEST(logger, names_the_file_that_it_cannot_open)
     struct logger_options options = {.file = "/nowhere/server.log"};
     CHECK_INT(logger_open(c.io, &options, &logger, &error), PYR_ERR_NOT_FOUND);
 
-    CHECK_TEXT(error.message, "open the log file '/nowhere/server.log': No such file or directory");
+    CHECK_TEXT(error.message,
+               "cannot open the log file '/nowhere/server.log': No such file or directory");
     CHECK(logger == NULL);
     end(&c);
 }
