@@ -98,7 +98,7 @@ struct pyr_producer;
 
 /* Records to append atomically. */
 struct pyr_append {
-    int32_t partition; /* PYR_PARTITION_ANY: chosen from the first record. */
+    int32_t partition; /* With PYR_PARTITION_ANY, the first record selects the partition. */
     const struct pyr_record *records;
     size_t record_count;
     int64_t expected_end; /* Required end offset, or PYR_END_ANY; see pyr_producer_append_if. */

@@ -14,7 +14,8 @@
  *   SUM-2  Computing a CRC incrementally gives the same result however the input is split.
  *   SUM-3  A hash computed over several inputs depends on the bytes of every input and on their
  *          order.
- *   SUM-4  No call leaves the vector registers in a state that slows later code.
+ *   SUM-4  The checksum functions never leave the CPU's vector registers in a state that slows down
+ *          the code that runs after them.
  */
 #ifndef BASE_CHECKSUM_H
 #define BASE_CHECKSUM_H

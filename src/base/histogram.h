@@ -38,7 +38,7 @@ struct histogram {
     uint64_t buckets[HISTOGRAM_BUCKETS];
 };
 
-/* A bucket with @count values in the range [@first, @last]. */
+/* A histogram bucket: `count` values fell between `first` and `last`, inclusive. */
 struct histogram_bucket {
     uint64_t first;
     uint64_t last;

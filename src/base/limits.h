@@ -437,7 +437,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define KV_RETIRED_ROUND 64
 #define KV_RETIRED_BYTES ((uint64_t)(64 * KIB))
 
-/* Log2 of the maximum number of hash index parts: about 300 million keys. */
+/* Log2 of the maximum number of subtables in a hash index; enough for about 300 million keys. */
 #define KV_INDEX_DEPTH_MAX 16
 
 /* Maximum B-tree height, ample even with nodes one-third full. One update queues at most one node
@@ -562,7 +562,7 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* How long a closing connection may take to drain its send queue. */
 #define TRANSPORT_DRAIN_MS 1000
 
-/* Read buffer sizes. An idle connection has its own small buffer. */
+/* Read buffer sizes: a small one for an idle connection, and a large one for a busy connection. */
 #define TRANSPORT_READ_BYTES_QUIET ((size_t)(4 * KIB))
 #define TRANSPORT_READ_BYTES       ((size_t)(64 * KIB))
 

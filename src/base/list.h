@@ -4,7 +4,7 @@
  * node to its element.
  *
  * Invariants:
- *   LST-1  A node is in at most one list; an unlinked node has NULL links.
+ *   LST-1  A list node belongs to at most one list. While it is in no list, its links are NULL.
  *   LST-2  Both neighbors of a node point back at it.
  *
  * The list never allocates and is not thread-safe. A node must stay valid while it is linked.

@@ -36,7 +36,7 @@ struct mpsc_cell {
     void *item;
 };
 
-/* The queue. Fields are private. */
+/* A multi-producer, single-consumer queue. Fields are private. */
 struct mpsc_queue {
     alignas(MPSC_CACHE_LINE_BYTES) _Atomic uint64_t tail; /* The next position to fill. */
     /* The consumer is asleep or about to sleep. */

@@ -6,7 +6,8 @@
  * PYR_ERR_INVALID with a message that quotes the input.
  *
  * Invariants:
- *   PRS-1  An accepted value is within the requested range; arithmetic never overflows.
+ *   PRS-1  The parser accepts a number only if it is within the range that the caller asked for,
+ *          and parsing never overflows.
  */
 #ifndef BASE_PARSE_H
 #define BASE_PARSE_H

@@ -139,7 +139,6 @@ static bool stop(struct serving *serving, struct server *server)
     return is_stopped;
 }
 
-/* Print advice for recovering from a corrupt data directory. */
 static void print_recovery_advice(const struct config *config)
 {
     const char *dir = config->node.data_dir;

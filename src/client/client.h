@@ -151,8 +151,8 @@ struct client_call {
     /* The result, valid until client_call_release. */
     struct pyr_error error;
     struct wire_message
-        /* The decoded response; its kind is WIRE_NO_KIND if none arrived. Points into the next two
-         * fields. */
+        /* The decoded response; its kind is WIRE_NO_KIND if none arrived. Points into
+         * `response_frame` and `response_rows`. */
         response;
     struct transport_buffer *response_frame;
     void *response_rows;
@@ -186,7 +186,7 @@ struct client_stream {
     struct client_call *first;
     struct client_call *last;
     uint32_t sent_count;
-    bool is_draining; /* A call needs a retry; waiting for the other in-flight calls to return. */
+    bool is_draining; /* A call must be retried once the other in-flight calls return. */
     bool is_broken;
 };
 

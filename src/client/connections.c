@@ -181,7 +181,7 @@ static void link_back_off(struct client *client, struct client_link *link)
     link->failures++;
 }
 
-/* Connect @link to @node, releasing the lock meanwhile. */
+/* Open the connection @link to @node. The client's lock is released while connecting. */
 static void link_open(struct client *client, struct client_node *node, struct client_link *link)
 {
     char address[TRANSPORT_ADDRESS_BYTES_MAX];

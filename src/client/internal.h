@@ -35,8 +35,8 @@ struct client_link {
     bool is_wanted;
     bool is_unresponsive;      /* Connected but unresponsive; prefer other nodes. */
     uint64_t last_response_ns; /* Time of the last response. */
-    /* Other nodes report this node as the leader, so do not mark the connection unresponsive before
-     * this time. */
+    /* Do not mark this connection unresponsive before this time. Set when other nodes still report
+     * the node at its far end as the leader. */
     uint64_t trust_ns;
 };
 
@@ -95,7 +95,7 @@ struct client {
     pthread_t housekeeper;
     bool has_work;
     bool is_closing;
-    bool is_used;     /* Calls were sent since the background thread last slept. */
+    bool is_used;     /* A request was sent since the client's background thread last slept. */
     uint64_t wake_ns; /* When the background thread will next wake up. */
     struct prng prng;
 
@@ -147,7 +147,7 @@ static inline uint32_t lane_of(uint32_t lane, bool is_read)
 /** Wake the client's background thread. The caller must hold the lock. */
 void client_wake(struct client *client);
 
-/* -- Links, under the lock -- */
+/* -- Connections to nodes (the caller must hold the client's lock) -- */
 
 /** Add a bootstrap @address. Errors are those of client_open. */
 MUST_CHECK enum pyr_err links_add(struct client *client,

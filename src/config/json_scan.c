@@ -133,7 +133,7 @@ static struct bytes peek_word(const struct scanner *scanner)
     return (struct bytes){.data = scanner->data + scanner->at, .count = count};
 }
 
-/* Record a syntax error that says @wanted was expected here. Always returns false. */
+/* Record the syntax error "expected @wanted" at the current position. Always returns false. */
 static bool fail_expected(struct scanner *scanner, const char *wanted)
 {
     if (scanner->at == scanner->count) {
@@ -236,7 +236,7 @@ static bool scan_unicode_escape(struct scanner *scanner)
 
     uint32_t code = 0;
     if (!read_hex(scanner, scanner->at + 2, &code)) {
-        return syntax_error(scanner, scanner->at, "an escape \\u without four hexadecimal digits");
+        return syntax_error(scanner, scanner->at, "\\u must be followed by 4 hexadecimal digits");
     }
     if (code == 0) {
         return syntax_error(scanner, scanner->at, "a string must not contain \\u0000 (NUL)");
@@ -292,8 +292,7 @@ static bool scan_string(struct scanner *scanner, struct bytes *ret_source)
             return true;
         }
         if (byte == '\n') {
-            return syntax_error(scanner, first,
-                                "a string without its closing quote on the same line");
+            return syntax_error(scanner, first, "the string has no closing quote on this line");
         }
         if (byte < BLANK) {
             return syntax_error(scanner, scanner->at,
@@ -305,7 +304,7 @@ static bool scan_string(struct scanner *scanner, struct bytes *ret_source)
             return false;
         }
     }
-    return syntax_error(scanner, first, "a string without its closing quote on the same line");
+    return syntax_error(scanner, first, "the string has no closing quote on this line");
 }
 
 static size_t count_digits(struct bytes word, size_t at)

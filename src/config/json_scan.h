@@ -8,8 +8,9 @@
  * replaced by spaces.
  *
  * Invariants:
- *   CFG-4  cJSON parses any input that the scanner accepts (with comments blanked), and produces
- *          one item per token, in the same order.
+ *   CFG-4  If the configuration scanner accepts a file, the cJSON library can also parse it once
+ *          its comments are replaced by blanks. cJSON then produces one item for each of the
+ *          scanner's tokens, in the same order.
  *
  * Not thread-safe. Does not allocate or recurse.
  */

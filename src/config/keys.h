@@ -207,7 +207,7 @@ bool config_is_section(const struct config_table *table, struct bytes path);
 /** Mark the key @path, or all keys in the section @path, as rejected. An empty path marks all. */
 void config_mark_rejected(struct config_target *target, struct bytes path);
 
-/** Return whether the key @path is marked as rejected. */
+/** Return whether the key @path is affected by a configuration error that was already reported. */
 bool config_is_rejected(const struct config_target *target, const char *path);
 
 /** Suggest a key or section for the misspelled @path. Return false if none is close. *@ret_path

@@ -225,7 +225,7 @@ static void parse_member(struct reader *reader, const struct level *level, const
     ASSERT(reader->token < reader->scan->token_count); /* CFG-4 */
     const struct config_token *token = &reader->scan->tokens[reader->token];
     struct config_target *target = reader->target;
-    ASSERT(token->key.line > 0); /* CFG-4: the token has a key, like its item. */
+    ASSERT(token->key.line > 0); /* CFG-4: the token for an object member has a key. */
 
     struct bytes path = {(const uint8_t *)reader->path.data, reader->path.count};
     bool is_name = !strchr(item->string, '.') && !reader->path.is_truncated;

@@ -128,10 +128,11 @@ void config_validate(struct config_target *target, struct config_problems *probl
     validate_quorums(target, problems);
     if (config->topic.write_through && config->topic.sync != PYR_SYNC_OS) {
         config_report_invalid(target, "topics.defaults.write_through",
-                              "false, unless topics.defaults.sync is \"os\"", problems);
+                              "false; true requires topics.defaults.sync = \"os\"", problems);
     }
     if (config->topic.sync_on_write && config->node.cache_enabled) {
         config_report_invalid(target, "storage.segment_config.sync_on_write",
-                              "false, unless storage.cache_config.enabled is false", problems);
+                              "false; true requires storage.cache_config.enabled = false",
+                              problems);
     }
 }

@@ -32,9 +32,9 @@ struct pyr_kv {
     struct kv_table *table;
     bool is_cache;
     uint64_t memory_max; /* Memory limit of the table. */
-    bool is_historical;  /* A read-only historical view that shares the live table's log. */
+    bool is_historical;  /* This is a read-only view of a table at a past version. */
     int64_t opened_at;   /* Log end offset when the table was opened. */
-    bool waits_for_disk; /* Writes must wait for the disk before they are published. */
+    bool waits_for_disk; /* Readers see a write only after it is on disk. */
     int64_t offset_end;  /* End offset of the last write. Guarded by the lock. */
     uint64_t accepted;   /* Changes accepted and rejected. Guarded by the lock. */
     uint64_t rejected;
@@ -50,8 +50,8 @@ struct pyr_kv {
     pthread_mutex_t snapshot_lock; /* Allows one snapshot at a time. */
     int64_t offset_start;          /* Log start offset when the table was loaded. */
     bool is_complete; /* The table reflects its whole log: no record was appended directly. */
-    int64_t snapshot_version;      /* The next open replays the log from this version. */
-    uint64_t snapshot_bytes;       /* Size of the last snapshot. */
+    int64_t snapshot_version; /* Log offset at which replay starts after loading the snapshot. */
+    uint64_t snapshot_bytes;  /* Size of the last snapshot. */
     uint64_t bytes_since_snapshot; /* Bytes written to the log since the last snapshot. */
     pthread_t snapshot_thread;
     bool has_snapshot_thread;    /* The snapshot thread was started and must be joined. */

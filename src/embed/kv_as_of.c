@@ -17,7 +17,7 @@
 struct replay {
     int64_t version;    /* Replay stops at this version. */
     int64_t offset_end; /* End offset of the records replayed so far. */
-    bool is_gapless;    /* No gaps in the offsets so far. */
+    bool is_gapless;    /* The records replayed so far have consecutive offsets. */
 };
 
 static void check_for_gaps(struct replay *replay, struct bytes batches)

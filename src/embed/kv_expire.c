@@ -72,7 +72,7 @@ bool kv_expire_or_evict(struct pyr_kv *kv)
             kv_indexes_rollback(kv, index_updates[index - 1]);
             kv_table_rollback(kv->table, tombstones[index - 1]);
         }
-        return false; /* A later expiry or eviction pass will find these keys again. */
+        return false; /* The deletes failed; a later expiry or eviction pass retries them. */
     }
     for (size_t index = 0; index < staged; index++) {
         kv_table_confirm(kv->table, tombstones[index], receipt.offset + (int64_t)index);

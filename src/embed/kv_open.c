@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Opening a table from its snapshot and log, and closing it.
+ * Opens a key-value table from its snapshot and log, and closes it.
  */
 #include <inttypes.h>
 
@@ -45,7 +45,7 @@ static enum pyr_err replay_log(struct pyr_kv *kv, int64_t offset_end, struct pyr
     }
     pyr_reader_close(reader);
     kv->offset_end = offset_end;
-    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* A timeout means the end of the log. */
+    return err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* The read times out at the end of the log. */
 }
 
 /* Build the table from its snapshot and the tail of the log, or else from the whole log. */

@@ -19,8 +19,8 @@
  * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
  *
  * Invariants:
- *   EMB-8  When a transaction's writes are appended to the log, nothing that it read has a newer
- *          version.
+ *   EMB-8  A transaction's writes are appended to the log only if nothing that the transaction read
+ *          has changed since it was read.
  */
 #ifndef EMBED_KV_TXN_H
 #define EMBED_KV_TXN_H

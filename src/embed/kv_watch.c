@@ -46,7 +46,7 @@ enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
     const struct pyr_kv_range *wanted = range ? range : &all;
     if (wanted->is_backward || wanted->after.data) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "the range of a watch must not set is_backward or after");
+                       "a watch does not support the range fields 'is_backward' and 'after'");
     }
     struct pyr_reader *log = NULL;
     enum pyr_err err = pyr_reader_open(kv->log, version, &log, reterr);

@@ -332,8 +332,8 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     changes->now_ms = io_now_wall_ms(kv->log->store->io);
     enum pyr_err err = stage_and_append(kv, changes, writes, count, &receipt, reterr);
     if (changes->depends_on_end > kv_table_visible_end(kv->table)) {
-        /* Wait for the end of the last appended batch, so that readers never see only part of a
-         * batch. */
+        /* This write depends on one that is not visible yet. Wait for the whole last appended
+         * batch, so that readers never see only part of a batch. */
         changes->depends_on_end = kv->offset_end;
     }
     kv_unlock(kv);

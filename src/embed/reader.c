@@ -36,7 +36,7 @@ struct pyr_reader {
     /* Tombstone purge counter (partition_purge_round) when the reader was positioned. */
     uint64_t purge_round;
 
-    /* The current run: consecutive batches that were fetched together. */
+    /* The following fields describe the batches that were last fetched from the log. */
     /* Holds a reference on the cache chunk, if the batches come from the cache. */
     struct partition_view view;
     /* Holds the buffer or mapping, if the batches come from a segment. */

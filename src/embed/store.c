@@ -341,7 +341,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
 
 void store_wait_for_space(struct pyr_store *store, struct shard *shard)
 {
-    shard_step(shard); /* Start the flush or checkpoint that will free space. */
+    shard_step(shard); /* Start the segment write or checkpoint that will free space. */
     shard_kick(shard);
     struct waiter waiter = {.kind = WAITER_PROGRESS, .shard = shard};
     uint64_t deadline_ns = io_now_mono_ns(store->io) + SPACE_RETRY_NS;

@@ -47,7 +47,7 @@ enum waiter_kind {
     WAITER_COMMITTED, /* Wait until the log is committed up to an offset. */
     WAITER_WRITTEN,   /* Wait until the log is written to the kernel up to an offset. */
     WAITER_DURABLE,   /* The log is on stable storage up to an offset. */
-    WAITER_PROGRESS,  /* The shard completed some work, which may have freed buffer space. */
+    WAITER_PROGRESS,  /* Wait until the shard completes work that may free space. */
 };
 
 /* A waiting thread. It lives on that thread's stack, and is linked into the store's list. */

@@ -265,7 +265,7 @@ static void join_known_member(struct group_member *member,
     bool is_stable = group->state == GROUP_STATE_STABLE && (is_restarted || !is_leader);
     if (is_same && is_stable && is_restarted) {
         park_join(member, wait, request->caller.now_ns);
-        group_save(group); /* GRP-5: persist the new member id. */
+        group_save(group); /* GRP-5: persist the restarted static member's new id. */
         return;
     }
     if (is_same &&

@@ -26,9 +26,10 @@
  *
  * Invariants:
  *   GRP-3  A group's generation only increases, even across coordinator failovers.
- *   GRP-4  A request from any generation but the current one can neither commit offsets nor assign
+ *   GRP-4  Only a request from the consumer group's current generation can commit offsets or assign
  *          partitions.
- *   GRP-5  Members are told only of generations and assignments that are committed.
+ *   GRP-5  The coordinator tells a consumer group's members about a generation or a partition
+ *          assignment only after it is committed to the log.
  *
  * Threads: the partition's owner. Reads no clock; times are monotonic arguments.   Memory: from
  * io_alloc, at most GROUP_BYTES_MAX per group and OFFSETS_BYTES_MAX in total.

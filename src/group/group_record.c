@@ -38,7 +38,6 @@ size_t group_record_bytes(const struct group *group)
     return bytes + group->bytes;
 }
 
-/* Write @text with a length prefix at *@cursor, and advance the pointer. */
 static void put_string(uint8_t **cursor, struct bytes text)
 {
     put_le32(*cursor, (uint32_t)text.count);

@@ -14,7 +14,7 @@
 struct group_member {
     struct list_node node; /* In join order. */
     struct group *group;
-    uint8_t *join_data; /* One allocation that holds the next four fields. */
+    uint8_t *join_data; /* One allocation for `id`, `instance`, `client` and `protocols`. */
     struct bytes id;
     struct bytes instance;
     struct bytes client;

@@ -14,8 +14,8 @@
  * reported. A read stops at the end of the file.
  *
  * Invariants:
- *   IO-10  A successful transfer has moved every byte, or for a read every byte up to the end of
- *          the file.
+ *   IO-10  If a read or write made through full_io.h succeeds, it has transferred all the requested
+ *          bytes. The one exception is a read that reaches the end of the file.
  *
  * Threads: as for io_submit(); complete() runs inside io_loop_dispatch().
  */

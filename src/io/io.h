@@ -24,8 +24,10 @@
  *   IO-1  Every submitted operation completes exactly once, and only inside io_loop_dispatch().
  *   IO-2  A durable write reports success only after its bytes are on stable storage.
  *   IO-3  Operations may complete in any order.
- *   IO-4  A failed sync or durable write is reported once and never retried here.
- *   IO-9  All memory from io_alloc() is freed before the environment is destroyed.
+ *   IO-4  If a sync or a durable write fails, the I/O layer reports the failure once and never
+ *         retries the operation.
+ *   IO-9  All memory from io_alloc() is freed before the I/O backend that allocated it is
+ *         destroyed.
  *
  * Threads: io_submit(), timers, jobs and io_loop_dispatch() belong to the loop's owner, which is
  * one thread at a time; a caller's lock may pass ownership on. One thread at a time may call
@@ -290,8 +292,8 @@ struct io_job {
 
 struct io_loop_options {
     uint32_t ops_max; /* Maximum operations in flight; the loop queues any more. */
-    /* posix only: io_loop_wait() may execute a queued operation in the waiting thread, which saves
-     * two context switches. */
+    /* POSIX backend only: let the thread that waits in io_loop_wait() run a queued I/O operation
+     * itself, which saves two context switches. */
     bool helps_while_waiting;
 };
 

@@ -21,7 +21,8 @@
  * destruction waits for them.
  *
  * Invariants:
- *   IO-5  A waiter never sleeps through an event that arrives before or during its sleep.
+ *   IO-5  A thread that waits in the event loop never sleeps through an event, whether the event
+ *         arrives before or during its sleep.
  *   IO-6  A timer never fires before its deadline or after it is stopped, and fires at most once
  *         per start.
  *

@@ -75,7 +75,7 @@ size_t mailbox_deliver(struct io_mailbox *mailbox)
         mailbox->receive(mailbox, msg); /* IO-7 */
     }
 
-    /* Yield to other events, and continue at the next dispatch. */
+    /* Let other events run; deliver the remaining messages in the next event loop iteration. */
     loop_mail_arrived(mailbox->loop);
     return count;
 }

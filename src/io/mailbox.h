@@ -7,7 +7,8 @@
  * use the loop's flag (io/loop.h) instead of the queue's own.
  *
  * Invariants:
- *   IO-7  Each posted item is received exactly once, and one sender's items arrive in order.
+ *   IO-7  Each item posted to a mailbox (a queue between threads) is received exactly once, and one
+ *         sender's items arrive in order.
  *   IO-8  A mailbox never holds more items than its capacity.
  *
  * Threads: any thread may call io_mailbox_post(); everything else runs on the loop's owner.

@@ -74,7 +74,7 @@ struct io_ops {
     /* Blocking. May be repeated, but never after an error (IO-4). Errors: EIO, ENOSPC. */
     int (*write_back)(struct io *io, struct io_file *file, int64_t position, int64_t bytes);
 
-    /* Blocking, idempotent. Errors: ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
+    /* Preallocate disk space. Blocking, idempotent. Errors: ENOSPC, EDQUOT, EFBIG, EOPNOTSUPP. */
     int (*allocate)(struct io *io, struct io_file *file, int64_t bytes);
 
     /* Set the file's length. Blocking, idempotent. Errors: EIO, ENOSPC, EFBIG. */

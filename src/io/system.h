@@ -25,7 +25,7 @@ struct kernel {
     uint32_t probe_block_bytes;      /* Physical block size of probe_device. */
 };
 
-/** Create an environment of the backend that @options asks for. As io_create. */
+/** Create an I/O environment with the backend that @options selects; see io_create. */
 MUST_CHECK enum pyr_err kernel_create(const struct io_options *options,
                                       struct io **ret_io,
                                       struct pyr_error *reterr);
@@ -64,7 +64,7 @@ MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
  * policy. */
 void kernel_set_time_slice(bool is_short);
 
-/* The tables of the two backends. */
+/* The function tables of the POSIX and io_uring backends. */
 extern const struct io_ops posix_ops;
 extern const struct io_ops uring_ops;
 

@@ -49,7 +49,7 @@ enum {
 };
 
 struct slot {
-    struct io_op *op;  /* NULL while the slot is free. */
+    struct io_op *op;  /* The operation in flight; NULL if this slot is free. */
     bool has_flag;     /* Submitted with RWF_DSYNC. */
     bool is_syncing;   /* The write is done; its fdatasync is in flight. */
     uint32_t reissues; /* Number of times the operation was resubmitted. */
@@ -146,7 +146,7 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
     io_uring_sqe_set_data64(sqe, index);
 }
 
-/* Keep a read of the eventfd in the ring. The lock is held. */
+/* Submit a read of the wakeup eventfd to io_uring, unless one is pending. The lock is held. */
 static void wake_arm(struct uring_loop *loop)
 {
     if (loop->is_wake_armed) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Rebuilds a table from its log. Like kv_map_replay, but with version chains, TTLs and readers.
+ * Rebuilds a table from its log. Unlike kv_map_replay, it supports MVCC, TTLs and readers.
  */
 #include "kv/internal.h"
 #include "kv/replay.h"

@@ -85,7 +85,7 @@ static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes 
     __builtin_prefetch(entry->data + key.count);
 }
 
-/** Return the tag of @hash, which is never 0. */
+/** Return the one-byte fingerprint of @hash that a bucket stores for each entry. It is never 0. */
 static inline uint64_t kv_tag_of(uint64_t hash)
 {
     return KV_TAG_OCCUPIED | ((hash >> KV_BUCKET_BITS) & KV_TAG_BITS);

@@ -102,12 +102,11 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     if (is_movable(table, entry) && move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
         table->reinserted += !keeps_all;
     }
-    /* Evict nothing. An entry that could not be moved to the newest page is retried in the next
-     * eviction pass. */
+    /* Keep the entry in the cache. If it could not be moved to the newest memory page, the next
+     * eviction pass tries again. */
     return NULL;
 }
 
-/* Set the memory target to @bytes, clamped to the allowed range. */
 static void set_memory_target(struct kv_table *table, uint64_t bytes)
 {
     uint64_t most = table->pool.bytes_max;

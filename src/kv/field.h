@@ -18,8 +18,9 @@
  * the field is missing or has another type is not indexed. All functions are pure.
  *
  * Invariants:
- *   KV-16  Encoded secondary index fields of the same type sort in the same order as their values,
- *          even if arbitrary bytes follow each encoded field.
+ *   KV-16  For secondary index fields of one type, comparing the encoded bytes gives the same order
+ *          as comparing the values. This holds even if other bytes are appended to each encoded
+ *          field.
  */
 #ifndef KV_FIELD_H
 #define KV_FIELD_H

@@ -49,7 +49,7 @@ struct kv_index_iter {
     uint32_t end;   /* Exclusive end of the current range of hash prefixes. */
     /* Resume point in the current bucket: keys with a lower hash prefix were already returned. */
     uint32_t at;
-    uint32_t home; /* The iterator is returning the keys that hash to this bucket. */
+    uint32_t home; /* Index of the hash bucket whose keys the iterator is returning. */
     bool is_done;
 };
 

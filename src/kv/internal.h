@@ -14,7 +14,7 @@
 /* State for resizing a cache toward a target hit rate; see cache.c. */
 struct kv_cache_tuner {
     uint32_t percent; /* Target hit rate; 0 disables resizing. */
-    /* Number of keys that had been considered for eviction at the last hit rate check. */
+    /* Total eviction candidates examined, as of the last check of the cache hit rate. */
     uint64_t examined;
     uint64_t hits; /* Hit and miss counts when resizing the cache was last considered. */
     uint64_t misses;
@@ -32,13 +32,13 @@ struct kv_table {
     bool is_ordered;
     struct kv_table *primary;
 
-    /* This and the following fields are writer only. */
+    /* Only the writing thread uses this and the following fields. */
     _Alignas(KV_CACHE_LINE) struct kv_pool pool;
     struct kv_pages pages; /* Entry storage of a cache; unused in other tables. */
     /* Entries whose older versions have yet to be freed, in version order. */
     struct kv_queue prune_queue;
-    /* While a reader is pinned to a snapshot, prune_queue holds every change from this version
-     * on. */
+    /* While a snapshot reader is open, `prune_queue` lists every write at or after this log
+     * offset. */
     int64_t tracked_from;
     uint32_t staged; /* Number of writes that are in the table but not yet accepted by the log. */
     uint32_t pinned; /* Number of pinned readers. */

@@ -43,8 +43,8 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
     if (err != PYR_OK) {
         return err;
     }
-    /* Make the changes of earlier log records visible. This record's stay hidden until a later
-     * record arrives, because it may make several. */
+    /* Make the changes from earlier log records visible. The current record may change several
+     * keys, so its changes become visible only when a later record is applied. */
     kv_table_publish(rows->table, version);
     kv_table_prune(rows->table);
 

@@ -16,7 +16,7 @@
 
 #include "kv/table.h"
 
-/* All fields except bytes are private. */
+/* Callers may read `bytes`; the other fields are private. */
 struct kv_local_table {
     struct kv_table_options options;
     struct kv_table *table; /* NULL until the first write. */

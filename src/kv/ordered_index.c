@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 
 enum {
-    ROWS = 62, /* Makes a leaf 512 bytes. */
+    ROWS = 62, /* Slots per B-tree node, chosen so that a leaf is 512 bytes. */
     LEVELS_MAX = KV_ORDER_LEVELS_MAX,
     PREFETCH_ROWS = 8, /* Number of entries that a scan prefetches. */
 };
@@ -20,7 +20,7 @@ struct kv_order_node {
     uint32_t count;
     uint16_t level;          /* 0 for a leaf. */
     atomic_bool is_obsolete; /* The node has been replaced by a copy. */
-    uint32_t live;           /* Number of non-NULL rows. Used only by the writer. */
+    uint32_t live; /* Number of non-NULL elements of `rows`. Only the writer thread uses it. */
     _Atomic(void *) rows[ROWS];
     struct separator *separators[]; /* Inner nodes only: one for each row except the first. */
 };
@@ -146,8 +146,8 @@ static void prefetch_rows(const struct kv_order_node *leaf, uint32_t row, bool i
     }
 }
 
-/* Position @ret_cursor at the first entry starting at @row of the path's leaf, continuing into
- * adjacent leaves if needed. */
+/* Set @ret_cursor to the first entry found when scanning from index @row of the B-tree leaf that
+ * @path ends in. The scan continues into adjacent leaves if needed. */
 static void seek_from_path(struct path *path,
                            uint32_t row,
                            bool is_backward,
@@ -224,7 +224,7 @@ struct update {
     struct separator *separator; /* After a split, the key that separates the two nodes. */
 };
 
-/* The rows for a new node. Can hold one row too many, before a split. */
+/* The contents of a B-tree node being built. One extra row fits, before the node is split. */
 struct content {
     uint32_t count;
     uint16_t level;
@@ -414,7 +414,7 @@ bool kv_order_init(struct kv_order *order, struct kv_pool *pool, struct kv_epoch
     return !update.has_failed;
 }
 
-/* Overwrite the row of @entry with @to, and return the path to its leaf. */
+/* Replace @entry with @to in its B-tree leaf, and return the path to that leaf. */
 static struct path set_row(struct kv_order *order,
                            const struct kv_entry *entry,
                            struct kv_entry *to)

@@ -26,7 +26,8 @@
  * Invariants:
  *   KV-11  In a table's ordered index (a B+ tree), entries are in ascending memcmp order of their
  *          keys, both within each leaf and across leaves.
- *   KV-12  A cursor step never skips a key that exists for the whole call.
+ *   KV-12  A call that advances a cursor never skips a key that is in the table throughout that
+ *          call.
  *
  * For the locking that this design avoids, see P. Lehman and S. Yao, "Efficient locking for
  * concurrent operations on B-trees", 1981.

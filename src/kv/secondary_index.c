@@ -7,8 +7,8 @@
 
 #define SECONDARY_KEY_BYTES_MAX (KV_FIELD_BYTES_MAX + KV_KEY_BYTES_MAX)
 
-/* Build the index key for @key and @value in @out, and store the length of its field part in @head.
- * The result's data is NULL if the value is not indexed. */
+/* Build a secondary index key in @out: the indexed field of @value, followed by the primary @key.
+ * Store the field's length in @head. Returns NULL data if @value has no such field. */
 static struct bytes make_key(const struct kv_secondary *secondary,
                              struct bytes key,
                              struct bytes value,

@@ -13,8 +13,8 @@
  * Only the primary table's writer modifies the index. The two share one memory limit.
  *
  * Invariants:
- *   KV-17  At any version, a secondary index contains exactly the fields of the values that are
- *          visible in the primary table at that version.
+ *   KV-17  A secondary index always agrees with its primary table. At any table version, it holds
+ *          the indexed field of each value that is visible at that version, and nothing else.
  */
 #ifndef KV_SECONDARY_INDEX_H
 #define KV_SECONDARY_INDEX_H

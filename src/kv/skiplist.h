@@ -14,7 +14,8 @@
  * Each entry is one allocation. A view is valid until its key is overwritten or deleted.
  *
  * Invariants:
- *   KV-1  Entries are in ascending memcmp order of their keys, with a prefix before any longer key.
+ *   KV-1  Entries are sorted by key in ascending memcmp order. If one key is a prefix of another,
+ *         the shorter key comes first.
  *   KV-2  A call that fails leaves the map unchanged.
  *   KV-3  A table's `bytes` counter is the total size of all its entries, and never exceeds
  *         `bytes_max`.

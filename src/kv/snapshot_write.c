@@ -53,7 +53,7 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
     }
     writer->block.count = KV_SAVED_BLOCK_BYTES;
     writer->block_used = KV_SNAPSHOT_BLOCK_HEADER_BYTES;
-    /* A temporary file left by a crash could be longer than the new one. */
+    /* Remove any temporary file left by a crash, since opening it would not truncate it. */
     (void)!io_remove(table->io, writer->temp_path);
     int error =
         io_open(table->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
@@ -62,7 +62,6 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
 
 /* -- Blocks -- */
 
-/* Write the current block, unless it is empty. */
 static enum pyr_err block_write(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
     ASSERT(writer->block_used >= KV_SNAPSHOT_BLOCK_HEADER_BYTES);

@@ -324,9 +324,9 @@ void kv_table_publish(struct kv_table *table, int64_t offset_end)
     }
 }
 
-/* Return the offset below which entries can be pruned: the lowest that any reader is pinned to, or
- * else the visible offset. A secondary index uses its primary's, because its readers are pinned
- * there too. */
+/* Return the log offset below which overwritten values can be freed: that of the oldest snapshot
+ * being read, or else the end of the visible writes. A secondary index uses the offset of its
+ * primary table, because its readers hold a snapshot of that table too. */
 static int64_t prune_horizon(const struct kv_table *pruned_table)
 {
     const struct kv_table *table = pruned_table->primary ? pruned_table->primary : pruned_table;

@@ -68,7 +68,7 @@ struct kv_table_stat {
     /* Number of writes whose replaced value or tombstone has not been freed yet. */
     uint64_t unpruned;
     uint64_t retired;    /* Unlinked allocations that await epoch-based reclamation. */
-    int64_t visible_end; /* Versions below this are visible to readers. */
+    int64_t visible_end; /* Readers see writes whose log offset is below this. */
     /* Cache counters: lookups that hit or missed, keys chosen for eviction, and times that a key
      * escaped eviction because it had been read. */
     uint64_t hits;

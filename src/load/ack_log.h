@@ -15,9 +15,9 @@
  * appeared.
  *
  * Invariants:
- *   ACK-1  A load generator's stream of records passes verification only if its records appear once
- *          each and in sequence, every acknowledged record is at its acknowledged offset, and the
- *          last acknowledged record appears.
+ *   ACK-1  The records that the load generator wrote to one stream pass verification only if three
+ *          conditions hold. They appear once each and in sequence, every acknowledged record is at
+ *          its acknowledged offset, and the last acknowledged record is present.
  *
  * Not thread-safe.
  */
@@ -47,7 +47,7 @@ struct ack_range {
     int64_t offset;
 };
 
-/* The acknowledged records of one stream, and how far verification has read it. */
+/* Verification state for one sequence of generated records: which were acknowledged and read. */
 struct ack_stream {
     uint32_t run;
     uint32_t stream;

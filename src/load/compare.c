@@ -171,7 +171,6 @@ static void print_value(const cJSON *value, FILE *out)
     cJSON_free(text);
 }
 
-/* Print the fields that differ between the JSON objects @before and @now. */
 static void print_differences(const cJSON *before, const cJSON *now, FILE *out)
 {
     const cJSON *field = NULL;

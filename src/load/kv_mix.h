@@ -35,7 +35,7 @@ enum { LOAD_SCAN_MAX = 100, LOAD_KEY_BYTES = 16 };
 struct load_mix {
     const char *name;
     uint8_t percent[LOAD_OP_COUNT]; /* Sums to 100. */
-    bool is_latest;                 /* The newest keys are the hottest. */
+    bool is_latest;                 /* The newest keys are accessed most often. */
 };
 
 /* One thread's generator of operations and keys. */

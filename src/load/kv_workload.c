@@ -33,7 +33,7 @@ struct kv_workload {
     atomic_uint_fast64_t keys; /* The number of keys created so far. */
     uint64_t stop_ns;
     atomic_bool has_failed;
-    bool is_cache; /* A miss inserts the key. */
+    bool is_cache; /* Use the table as a cache: insert each key that a read misses. */
 };
 
 struct worker {

@@ -76,7 +76,7 @@ static enum pyr_err put_text(enum kind kind,
     return err;
 }
 
-/* Store @item in the field of @preset that it names. */
+/* Store the JSON member @item in the field of @preset that has the same section and name. */
 static enum pyr_err put(struct preset *preset,
                         const char *section,
                         const cJSON *item,
@@ -110,7 +110,6 @@ static enum pyr_err put(struct preset *preset,
     return err;
 }
 
-/* Read all keys of @tree, which is an object of objects. */
 static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;

@@ -44,7 +44,7 @@ static enum pyr_err read_some(const struct reading *reading,
     return PYR_OK;
 }
 
-/* Seek to a random offset. */
+/* Move the reader to a random committed offset. */
 static enum pyr_err read_seek(struct load_worker *worker,
                               const struct reading *reading,
                               struct pyr_error *reterr)
@@ -84,7 +84,6 @@ static enum pyr_err read_stored(struct load_worker *worker,
             worker->round++;
             count = worker_claim_records(worker);
         } else if (err == PYR_ERR_TIMEOUT && !is_random) {
-            /* At the end of the log, stop or start over. */
             err = is_one_pass
                       ? PYR_ERR_TIMEOUT
                       : reading->target->ops->reader_seek(reading->reader, PYR_READ_FIRST, reterr);

@@ -95,7 +95,6 @@ static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_erro
     return PYR_OK;
 }
 
-/* Close @file and report any write error. */
 static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *reterr)
 {
     bool is_written = fflush(file) == 0 && !ferror(file);

@@ -80,7 +80,6 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
     return load_stats_failure(run->stats, reterr) ? reterr->code : PYR_OK;
 }
 
-/* Read back and verify the records of this run. */
 static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
 {
     const struct load_options *options = &run->options;

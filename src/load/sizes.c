@@ -35,7 +35,7 @@ static enum pyr_err bytes_parse(char *text,
     return err;
 }
 
-/* Parse one part, with an optional ":WEIGHT", and add it to @sizes. */
+/* Parse one record size or size range, with an optional ":WEIGHT", and add it to @sizes. */
 static enum pyr_err part_parse(char *text,
                                struct parse_range range,
                                struct load_sizes *sizes,

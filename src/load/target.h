@@ -16,7 +16,7 @@
 /* Describes the store or cluster under test, for the report. */
 struct target_description {
     char place[256]; /* The target's location and storage settings. */
-    /* When an append is acknowledged, such as "when it is on stable storage". */
+    /* When an append is acknowledged, such as "once the record is on stable storage". */
     char acknowledged[160];
     char sync[24]; /* The policy, as --sync names it. */
 };

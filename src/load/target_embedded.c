@@ -178,7 +178,7 @@ static void store_describe(struct store_target *store)
 {
     const struct load_options *options = store->options;
     struct target_description *words = &store->target.description;
-    const char *answered = "when it is on stable storage";
+    const char *answered = "once the record is on stable storage";
 
     (void)snprintf(words->place, sizeof words->place, "%s", pyr_store_describe(store->store));
     (void)snprintf(words->sync, sizeof words->sync, "%s",

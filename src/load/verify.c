@@ -24,7 +24,6 @@ static void record_problem(struct verify_report *report,
     }
 }
 
-/* Count the result of acks_check(). */
 static void count_verdict(struct verify_report *report,
                           const struct load_options *options,
                           uint32_t partition,

@@ -83,7 +83,6 @@ void worker_fail(struct load_worker *worker,
 
 /* -- Opening -- */
 
-/* Allocate the buffers of a writer. */
 static bool worker_allocate(struct load_worker *worker)
 {
     const struct load_options *options = worker->workers->options;

@@ -35,7 +35,7 @@ struct load_workers {
     struct load_target *target;
     uint8_t *filler;  /* Random bytes that values are copied from. */
     int ack_fd;       /* -1: none. */
-    int done_fd;      /* Closed when the last worker exits; -1: none. */
+    int done_fd;      /* Pipe that is closed when the last worker exits, or -1. */
     uint64_t stop_ns; /* Monotonic time; UINT64_MAX: never. */
     atomic_int threads_running;
     struct load_worker *threads;

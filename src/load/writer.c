@@ -13,7 +13,7 @@
 
 enum { KEY_BYTES = 16 };
 
-/* Values are copied from the filler at multiples of a cache line. */
+/* Record values are copied from a filler buffer, starting at a multiple of this many bytes. */
 #define FILLER_STEP  64
 #define FILLER_STEPS 1024
 

@@ -105,7 +105,7 @@ enum pyr_err cluster_remove_drained_nodes(const struct controller_ctx *ctx,
 /* State while planning reassignments. */
 struct drain {
     const struct controller_ctx *ctx;
-    const bool *is_lost; /* NULL if no node is lost. */
+    const bool *is_lost; /* Per node: whether it is lost. NULL if none is. */
     struct controller_result result;
     uint32_t assigned[EPOCH_NODES]; /* Replicas assigned to each node by this plan so far. */
 };

@@ -188,7 +188,7 @@ uint64_t metadata_image_changes_first(const struct metadata_image *meta);
 /** Return the sequence number that the next metadata change will get. */
 uint64_t metadata_image_changes_end(const struct metadata_image *meta);
 
-/** Return change @number, which must still be in the ring. */
+/** Return metadata change @number, which must still be in the list of recent changes. */
 struct cluster_change metadata_image_change(const struct metadata_image *meta, uint64_t number);
 
 /* -- Counts -- */

@@ -60,7 +60,7 @@ MUST_CHECK enum pyr_err index_put(struct kv_map *index,
                                   const struct metadata_record *record,
                                   struct pyr_error *reterr);
 
-/** Remove the rows of @record from @index. */
+/** Remove the index entries for @record from @index. */
 void index_delete(struct kv_map *index, const struct metadata_record *record);
 
 #endif /* METADATA_INDEX_H */

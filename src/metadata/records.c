@@ -11,10 +11,10 @@
 /* This format version adds a partition's initial replicas and a topic's initial quorums. */
 #define RECORD_VERSION_INITIAL_CONFIG 2
 
-/* Adds the flag that marks a node as being decommissioned. */
+/* This format version adds the flag that marks a node as being decommissioned. */
 #define RECORD_VERSION_DECOMMISSIONING 2
 
-/* Adds the reassignment state of a partition. */
+/* This record format version adds a partition's reassignment state. */
 #define RECORD_VERSION_REASSIGNMENT 3
 
 /* The bytes of a log id that precede the partition number. */

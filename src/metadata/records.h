@@ -23,7 +23,8 @@
  *     topic  9c 41 .. 07 | 00 00 00 00        log of partition 5  9c 41 .. 07 | 00 00 00 06
  *
  * Invariants:
- *   FCT-1  Decoding an encoded record yields the same record, and no other bytes decode to it.
+ *   FCT-1  Encoding a metadata record and decoding it yields the same record. Each record has only
+ *          one valid encoding.
  *
  * Threads: pure functions.   Memory: plain values owned by the caller.
  */

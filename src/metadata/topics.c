@@ -49,7 +49,7 @@ static enum pyr_err check_retry(const struct controller_ctx *ctx,
         return PYR_OK;
     }
     bool is_known = metadata_image_topic(ctx->meta, &request.topic, &topic);
-    topic.id = request.topic; /* Only the id is known if the topic record has been dropped. */
+    topic.id = request.topic; /* Set the id even if the topic is no longer in the metadata. */
     if (request.action != action || (is_known && !matches_selector(selector, &topic))) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the request id was already used for a different request on topic '%s'",

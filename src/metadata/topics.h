@@ -20,8 +20,9 @@
  * Invariants:
  *   TOP-1  No two active topics have the same name.
  *   TOP-2  A retried request changes nothing and returns the original result.
- *   TOP-3  Partition records are written in the same batch that creates or grows their topic, and
- *          deleted in the batch that purges it.
+ *   TOP-3  The metadata records for a topic's partitions are written in the same batch that creates
+ *          the topic or adds those partitions. They are deleted in the batch that permanently
+ *          removes the topic.
  *
  * Threads: the controller's thread. The functions are pure: the same image, request, time and
  * random generator produce the same batch.
@@ -34,7 +35,7 @@
 
 /* The inputs of a controller operation. */
 struct controller_ctx {
-    /* The image of the committed metadata; see metadata/result.h. */
+    /* The committed cluster metadata, held in memory; see metadata/result.h. */
     const struct metadata_image *meta;
     struct prng *prng;
     int64_t now_ms; /* Current time by the metadata log's clock, which ignores wall-clock jumps. */

@@ -18,8 +18,9 @@
  *   NOD-2  produce responses for one log are sent in append order
  *   NOD-3  only committed records are acknowledged as committed
  *   NOD-4  a replica is opened only for a log id and storage id that appear in the metadata
- *   NOD-5  a replica's identity never changes. It consists of the replica's disk and the number of
- *          the reassignment that added the replica (metadata/reassignment.h)
+ *   NOD-5  a replica's identity never changes. The identity has two parts: the disk that holds the
+ *          replica, and the sequence number of the reassignment that added it
+ *          (metadata/reassignment.h).
  *   NOD-6  if a node's replica of the metadata log has halted, the node reports no topics. It also
  *          stops serving every log for which it is the only voter
  *   NOD-7  after a cluster node starts, it does not serve a log of which it is the only voter until

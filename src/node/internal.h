@@ -54,7 +54,7 @@ struct request {
             /* End offset of the writes that the leader had acknowledged before fsync when this
              * fetch arrived. */
             int64_t relaxed_ack_end;
-            /* The fetch has met its consistency level, so it may return records. */
+            /* The requested read consistency is ensured, so the fetch may return records. */
             bool is_allowed;
         } fetch;
 
@@ -307,8 +307,8 @@ void broker_count_response(struct broker_shard *broker,
 
 /* -- service/status.c -- */
 
-/** Respond to a NODE_STATUS request, listing partitions from the hash bucket that @subject
- * names. */
+/** Respond to a NODE_STATUS request with one page of partitions. @subject is the pagination cursor:
+ * the hash table bucket to start from. */
 void handle_node_status(struct broker_shard *broker, struct request *request, struct bytes subject);
 
 /* -- hosted_partition.c -- */

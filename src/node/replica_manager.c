@@ -12,8 +12,8 @@ enum {
     /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
     CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
-    /* The periodic search for deleted or reassigned logs includes logs with a leader only once per
-     * this many searches. */
+    /* A periodic scan looks for local logs that were deleted or reassigned. A log that has a leader
+     * is checked only once in this many scans. */
     STRAY_ROUNDS = 4,
 };
 
@@ -266,9 +266,9 @@ static void run_ops(struct broker_shard *broker)
     }
 }
 
-/* Return whether this periodic scan should ask shard 0 if @partition was deleted or reassigned.
- * Logs without an open replica or a leader are checked in every scan. The others take turns by log
- * id, because their list position changes. */
+/* Return whether the current periodic scan should ask shard 0 if @partition was deleted or
+ * reassigned. A log with no open replica or no leader is checked in every scan. Any other is
+ * checked once in STRAY_ROUNDS scans, chosen by its id because its list position can change. */
 static bool should_check_stray(const struct broker_shard *broker, const struct partition *partition)
 {
     const uint8_t *id = partition->id.value;

@@ -30,7 +30,7 @@ struct shard_msg {
     /* STOP_REPLICA: the partition was reassigned away. Applies to local replicas up to
      * options.assignment_epoch. */
     bool has_moved;
-    uint32_t move; /* Number of the unfinished reassignment, if any. */
+    uint32_t move; /* Sequence number of the partition reassignment in progress, if any. */
     /* The log's name. Set for START_REPLICA, STOP_REPLICA and CHECK_STRAY. */
     char name[LOG_NAME_BYTES_MAX];
 

@@ -84,9 +84,10 @@ static enum pyr_err rename_log(struct shard *shard,
         return PYR_OK;
     }
     /* The state on disk is now unknown, so the shard fails, as after any failed fsync. */
-    enum pyr_err err = err_set_errno(reterr, error, "sync directory '%s'", shard->dir->path);
+    enum pyr_err err = err_set_errno(reterr, error, "cannot sync directory '%s'", shard->dir->path);
     struct pyr_error reason = {.code = err};
-    (void)snprintf(reason.message, sizeof reason.message, "sync directory '%s'", shard->dir->path);
+    (void)snprintf(reason.message, sizeof reason.message, "cannot sync directory '%s'",
+                   shard->dir->path);
     shard_fail(shard, &reason);
     return err;
 }

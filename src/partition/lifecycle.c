@@ -180,7 +180,7 @@ static void shard_run_until(struct shard *shard, bool (*is_done)(const struct sh
 {
     shard_step(shard);
     while (!is_done(shard)) {
-        /* The wait is bounded because time-based retries do not wake the loop. */
+        /* Wait with a timeout, because nothing wakes the event loop when a retry is due. */
         io_loop_wait(shard->loop, io_now_mono_ns(shard->io) + SPACE_RETRY_NS);
         (void)io_loop_dispatch(shard->loop);
         shard_step(shard);

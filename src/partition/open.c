@@ -72,13 +72,13 @@ static enum pyr_err log_create_dir(const struct shard *shard,
                                               .assignment_epoch = state->assignment_epoch};
     enum pyr_err err = segment_log_create(shard->io, path, &metadata, reterr);
     if (err != PYR_OK) {
-        err_wrap(reterr, "create log '%s'", state->name);
+        err_wrap(reterr, "cannot create log '%s'", state->name);
         return err;
     }
     int error = io_sync_dir(shard->io, shard->dir->path);
     if (error != 0) {
-        return err_set_errno(reterr, error, "create log '%s': sync directory '%s'", state->name,
-                             shard->dir->path);
+        return err_set_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
+                             state->name, shard->dir->path);
     }
     return PYR_OK;
 }
@@ -146,7 +146,7 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     }
     struct log_load *creation = io_alloc(shard->io, sizeof *creation, _Alignof(struct log_load));
     if (!creation) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "create log '%s'", name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating log '%s'", name);
     }
     *creation = (struct log_load){.shard = shard,
                                   .state = log_state_of(shard, name, options),
@@ -297,7 +297,7 @@ void partition_update_options(struct partition *partition, const struct partitio
 {
     ASSERT(partition->is_replicated == options->is_replicated);
 
-    /* Every sync policy that a replicated log allows syncs eventually, so it is safe to switch. */
+    /* A replicated log can safely change its sync policy: all of its policies eventually fsync. */
     if (partition->is_replicated) {
         ASSERT(options->policy != PARTITION_POLICY_OS);
         partition->options.policy = options->policy;

@@ -210,7 +210,7 @@ static void remove_wal(struct dir *dir, const char *name)
     }
     io_entries_free(dir->io, &entries);
     int error = io_remove(dir->io, path);
-    (void)error; /* This fails if the directory contains unknown files (RSH-2). */
+    (void)error; /* Removal fails if the directory contains unknown files (RSH-2). */
 }
 
 void reshard_remove_old_wals(struct dir *dir)

@@ -17,8 +17,8 @@
  * generations are kept.
  *
  * Invariants:
- *   RSH-1  the data directory's marker file names a new set of WAL directories only after the whole
- *          set is durable
+ *   RSH-1  when the number of shards changes, all the new WAL directories are durable before the
+ *          data directory's marker file (pyralog.store) is updated to point to them
  *   RSH-2  changing the shard count deletes only WAL files. It never deletes the current WALs,
  *          which are the ones named in the data directory's marker file on disk
  *   RSH-3  a log's name determines its shard, and the log's checkpoint entry is always stored with

@@ -37,7 +37,7 @@ struct replica_id {
     struct storage_id storage;
 };
 
-/* One configuration. Unused array elements are zero. */
+/* A membership configuration: voters, learners and quorum sizes. Unused elements are zero. */
 struct quorum_config {
     struct quorum_rules rules; /* rules.voter_count is the number of elements used in `voters`. */
     int32_t learner_count;     /* From 0 to QUORUM_LEARNERS_MAX. */

@@ -19,8 +19,8 @@
  * itself be uncommitted, so the reader waits until the partition has committed up to it.
  *
  * Invariants:
- *   QUO-13  The target of a quorum read is the highest position reported by at least R voters of
- *           every configuration.
+ *   QUO-13  A quorum read waits for the highest log position that the responding voters report. The
+ *           responses must include a read quorum (R voters) of every active configuration.
  *
  * Threads: pure functions.
  */

@@ -33,8 +33,9 @@
  *   QUO-11  In an election, only the response GRANTED counts as yes. When voters are asked whether
  *           they lack an entry, only the response NEVER_HAD_IT counts as yes. Each voter is counted
  *           once in each configuration that it belongs to.
- *   QUO-12  Once the voters' responses have decided a question as YES or NO, further responses do
- *           not change the result, unless a voter contradicts its earlier response.
+ *   QUO-12  When voters are polled (for example in an election) and their responses have decided
+ *           the result as YES or NO, further responses do not change it, unless a voter contradicts
+ *           its earlier response.
  *
  * Threads: pure functions.   Memory: arrays owned by the caller, indexed by voter.
  */
@@ -49,7 +50,7 @@
 /* A voter's response, in ascending order of precedence. */
 enum quorum_response {
     QUORUM_RESPONSE_NONE = 0,
-    /* The voter cannot say: its data is damaged or it is still recovering. */
+    /* The voter cannot answer, because its log is damaged or it is still recovering. */
     QUORUM_RESPONSE_UNREADABLE,
     QUORUM_RESPONSE_GRANTED,      /* For votes. */
     QUORUM_RESPONSE_NEVER_HAD_IT, /* The voter never had the log entry that it was asked about. */

@@ -29,8 +29,8 @@
  * All functions are pure. See docs/reference/formats/batch.md.
  *
  * Invariants:
- *   REC-1  A batch that batch_verify accepts is unchanged since it was sealed, except for its base
- *          offset and epoch, and its counts and offsets are consistent and cannot overflow.
+ *   REC-1  If batch_verify accepts a batch, nothing but its base offset and epoch has changed since
+ *          its CRC was computed. Its counts and offsets are also consistent and cannot overflow.
  *   REC-2  Setting the offset and epoch changes no byte that the CRC covers.
  */
 #ifndef RECORD_BATCH_H

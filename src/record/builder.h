@@ -49,7 +49,7 @@ struct record {
     size_t header_count;
 };
 
-/* Header fields that do not depend on the records. Initialize with BATCH_IDENTITY_NONE. */
+/* Batch header fields that do not depend on the records. Initialize with BATCH_IDENTITY_NONE. */
 struct batch_identity {
     int64_t producer_id; /* -1 if there is no producer ID. */
     int16_t producer_epoch;

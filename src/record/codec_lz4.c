@@ -52,7 +52,6 @@ enum {
     EXPANSION_MAX = 255, /* Maximum compression ratio of an LZ4 block. */
 };
 
-/* State for parsing a frame. */
 struct frame {
     struct bytes compressed;
     size_t position; /* Position of the next block in the input. */
@@ -301,7 +300,7 @@ size_t compress_encode_workspace_bytes(void)
 
 size_t compress_encoded_bytes_max(size_t bytes)
 {
-    /* A block that does not shrink is stored uncompressed. */
+    /* The worst case is the input size plus headers: incompressible blocks are stored as is. */
     ASSERT((int64_t)bytes <= BATCH_DECOMPRESSED_BYTES_MAX);
     size_t blocks = (bytes + COMPRESS_BLOCK_BYTES - 1) / COMPRESS_BLOCK_BYTES;
     return HEADER_BYTES_MAX + bytes + (blocks + 1) * BLOCK_PREFIX_BYTES;

@@ -130,7 +130,7 @@ static bool decode_value(const uint8_t *from,
                                     .offset_end = (int64_t)get_be64(from + 8),
                                     .epoch = (int32_t)get_be32(from + 16)};
         return gap->offset_first >= 0 && gap->offset_first < gap->offset_end && gap->epoch >= 0;
-    case CONTROL_CONFIG: /* The configuration's own decoder validates it. */
+    case CONTROL_CONFIG: /* Validated later, when the membership configuration is decoded. */
         return true;
     }
     return false;

@@ -312,7 +312,7 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
         }
     }
     if (consensus->role != CONSENSUS_LEADER && consensus_is_recovering(consensus)) {
-        /* A leadership transfer to this replica failed. */
+        /* A recovering replica is a candidate only after a leadership transfer, which failed. */
         if (consensus->role == CONSENSUS_CANDIDATE) {
             consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         }
@@ -348,7 +348,7 @@ static void on_confirmed(struct consensus *consensus, const struct consensus_eve
 
 static void on_config(struct consensus *consensus, const struct consensus_event *event)
 {
-    /* A candidate's log must not change during its campaign. */
+    /* The configuration batch changed the log, which invalidates any campaign in progress. */
     if (consensus->role == CONSENSUS_CANDIDATE) {
         consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
     }
@@ -386,8 +386,8 @@ static void update_deadline(struct consensus *consensus, bool is_time_event, uin
     } else {
         bool is_after_leader =
             consensus->leader != QUORUM_NO_MEMBER && consensus->leader < consensus->number;
-        /* Voters campaign in turn. The failed leader will not use its turn, so later voters move up
-         * by one. */
+        /* Voters start elections at staggered times, in index order. Those after the failed leader
+         * start one time slot earlier, since the leader will not use its slot. */
         uint64_t slot_ns = is_after_leader ? consensus->timeout_ns / ELECTION_SLOTS : 0;
         consensus->deadline_ns =
             consensus->timer_start_ns + consensus->timeout_ns + consensus->jitter_ns - slot_ns;

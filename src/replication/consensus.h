@@ -27,14 +27,15 @@
  *   RPL-1  A replica's promised epoch is the highest epoch that it has agreed to. It rejects any
  *          message from a lower epoch that could lead to a commit. When it accepts a message from a
  *          higher epoch, it raises its promised epoch.
- *   RPL-2  No message that counts toward a vote or a commit is sent before the promised epoch and
- *          the data it depends on are durable.
+ *   RPL-2  A replica sends a message that counts toward a vote or a commit only after two things
+ *          are durable: its promised epoch (Raft's currentTerm), and the log data that the message
+ *          depends on.
  *   RPL-3  A follower acknowledges only the prefix known to match the leader's log, not its own log
  *          end.
  *   RPL-4  A log is truncated only where it differs from the leader's, and never below the commit
  *          offset.
- *   RPL-5  A follower commits only up to the offset known to match the leader's log in the current
- *          epoch.
+ *   RPL-5  A follower advances its commit offset only as far as it knows that its log matches the
+ *          log of the current epoch's leader.
  *   RPL-6  A leader commits by counting replicas only for entries of its own epoch.
  *   RPL-7  A replica neither grants a vote nor campaigns within one minimum election timeout of
  *          starting or of hearing from a live leader.
@@ -313,7 +314,7 @@ struct consensus {
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position
-        /* The local log end when the candidates in `rivals` were found to be ahead. */
+        /* The local log end when non-voting candidates were found to have longer logs. */
         rivals_ahead_of;
 
     /* Rollback check after startup; see rollback_check.c. */
@@ -411,7 +412,7 @@ struct consensus {
     int32_t progress_max;
 
     uint32_t effect_count;
-    /* Not owned. Holds the effects of the last step of any replica that shares the array. */
+    /* Output of the last consensus step. Borrowed; other replicas may share and overwrite it. */
     struct replica_effect *effects;
 };
 

@@ -116,8 +116,8 @@ int64_t epochs_next_probe_offset(const struct epoch_table *table,
     if (ours.end < tried) {
         return ours.end;
     }
-    /* The peer's response does not lower the offset to probe, so it is stale or faulty. Step back
-     * one epoch anyway. */
+    /* A valid response would move the search for the divergence point to a lower offset. This one
+     * is stale or faulty, so step back one epoch to make progress. */
     int32_t before = epochs_before(table, tried);
     return epochs_end_of(table, before == EPOCH_NONE ? EPOCH_NONE : before - 1).end;
 }

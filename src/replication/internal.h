@@ -160,8 +160,8 @@ static inline void consensus_record_durable(struct consensus *consensus,
     }
 }
 
-/** Return whether the last durable batch belongs to the promised epoch. Relaxed acknowledgements
- * require this, so that a restart can determine from which epoch records may be missing. */
+/** Return whether the last durable batch is from the current (promised) epoch. Acknowledging before
+ * fsync requires this, so that after a crash the replica knows which epoch may lack records. */
 static inline bool consensus_has_durable_batch_in_epoch(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->promised_epoch));

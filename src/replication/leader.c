@@ -278,8 +278,8 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
         step_down_after_removal(consensus, now_ns);
         return;
     }
-    /* Request the configuration that ends joint consensus again, in case the caller could not
-     * append it. */
+    /* Ask the caller again to append the final configuration, which ends joint consensus, in case
+     * its earlier append failed. */
     consensus->is_final_config_pending = false;
     advance_reconfiguration(consensus);
     int32_t better = slow_disk_choose_successor(consensus, event);

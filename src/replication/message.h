@@ -97,8 +97,8 @@ struct consensus_append_response {
     /* If the logs match: the offset that the follower acknowledges before fsync, above `durable`;
      * or 0. */
     int64_t buffered;
-    /* If diverged: the follower's highest epoch at or below the requested one, and its end
-     * offset. */
+    /* If the logs diverge: the follower's highest epoch that does not exceed the one in the
+     * request, and the offset at which that epoch ends. */
     struct quorum_position epoch_end;
 };
 
@@ -114,11 +114,11 @@ struct consensus_log_end {
     uint64_t number; /* The request number. */
     /* The sender's log end. Set in responses and in rollback check requests. */
     struct quorum_position log;
-    /* The highest promised epoch that the requester ever reported to the responder, and its durable
-     * offset in that epoch. */
+    /* The highest promised epoch that the requester ever reported to the responder, and the durable
+     * offset that the requester reported in that epoch. */
     struct quorum_position reported;
     int32_t
-        /* The epoch of the batch just before the offset in `reported`, or EPOCH_NONE if unknown. */
+        /* Epoch of the last batch that the requester had reported as durable, or EPOCH_NONE. */
         reported_batch_epoch;
     /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;

@@ -302,7 +302,7 @@ static struct quorum_position find_reported(const struct row_owners *owners,
 void peers_change(struct consensus *consensus, const struct consensus_event *event)
 {
     ASSERT(event->config);
-    /* After a reset, a follower's log may not have reached the configuration's offset yet. */
+    /* Only a follower's log can end before the new configuration's offset, after a log reset. */
     ASSERT(event->offset_end <= consensus->epochs.offset_end ||
            consensus->role != CONSENSUS_LEADER);
     ASSERT(consensus->role != CONSENSUS_CANDIDATE);

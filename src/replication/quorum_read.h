@@ -30,8 +30,8 @@
  *   QRD-1  A quorum read counts only responses to its own request, and only one from each voter.
  *   QRD-2  A quorum read completes only when the local commit position has reached the highest log
  *          position that a read quorum of replicas reported.
- *   QRD-3  If a response to a quorum read reports a newer configuration, the read cannot complete
- *          using the quorums of an older one.
+ *   QRD-3  If a replica responds to a quorum read with a newer membership configuration than the
+ *          reader has, the read cannot complete by counting a quorum of the older configuration.
  *
  * Threads: the replica's owner.   Memory: the caller provides one struct per read in progress.
  * Reference: quorum/log_position.h, docs/internals/replication.md.
@@ -51,7 +51,7 @@ enum quorum_read_state {
 /* A read in progress. It becomes invalid if the replica is initialized again. */
 struct quorum_read {
     uint64_t number;         /* The request number. */
-    uint64_t config_version; /* replica->config_version when the read began. */
+    uint64_t config_version; /* Version of the voter configuration when the read began. */
     int64_t config_end;      /* End offset of the newest configuration reported in a response. */
     struct quorum_position responses[QUORUM_MEMBERS_MAX]; /* Indexed by voter. */
 };

@@ -79,8 +79,8 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
     if (consensus->is_checking_rollback) {
         return unbounded;
     }
-    /* A removed replica reports only its commit offset. That suffices, because everything it
-     * acknowledged is committed. */
+    /* A replica removed from the configuration reports only its commit offset as its log end. That
+     * is safe, because everything that it acknowledged is committed. */
     struct quorum_position log = rollback_check_advertised_position(consensus);
     if (consensus_is_recovering(consensus) && !MUTANT(recovering_reports_end)) {
         log = consensus->possible_log_end;

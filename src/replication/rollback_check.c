@@ -124,7 +124,7 @@ static bool has_quorum(const struct consensus *consensus)
     return quorum_enough_responded(&set, consensus->responses);
 }
 
-/* Return whether the check can end, given the responses and the time waited so far. */
+/* Return whether the startup check for lost disk data has enough responses or has timed out. */
 static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
 {
     uint64_t waited_ns = consensus->started_ns > 0 ? now_ns - consensus->started_ns : 0;
@@ -270,8 +270,8 @@ void rollback_check_record_report(struct consensus *consensus,
         *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
     if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        /* The message's offsets refer to a different epoch than the sender has promised, so do not
-         * record them as its durable position. */
+        /* Record the sender's durable offset only if the message belongs to the highest epoch that
+         * the sender has promised. */
         return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
@@ -319,16 +319,16 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
         row--;
     }
     if (row == 0 || epochs->rows[row - 1].epoch != reported.epoch) {
-        /* The local log has no batch of the reported epoch, so it cannot tell what that epoch's
-         * leader had at the reported offset. */
+        /* The local log has no batch of the reported epoch, so this replica cannot tell which batch
+         * that epoch's leader had at the reported offset. */
         return EPOCH_NONE;
     }
     bool is_own = reported.end > epochs->rows[row - 1].offset_start;
     return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
-/* Return whether the local disk has lost data: it holds less than the position @reported, which
- * this replica once reported as durable and whose last batch had the epoch @batch_epoch. */
+/* Return whether this replica's disk has lost data. The replica once told a peer that its log was
+ * durable up to @reported, with a last batch of @batch_epoch; check whether it now has less. */
 static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)

@@ -5,7 +5,7 @@
 #include "base/endian.h"
 #include "record/batch.h"
 
-/* The reader in record/batch needs the whole batch, but only the header is available here. */
+/* Parse a batch from its header alone; batch_header_read() would need the whole batch. */
 const char *segment_batch_peek(const uint8_t *header,
                                int64_t bytes_left,
                                struct segment_batch *ret_batch)

@@ -2,11 +2,11 @@
 /*
  * The compaction state machine. The phases after the first repeat for each group of segments.
  *
- *   phase        next(), on the owner                 run(), on any thread
- *   PHASE_BUILD_MAP  takes a view of the next segment     adds its keys to the offset map
- *   PHASE_GROUP  selects and claims the next group    -
- *   PHASE_OPEN   pins handles, waits for readers      opens files, collects history entries
- *   PHASE_WRITE  installs the new segment             filters, writes, syncs, swaps
+ *   phase            next(), on the log's thread     run(), on any thread
+ *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
+ *   PHASE_GROUP      claims the segments to merge    -
+ *   PHASE_OPEN       holds files, waits for readers  opens files, reads their digest entries
+ *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
  */
 #include "segment/compact.h"
 
@@ -44,7 +44,7 @@ struct group {
     struct segment_cursor cursor;
     /* Number of records that compaction had dropped before this group of segments. */
     uint64_t dropped_before;
-    bool is_done;      /* The output replaced these segments, or they were left unchanged. */
+    bool is_done;      /* Compaction of this group of segments has finished. */
     bool is_unchanged; /* Left unchanged. */
     /* The renames that swap in the compacted segment are in progress, or failed partway. */
     bool is_swapping;
@@ -58,7 +58,7 @@ struct segment_compact {
     enum phase phase;
     struct segment_rewrite rewrite;
     struct bytes_mut buffer;
-    struct segment_view view; /* Used while building the offset map. */
+    struct segment_view view; /* The segment being read for the key-to-offset map. */
     bool has_view;
     struct segment_cursor cursor;
     /* The key-to-offset map holds all keys from offset_clean up to this offset. */
@@ -175,7 +175,7 @@ static enum pyr_err build_map(struct segment_compact *compact, uint64_t bytes)
     return err;
 }
 
-/* -- Opening a group -- */
+/* -- Opening a group of segments to merge -- */
 
 static enum pyr_err add_history_entry(struct segment_compact *compact,
                                       const struct digest_entry *point,
@@ -227,8 +227,8 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect the checksums (digests) that replicas use to compare their logs, from a segment that was
- * never compacted, to keep them in the compacted output. */
+/* Collect the running checksums of a segment that is being compacted for the first time. The output
+ * keeps them, because replicas use them to compare their logs. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
@@ -317,7 +317,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
     return err;
 }
 
-/* -- Writing a group -- */
+/* -- Writing the merged segment -- */
 
 static enum pyr_err start_output(struct segment_compact *compact)
 {
@@ -684,7 +684,7 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     if (compact->err != PYR_OK) {
         compact->phase = PHASE_FAILED;
     }
-    /* If a phase ends with no work to run, go straight on to the next, at most twice. */
+    /* When a compaction phase ends without work to run, start the next; try up to 3 phases. */
     for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
         enum phase phase = compact->phase;
         switch (phase) {

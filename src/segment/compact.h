@@ -30,7 +30,7 @@ struct segment_compact_options {
     /* Compact only segments that end at or below this. Must not exceed the recovery point or the
      * high watermark. */
     int64_t offset_limit;
-    /* Drop tombstones below this offset, within the range scanned for keys; 0 drops none. */
+    /* Tombstones below this offset may be dropped; 0 keeps them all. */
     int64_t purge_horizon;
     int64_t keyless_end; /* Drop keyless records below this offset; 0 drops none. */
     uint64_t map_bytes;  /* Memory for the offset map. */

@@ -191,7 +191,7 @@ static bool keep_record(struct segment_rewrite *rewrite, const struct record_vie
     return true; /* SEG-11 */
 }
 
-/* Add the surviving records to @builder. */
+/* Add the records that compaction keeps to @builder. */
 static enum pyr_err build(struct segment_rewrite *rewrite,
                           const struct batch_header *header,
                           struct bytes records,
@@ -308,7 +308,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         err = seal(rewrite, &header, &builder, ret_data);
     }
     if (err == PYR_ERR_TOO_LARGE) {
-        /* The original codec compressed better than ours, so keep the batch unchanged. */
+        /* The batch grew too large when recompressed with our codec, so keep the original. */
         rewrite->records_dropped = dropped;
         rewrite->tombstones_dropped = tombstones;
         rewrite->has_unfiltered_batch = true;

@@ -11,10 +11,9 @@
  * Invariants:
  *   SEG-11  Compaction keeps the latest record of a key, unless it is a tombstone below the purge
  *           horizon (the offset below which tombstones may be removed).
- *   SEG-13  Compaction drops a tombstone only if no older record of its key can remain. It
- *           therefore keeps a tombstone in two cases: the tombstone lies beyond the part of the log
- *           whose keys compaction has indexed, or it follows a batch that compaction kept whole
- *           without filtering its records.
+ *   SEG-13  Compaction drops a tombstone only if no older record of its key can remain. So it keeps
+ *           a tombstone that lies past the part of the log that it scanned for keys. It also keeps
+ *           a tombstone if it left an earlier batch unfiltered.
  */
 #ifndef SEGMENT_COMPACT_FILTER_H
 #define SEGMENT_COMPACT_FILTER_H
@@ -22,7 +21,7 @@
 #include "record/iterator.h"
 #include "segment/offset_map.h"
 
-/* Filter state and scratch buffers. Not thread-safe. */
+/* State and scratch buffers for filtering batches during compaction. Not thread-safe. */
 struct segment_rewrite {
     struct io *io;
     struct offset_map map;

@@ -295,7 +295,7 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* State of a sequential scan of a .digest file. */
 struct pass {
-    /* Segment metadata from all digest entries read so far except `last`. */
+    /* The segment metadata built so far; the newest entry read, `last`, is not applied yet. */
     struct segment_info shape;
     struct digest_entry last;
     bool has_last;

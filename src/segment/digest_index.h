@@ -23,7 +23,7 @@ struct digest_index {
 enum segment_key {
     SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
     SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
-    SEGMENT_KEY_TIMESTAMP, /* Last entry whose maximum timestamp is below the value. */
+    SEGMENT_KEY_TIMESTAMP, /* Last entry whose maximum timestamp is below a given time. */
 };
 
 /* The digest entries on either side of a search target. */
@@ -54,16 +54,16 @@ MUST_CHECK enum pyr_err digest_index_ceiling(const struct digest_index *points,
 
 /* Result of digest_index_restore. */
 struct segment_restored {
-    /* The segment's metadata, restored up to but not including the last valid .digest entry below
-     * the offset limit. */
+    /* The segment's metadata, rebuilt from the valid .digest entries below the offset limit, except
+     * the last of them. */
     struct segment_info shape;
-    uint32_t slots;          /* Slots in the file. */
-    bool is_valid;           /* All entries read were valid and in order. */
-    bool has_end;            /* The file has an END entry. */
+    uint32_t slots; /* Slots in the file. */
+    bool is_valid;  /* All entries read were valid and in order. */
+    bool has_end;   /* The .digest file has the entry that marks the end of a sealed segment. */
     struct digest_entry end; /* The entry that marks the end of a sealed segment, if any. */
 };
 
-/* Callback for each entry, in file order. */
+/* A callback that receives each entry of a .digest file, in file order. */
 struct digest_visitor {
     void (*on_entry)(struct digest_visitor *visit, const struct digest_entry *point);
 };

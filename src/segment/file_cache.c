@@ -200,7 +200,7 @@ struct segment_handle *file_cache_get(struct file_cache *files,
         return NULL;
     }
     if (handle->log_map && handle->log_map_bytes < segment->info.end.position) {
-        /* The cached mapping is too short: the segment grew after mmap was disabled. */
+        /* The segment has grown past its cached mapping, so treat this as a cache miss. */
         return NULL;
     }
     list_remove(files, segment);

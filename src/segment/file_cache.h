@@ -9,8 +9,8 @@
  * miss the reader or job opens the handle on its own thread and adds it to the cache afterward.
  *
  * Invariants:
- *   SEG-5  The cache of open segment files never exceeds its capacity and holds no handle of a
- *          DELETED segment.
+ *   SEG-5  The cache of open segment files never exceeds its capacity, and never keeps a file of a
+ *          deleted segment open.
  */
 #ifndef SEGMENT_FILE_CACHE_H
 #define SEGMENT_FILE_CACHE_H

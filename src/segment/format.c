@@ -108,7 +108,6 @@ static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_va
     return true;
 }
 
-/* Parse a file name's extension and optional suffix. */
 static bool parse_extension(struct bytes tail,
                             enum segment_kind *ret_kind,
                             enum segment_suffix *ret_suffix)
@@ -249,7 +248,6 @@ void digest_entry_put(uint8_t *data,
     put_le32(data + ENTRY_CRC_AT, entry_checksum(data, identity, slot));
 }
 
-/* Return whether the entry's fields are in range for a segment at @offset_base. */
 static bool entry_is_in_range(const struct digest_entry *point, int64_t offset_base)
 {
     if (point->kind == 0 || point->offset < offset_base || point->epoch < -1 ||

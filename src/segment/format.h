@@ -105,7 +105,7 @@ enum segment_suffix {
 enum digest_entry_kind {
     DIGEST_ENTRY_INDEX = 1 << 0, /* The .index has an entry for the batch that starts here. */
     DIGEST_ENTRY_EPOCH = 1 << 1, /* The batch that starts here is the first of its epoch. */
-    /* The first batch boundary at or past a multiple of SEGMENT_STRIDE_OFFSETS offsets. */
+    /* This is the first batch boundary at or past a multiple of SEGMENT_STRIDE_OFFSETS. */
     DIGEST_ENTRY_STRIDE = 1 << 2,
     DIGEST_ENTRY_START = 1 << 3, /* First entry of the segment. */
     DIGEST_ENTRY_END = 1 << 4,   /* Last entry of a sealed segment. */

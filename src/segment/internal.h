@@ -26,7 +26,7 @@ struct segment_log {
     struct digest_entry first;
     int64_t offset_start;
     struct segment_end synced;
-    /* Sequence number of the newest backup of the partly filled last block. */
+    /* Sequence number of the newest saved copy of the log's last, partly filled disk block. */
     uint32_t tail_sequence;
 
     struct segment_epoch *epochs;

@@ -9,9 +9,9 @@
  * collected record was overwritten. Not thread-safe.
  *
  * Invariants:
- *   SEG-14  Compaction collects live records into a batch. If the part of the log scanned so far
- *           (below `scanned_end`) has a newer record for any key in that batch, the batch is marked
- *           stale.
+ *   SEG-14  Compaction collects live records (the latest for each key) into a batch. The batch is
+ *           marked stale if one of its keys has a newer record in the part of the log scanned so
+ *           far, which ends at `scanned_end`.
  */
 #ifndef SEGMENT_LIVE_RECORDS_H
 #define SEGMENT_LIVE_RECORDS_H
@@ -24,7 +24,7 @@ enum { GATHER_BATCH_BYTES = 256 * 1024 }; /* Maximum batch size, unless one reco
 struct segment_gather {
     /* Provides the map from key to newest offset, and decompression. */
     struct segment_rewrite rewrite;
-    int64_t scanned_end; /* End of the scanned range. */
+    int64_t scanned_end; /* Log offset up to which keys have been scanned. */
     int64_t end;         /* The key map covers all records below this offset. */
     bool is_closed; /* The key-to-offset map accepts no new keys, so `end` no longer advances. */
     /* A batch's records could not be examined, so the key-to-offset map is incomplete. */
@@ -63,8 +63,8 @@ MUST_CHECK enum pyr_err segment_gather_scan(struct segment_gather *gather, struc
 /** Return an upper bound on the number of records below gather->end that compaction must keep. */
 uint64_t segment_gather_live_count(const struct segment_gather *gather);
 
-/** Return whether compaction is worthwhile: at most half of the records below gather->end are
- * live. */
+/** Return whether compaction is worthwhile, that is, whether it would keep at most half of the
+ * records below gather->end. */
 bool segment_gather_is_worth_it(const struct segment_gather *gather);
 
 /** Start a new batch of live records, collected from @offset on. This fixes the end of the range

@@ -43,7 +43,6 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
     return low;
 }
 
-/* Grow the array *@rows to hold @used + @count elements. */
 static enum pyr_err grow(struct io *io,
                          void **rows,
                          size_t row_bytes,

@@ -46,7 +46,7 @@ struct segment_guard {
 
 struct segment_log_options {
     struct io *io;            /* Must outlive the log. */
-    struct file_cache *files; /* Must outlive the log; shared by one owner's logs. */
+    struct file_cache *files; /* Shared cache of open files; must outlive the log. */
     const char *dir;          /* Copied. */
     struct log_id log;        /* The expected log id. */
     /* Maximum segment size. 0 or a value above SEGMENT_BYTES_MAX means SEGMENT_BYTES_MAX. */
@@ -75,8 +75,8 @@ struct recovery_point {
     bool
         /* Quarantine segments past the recovery point instead of deleting them. */
         quarantines_tail;
-    /* Keep valid batches past the recovery point. Otherwise they are truncated, and WAL replay
-     * restores them. */
+    /* Keep valid batches past the checkpointed end of the log. If false, they are truncated, and
+     * WAL replay restores them. */
     bool may_scan;
 };
 
@@ -101,7 +101,7 @@ struct segment_report {
 struct segment_end {
     int64_t segment; /* Base offset of the segment. */
     uint32_t bytes;  /* Size of the last segment's .log file. */
-    int64_t offset;  /* One past the last record. */
+    int64_t offset;  /* The offset after the last record. */
     uint64_t digest; /* Running hash of every batch ever appended. */
     int32_t epoch;   /* Epoch of the last batch; -1 if none. */
 };

@@ -169,7 +169,7 @@ static enum pyr_err step_over(struct reader *reader,
         return report_corruption(reader, why); /* SEG-4 */
     }
     if ((int64_t)position - reader->slot_before > SEGMENT_INDEX_INTERVAL_BYTES) {
-        /* Count the index entry that the segment writer added for this batch; see segment/chain. */
+        /* The writer added an index entry at this batch, so advance the index position too. */
         reader->slot++;
         reader->slot_before = position;
     }
@@ -321,7 +321,6 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
     return PYR_OK;
 }
 
-/* Verify one batch and advance past it. */
 static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);

@@ -8,9 +8,10 @@
  * cursor lets sequential readers skip the index search.
  *
  * Invariants:
- *   SEG-9  A read returns batches only if each has a valid CRC and their running hash is correct.
- *          The hash is computed from the value in the index entry (.digest file) before the
- *          batches, and must equal the value in the entry after them.
+ *   SEG-9  A read returns batches only if each has a valid CRC and the log's running hash matches.
+ *          The segment's checksummed offset index (the .digest file) stores that hash at intervals.
+ *          The reader takes the stored hash before the batches, extends it over them, and must
+ *          arrive at the stored hash after them.
  *
  * A view or cursor must be used by one thread at a time.
  */

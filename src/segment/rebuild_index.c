@@ -449,7 +449,7 @@ static int64_t clock_after_batch(struct bytes data, int64_t clock_ms)
     return is_clock_record && control.as.clock_ms > clock_ms ? control.as.clock_ms : clock_ms;
 }
 
-/* Add the batch to the indexes or, in a dry run, only to the metadata. */
+/* Add a scanned batch to the segment's indexes. A dry run updates only its in-memory metadata. */
 static enum pyr_err scan_add_batch(struct walk *walk,
                                    struct bytes data,
                                    struct segment_batch *ret_batch,

@@ -52,9 +52,9 @@ enum segment_status {
 };
 
 /**
- * Check the first and last entries and the sizes of a segment's files, without reading its batches.
+ * Check a segment's file sizes and first and last index entries, without reading its batches.
  *
- * *@ret_info receives the metadata that could be read: all of it if GOOD, the identity and start if
+ * *@ret_info receives all metadata if *@ret_status is GOOD, the identity and start if it is
  * UNSEALED, and the .digest's values for a compacted segment whose .log has the wrong size.
  */
 MUST_CHECK enum pyr_err segment_probe(struct io *io,

@@ -93,8 +93,8 @@ struct recovery {
     struct pyr_error *reterr;
     struct segment_bases bases;
     size_t next; /* Index in `bases` of the next segment. */
-    /* End of the segments recovered so far. Its digest covers the original batches, even after
-     * compaction. */
+    /* End of the segments recovered so far, with the running hash of all batches as they were
+     * before any compaction. */
     struct digest_entry end;
     bool has_end;   /* At least one segment was recovered. */
     bool found_end; /* Recovery has reached the end of the log. */
@@ -771,8 +771,8 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
     struct segment_log *log = recovery->log;
     struct epoch_visit epochs = {.visit.on_entry = visit_epoch, .log = log};
     if (log->count > 0 && log->rows[0]->info.start.epoch >= 0) {
-        /* The first segment continues an earlier epoch. As in Kafka, record that epoch as starting
-         * here. */
+        /* The first segment starts in the middle of a leader epoch. As in Kafka, record that epoch
+         * as starting at the segment's first offset. */
         struct digest_entry point = log->rows[0]->info.start;
         point.kind = DIGEST_ENTRY_EPOCH;
         point.batch_epoch = point.epoch;

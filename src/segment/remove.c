@@ -109,7 +109,7 @@ static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *r
 {
     int number = MUTANT(no_dir_sync) ? 0 : io_sync_dir(io, dir);
     if (number != 0) {
-        (void)err_set_errno(reterr, number, "sync directory '%s'", dir);
+        (void)err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -154,7 +154,7 @@ enum pyr_err segment_quarantine(struct io *io,
 
 /* -- The swap -- */
 
-/* Delete the input segments other than the first, which the rename replaces. */
+/* Delete a compaction's input segments except the first, which the output is renamed over. */
 static enum pyr_err remove_inputs(struct io *io,
                                   const char *dir,
                                   int64_t offset_base,

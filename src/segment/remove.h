@@ -65,7 +65,7 @@ MUST_CHECK enum pyr_err segment_dir_cleanup(const struct segment_log *log,
 
 /* -- Retention -- */
 
-/* A removal job. Only `bytes` is public. */
+/* A background job that deletes segment files. Callers may read only `bytes`. */
 struct segment_removal {
     struct io *io;
     const char *dir;
@@ -80,7 +80,7 @@ struct segment_removal {
 /* A retention policy. */
 struct segment_retention {
     int64_t clock_ms; /* The log's clock now. */
-    /* Maximum age of a segment's last batch on the log's clock; 0: unlimited. */
+    /* Delete a segment once its last batch is this old; 0: unlimited. */
     int64_t age_max_ms;
     uint64_t bytes_max;   /* Maximum total size; 0: unlimited. */
     int64_t offset_limit; /* The high watermark, which the log start offset must not pass. */

@@ -10,8 +10,9 @@
  * the active segment is verified but not rewritten. All calls block and may run on any thread.
  *
  * Invariants:
- *   SEG-15  Segment bytes are overwritten only with data that the hashes in the .digest file prove
- *           identical to the original.
+ *   SEG-15  Bytes in a segment are overwritten only with an exact copy of what was first written
+ *           there. The hashes in the segment's checksummed offset index (.digest) prove that the
+ *           copy is exact.
  */
 #ifndef SEGMENT_REPAIR_H
 #define SEGMENT_REPAIR_H

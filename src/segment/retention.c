@@ -131,7 +131,7 @@ static enum pyr_err retire(struct segment_removal *job)
     }
     int number = io_sync_dir(job->io, job->dir);
     return number == 0 ? PYR_OK
-                       : err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
+                       : err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
 }
 
 static void remove_files(struct segment_removal *job, int64_t offset_base)

@@ -46,8 +46,8 @@ struct segment_info {
     /* Running hash after the segment's last batch as originally written. Equals end.digest unless
      * the segment was compacted. */
     uint64_t history_digest;
-    /* The last batch crossed a multiple of SEGMENT_STRIDE_OFFSETS offsets, so a digest entry is
-     * due. */
+    /* The .digest index file needs a new entry, because the last batch crossed an offset that is a
+     * multiple of SEGMENT_STRIDE_OFFSETS. */
     bool is_stride_due;
     /* Number of .digest entries kept from before compaction; compacted segments only. */
     uint32_t history_count;

@@ -178,7 +178,7 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     }
     int number = io_sync_dir(job->io, job->dir);
     if (number != 0) {
-        (void)err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
+        (void)err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;

@@ -24,8 +24,8 @@ MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           uint32_t sequence,
                                           struct pyr_error *reterr);
 
-/** Restore the .log's tail block from slot @sequence % 2 if the slot is valid and differs. Sets
- * *@ret_changed if it wrote. Blocks. */
+/** Restore the last, partial block of the .log from its backup copy number @sequence % 2, if that
+ * copy is valid and differs. Sets *@ret_changed if it wrote. Blocks. */
 MUST_CHECK enum pyr_err segment_tail_restore(struct io *io,
                                              const char *dir,
                                              const struct segment_identity *identity,

@@ -215,7 +215,7 @@ void segment_truncate_run(struct segment_truncate *job)
     if (job->err == PYR_OK && !MUTANT(no_dir_sync)) {
         int number = io_sync_dir(job->io, job->dir);
         if (number != 0) {
-            (void)err_set_errno(&job->error, number, "sync directory '%s'", job->dir);
+            (void)err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
             job->err = PYR_ERR_IO;
         }
     }

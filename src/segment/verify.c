@@ -18,7 +18,7 @@ struct pass {
     struct digest_entry end; /* End of the previous segment, with its pre-compaction digest. */
     bool has_end;
     struct bytes_mut buffer;
-    int64_t offset_end; /* The recovery point; -1 if unknown. */
+    int64_t offset_end; /* The log is known to be durable below this offset; -1 if unknown. */
 };
 
 static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)

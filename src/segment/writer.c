@@ -446,7 +446,7 @@ void segment_writer_close(struct segment_writer *writer)
     }
 }
 
-/* -- Small whole files -- */
+/* -- Writing small files in one piece -- */
 
 static enum pyr_err write_new(struct io *io,
                               const char *path,
@@ -503,7 +503,7 @@ enum pyr_err segment_file_replace(struct io *io,
         return err;
     }
     int number = io_sync_dir(io, dir);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "sync directory '%s'", dir);
+    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
 }
 
 enum pyr_err segment_epochs_write(struct io *io,

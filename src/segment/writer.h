@@ -80,7 +80,7 @@ MUST_CHECK enum pyr_err segment_writer_add(struct segment_writer *writer,
 MUST_CHECK enum pyr_err segment_writer_flush(struct segment_writer *writer,
                                              struct pyr_error *reterr);
 
-/** Flush, write the END entry and the last .timeindex entry, and trim all files. */
+/** Write buffered data and the final .digest and .timeindex entries, then trim all files. */
 MUST_CHECK enum pyr_err segment_writer_seal(struct segment_writer *writer,
                                             struct pyr_error *reterr);
 

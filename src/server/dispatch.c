@@ -300,7 +300,7 @@ struct broker_env network_broker_env(struct network *network)
 
 /* -- Opening and closing -- */
 
-/* Must match the order of the configuration choices. */
+/* The enum values must match the order of the choices for the network backend setting. */
 ASSERT_STATIC(TRANSPORT_BACKEND_AUTO == 0, "auto|nng|socket");
 ASSERT_STATIC(TRANSPORT_BACKEND_NNG == 1, "auto|nng|socket");
 ASSERT_STATIC(TRANSPORT_BACKEND_SOCKET == 2, "auto|nng|socket");

@@ -88,7 +88,6 @@ static struct strbuf page_make(struct http *http, page_put put, struct page **re
 
 /* -- Responses -- */
 
-/* Status code and headers of a response. */
 struct response {
     unsigned int code;
     const char *kind;   /* Content-Type. */

@@ -80,7 +80,6 @@ ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomi
 
 /* -- Formatting -- */
 
-/* Write @time_ms as a UTC timestamp. */
 static void put_time(int64_t time_ms, struct strbuf *text)
 {
     time_t seconds = (time_t)(time_ms / MS_PER_S);

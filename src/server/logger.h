@@ -12,8 +12,9 @@
  *
  * Invariants:
  *   LOG-1  logger_write never blocks on the sink or on another thread.
- *   LOG-2  Each line is either written whole, once and in its thread's order, or reported as lost
- *          or suppressed.
+ *   LOG-2  Each line of the server's log is either written or reported as lost or suppressed. A
+ *          written line is complete, appears once, and is in order with the other lines of its
+ *          thread.
  *
  * Threads: open and close from one thread; the rest from any.
  */

@@ -35,7 +35,7 @@ struct memory_plan memory_plan(const struct config *config, uint32_t shards)
              each * SEGMENT_DIRECT_BUFFERS_MAX * (uint64_t)SEGMENT_DIRECT_BUFFER_BYTES);
     /* One compaction's key map and read buffer. */
     pool_add(&plan, "compaction", each * (COMPACT_MAP_BYTES + (uint64_t)SEGMENT_READ_BYTES));
-    /* Incoming and outgoing frames of all connections. */
+    /* Memory for the incoming and outgoing frames of all connections. */
     pool_add(&plan, "network", (uint64_t)config->node.network_bytes_max);
     /* Logger buffers. */
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);

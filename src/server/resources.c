@@ -24,7 +24,7 @@ struct controller {
     const char *line; /* The text that precedes this controller's path in /proc/self/cgroup. */
     const char *dir;  /* Mount point. */
     const char *file;
-    const char *period_file; /* File with the CPU period; NULL if it follows the quota. */
+    const char *period_file; /* File with the CPU period; NULL if the quota's file has it. */
 };
 
 static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};

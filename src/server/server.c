@@ -150,7 +150,6 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
 
 /* -- Starting -- */
 
-/* Create the parent directories of @path. */
 static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char part[PATH_BYTES_MAX];

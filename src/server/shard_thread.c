@@ -13,7 +13,7 @@
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)
 
-/* While a WAL flush is in progress, sockets are read only this often. That is one or two flushes of
+/* While a WAL write is in progress, sockets are read only this often. That is one or two writes on
  * a fast disk, and short enough that a slow disk does not delay fetches. */
 #define GATHER_NS UINT64_C(200000)
 
@@ -21,7 +21,7 @@
 
 static bool is_healthy(const struct worker *worker)
 {
-    ASSERT(worker->broker != NULL); /* Nothing is posted before the shard is open. */
+    ASSERT(worker->broker != NULL); /* Mailboxes are used only after the shard has opened. */
     return atomic_load(&worker->state) < WORKER_HALTED && !atomic_load(&worker->has_failed);
 }
 
@@ -170,7 +170,7 @@ static void fail(struct worker *worker, const struct pyr_error *error)
 static void start_network_reads(struct worker *worker)
 {
     ASSERT(worker->network_fd < 0);
-    /* This call fails if the I/O backend cannot watch descriptors. */
+    /* Test whether the I/O backend can watch descriptors; if so, take over the socket reads. */
     if (io_loop_watch(worker->loop, -1) == 0) {
         worker->network_fd = worker->options.receive_begin(worker->options.ctx);
     }
@@ -273,7 +273,6 @@ static void worker_close(struct worker *worker)
     io_mailbox_deinit(&worker->peers);
 }
 
-/* Run the shard until it is halted. */
 static void work(struct worker *worker)
 {
     /* Network reads must start before the first connection is opened. */

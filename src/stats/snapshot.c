@@ -125,7 +125,7 @@ bool stats_is_due(const struct stats_slot *slot, uint64_t now_ns)
     return now_ns >= slot->due_ns;
 }
 
-/* Copy @from if it has changed; its count only grows. */
+/* Copy @from to @to, unless their sample counts are equal, which means that nothing changed. */
 static void copy_histogram(struct histogram *to, const struct histogram *from)
 {
     ASSERT(to->count <= from->count);

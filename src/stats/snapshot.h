@@ -18,7 +18,8 @@
  * Invariants:
  *   BRD-1  A snapshot of the statistics does not change while it is being read, and a later read
  *          never returns an older snapshot.
- *   BRD-2  A partition omitted for lack of memory is counted in `partitions_hidden`.
+ *   BRD-2  If a statistics snapshot has no memory left for a partition, it omits that partition and
+ *          counts it in `partitions_hidden`.
  *
  * Threads: only the shard's thread writes to its slot; one reader at a time calls stats_read.
  */

@@ -92,7 +92,7 @@ enum pyr_err address_parse(const char *text, struct address *ret_address, struct
     if (starts_with(text, IPC) && text[strlen(IPC)] == '/') {
         url_add(&address, "", text);
     } else if (starts_with(text, INPROC) && host_is_plain(text + strlen(INPROC), "-._")) {
-        /* The PID keeps different processes from colliding. */
+        /* Include the PID, so that two processes can use the same inproc:// name. */
         char scheme[64];
         (void)snprintf(scheme, sizeof scheme, "abstract://pyralog-%ld-", (long)getpid());
         url_add(&address, scheme, text + strlen(INPROC));

@@ -142,7 +142,7 @@ void connection_close(struct connection *connection,
 
 /* -- Writing -- */
 
-/* Add the fully written batch to the frame counters. */
+/* Add the frames that were just written to the statistics. */
 static void connection_count_sent(struct connection *connection)
 {
     uint32_t count = connection->batch.frame_count;
@@ -178,7 +178,6 @@ static bool connection_refill(struct connection *connection, bool may_call)
     return false;
 }
 
-/* Account for @bytes that the kernel accepted. */
 static void connection_wrote(struct connection *connection, size_t bytes)
 {
     ASSERT(bytes > 0);
@@ -360,7 +359,6 @@ static void connection_on_handshake(struct connection *connection, struct transp
     }
 }
 
-/* Deliver @frame to the handshake handler or to on_frame. */
 static void connection_deliver(struct connection *connection, struct transport_buffer *frame)
 {
     const struct transport_callbacks *callbacks = &connection->transport->callbacks;

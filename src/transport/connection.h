@@ -72,8 +72,8 @@ struct connection {
     _Atomic enum connection_state state;
     bool is_reading;
     bool is_writing;
-    bool is_starved;          /* Reading is waiting for memory; the housekeeper resumes it. */
-    bool is_finishing;        /* A thread is releasing the closed connection's resources. */
+    bool is_starved;   /* Reading is paused for lack of memory; a background thread retries. */
+    bool is_finishing; /* A thread is releasing the closed connection's resources. */
     uint64_t bytes_in_flight; /* Bytes in `batch`. */
     struct send_queue send_queue;
     char reason[CONNECTION_REASON_BYTES];
@@ -86,7 +86,7 @@ struct connection {
     /* The frames being written; owned by the writing thread. */
     struct batch batch;
 
-    /* Activity last seen by the housekeeper thread, for timeouts. */
+    /* I/O activity as of the transport's last periodic check, used to detect timeouts. */
     uint64_t reads_seen;
     uint64_t writes_seen;
     uint64_t opened_ns;

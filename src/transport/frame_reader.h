@@ -12,8 +12,8 @@
  * from the pool until reads become small again.
  *
  * Invariants:
- *   INB-1  the returned frames, plus the heartbeats between them, are exactly the received bytes,
- *          in order
+ *   INB-1  the frame reader neither loses nor reorders bytes: the frames that it returns, together
+ *          with the heartbeats between them, are exactly the bytes that it received
  *   INB-2  memory for a frame is allocated only after its length has been validated
  *
  * Used only by the connection's current reading thread.

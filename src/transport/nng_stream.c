@@ -170,7 +170,7 @@ static bool error_is_refusal(int error)
 
 /* -- Listening -- */
 
-/* Return the socket that @aio produced; its ops is NULL on failure. */
+/* Return the socket that @aio opened. On failure, its `ops` field is NULL. */
 static struct stream_socket socket_of(nng_aio *aio)
 {
     if (nng_aio_result(aio) != 0) {

@@ -144,7 +144,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
     }
 }
 
-/* Handle a completed attempt, and open the connection if it succeeded. */
+/* Handle a finished connection attempt, and open the connection if it succeeded. */
 static void link_dialed(struct transport *transport, struct link *link, uint64_t now_ns)
 {
     ASSERT(link->dial.is_done);

@@ -22,7 +22,7 @@
 /* The watch is stopped; its `ready` callback must no longer be called. */
 #define STOPPED UINT32_C(0x40)
 
-/* Consecutive callbacks for one watch before the others get a turn. */
+/* Maximum consecutive callbacks for one socket before other sockets are served. */
 #define TURNS_MAX 16
 
 struct poller {

@@ -90,8 +90,8 @@ void watch_stop(struct watch *watch);
 /** Request one call of `ready` when @direction is possible. Thread-safe; does not block. */
 void watch_want(struct watch *watch, enum watch_direction direction);
 
-/** Clear the ready bit for @direction before a read or write, so that an edge-triggered event
- * during it is not lost. Return the previous state for watch_tried. */
+/** Clear the socket's ready flag for @direction before a read or write, so that an epoll event
+ * during the call is not lost. Return the old flags, to be passed to watch_tried. */
 uint32_t watch_try(struct watch *watch, enum watch_direction direction);
 
 /** Report a read or write that did not block. The socket is marked ready again if the whole buffer

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * An attempt is referenced by its thread and by its dialer. The last of them frees it.
+ * A connection attempt is shared by its thread and its dialer. The last to release it frees it.
  */
 #include "transport/socket_dial.h"
 
@@ -23,7 +23,7 @@
 struct socket_attempt {
     char url[sizeof((struct address *)0)->urls[0]];
     pthread_mutex_t lock; /* Also held during on_dialed. */
-    /* NULL once the dialer has been given the result or was closed. */
+    /* The dialer that awaits this connection attempt; NULL once it has the result or is closed. */
     struct stream_dialer *dialer;
     uint32_t ref_count;
 };
@@ -112,7 +112,7 @@ static int socket_connect(struct socket_attempt *attempt,
         if (error != EAGAIN || !attempt_is_wanted(attempt)) {
             return error;
         }
-        (void)poll(NULL, 0, 1); /* The Unix socket's backlog is full. */
+        (void)poll(NULL, 0, 1); /* Unix socket backlog is full; retry in 1 ms. */
         error = 0;
     }
     return error == 0 && socket_is_self_connected(fd) ? ECONNREFUSED : error;

@@ -29,7 +29,7 @@ struct stream_ops;
 
 /* A connected socket of either backend. */
 struct stream_socket {
-    const struct stream_ops *ops; /* Its backend; NULL: no socket. */
+    const struct stream_ops *ops; /* The backend's functions; NULL if there is no socket. */
     struct nng_stream *nng;       /* For the nng backend. */
     int fd;                       /* For the socket backend. */
 };

@@ -71,7 +71,7 @@ enum transport_kind {
 enum transport_priority {
     TRANSPORT_URGENT, /* Heartbeats and votes; delays can cause an election. */
     TRANSPORT_ACK,    /* Acknowledgements, which are small and latency-sensitive. */
-    TRANSPORT_BULK,   /* Batches, requests and fetch responses. */
+    TRANSPORT_BULK,   /* Lowest priority: record batches, requests and fetch responses. */
 };
 
 /* -- Buffers -- */

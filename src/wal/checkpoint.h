@@ -23,10 +23,10 @@
  * are kept in memory, and a checkpoint uses the last one at or below its caller's position.
  *
  * Invariants:
- *   CHK-1  Replay from a checkpoint starts at or before the WAL position that was requested when
- *          the checkpoint was written.
- *   CHK-2  A new checkpoint has a higher number than the previous one and does not make replay
- *          start earlier.
+ *   CHK-1  The caller that writes a checkpoint says from which WAL position replay is needed.
+ *          Replay from that checkpoint starts at that position or earlier.
+ *   CHK-2  A new checkpoint has a higher number than the previous one. The WAL position at which it
+ *          tells replay to start is never earlier than the previous checkpoint's.
  *
  * Threads: the WAL's owner; the job touches only its own struct.
  */

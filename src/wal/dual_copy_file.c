@@ -113,15 +113,15 @@ static int write_new_file(struct io *io, const char *path, struct bytes image)
     error = write_copies(io, file, image);
     io_close(io, file);
     if (error != 0) {
-        /* A later sync of the same file may not write the pages that a failed sync dropped. */
+        /* Remove the file: a failed fsync may drop dirty pages, so retrying it is not safe. */
         int ignored = io_remove(io, path);
         (void)ignored;
     }
     return error;
 }
 
-/* Preallocate @bytes at @path_new, so that the file can be replaced again even on a full disk. Uses
- * the space that the old file freed. Best effort. */
+/* Preallocate @bytes for the temporary file @path_new, so that the next atomic replacement works
+ * even on a full disk. Best effort. */
 static void reserve_next_file(struct io *io, const char *path_new, int64_t bytes)
 {
     struct io_file *file = NULL;
@@ -157,7 +157,7 @@ enum pyr_err wal_dual_file_write(struct io *io,
     error = io_sync_dir(io, name->dir); /* TWIN-1 */
     if (error != 0) {
         /* The rename may or may not be durable, so return a code that is not retried. */
-        (void)err_set_errno(reterr, error, "sync directory '%s'", name->dir);
+        (void)err_set_errno(reterr, error, "cannot sync directory '%s'", name->dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
     reserve_next_file(io, path_new, (int64_t)(COPIES * image.count));

@@ -52,7 +52,7 @@ struct wal_dual_file_name {
 /* A dual-copy file loaded into memory. */
 struct wal_dual_file {
     uint8_t *memory;
-    struct wal_identity identity; /* The owning WAL; file_bytes is 0. */
+    struct wal_identity identity; /* Identifies the WAL that owns this file; its file_bytes is 0. */
     struct bytes body;            /* Points into `memory`. */
     uint32_t copies_bad;          /* 0 or 1. */
 };

@@ -79,7 +79,7 @@ static enum pyr_err identity_check(const struct wal_files *files,
     return PYR_OK;
 }
 
-/* Adopt the WAL identity and file size in @identity, where @files does not know them yet. */
+/* If @files has no WAL identity or file size yet, copy them from @identity. */
 static void identity_adopt(struct wal_files *files, const struct wal_identity *identity)
 {
     if (files->identity.file_bytes == 0) {
@@ -91,7 +91,7 @@ static void identity_adopt(struct wal_files *files, const struct wal_identity *i
     }
 }
 
-/* Fill @file from the two headers at @blocks; file->bytes becomes the length that they promise. */
+/* Fill @file, including its recorded length, from the two header copies at @blocks. */
 static enum pyr_err validate_headers(struct wal_files *files,
                                      struct wal_file *file,
                                      const uint8_t *blocks,
@@ -573,7 +573,7 @@ static int file_extend(struct wal_prepare *prepare)
     prepare->zeros_end = new_bytes;
     error = error == 0 ? zeros_write(prepare) : error;
     if (error == 0) {
-        /* A durable write instead of fsync, which would also flush the file's buffered appends. */
+        /* Use a synchronous write, because fsync would also flush the file's buffered appends. */
         error =
             io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->zeros, BLOCK_BYTES},
                            new_bytes - BLOCK_BYTES, true);

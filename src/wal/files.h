@@ -53,10 +53,10 @@ struct wal_file {
     uint64_t bytes;      /* Usable length; less than identity.file_bytes until fully grown. */
     struct io_file *file;
     struct io_file *buffered; /* Descriptor without O_DIRECT; opened on demand. */
-    bool is_unsynced;         /* Has written bytes that no sync or durable write covers. */
+    bool is_unsynced;         /* The file has written data that is not yet durable. */
     bool is_sync_due;         /* The WAL sync in progress has yet to fsync this file. */
     bool has_stale_header;    /* A crash interrupted a header update. */
-    uint8_t headers_bad;      /* Header copies that failed validation. */
+    uint8_t headers_bad;      /* Number of this file's header copies that failed validation. */
 };
 
 struct wal_files {
@@ -99,7 +99,7 @@ void wal_files_close(struct wal_files *files);
 /** Return the file of @generation, or NULL. */
 struct wal_file *wal_files_find(const struct wal_files *files, uint64_t generation);
 
-/** Return the READY or USED file with the lowest generation above @generation, or NULL. */
+/** Return the READY or USED WAL file with the next sequence number after @generation, or NULL. */
 struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generation);
 
 /** Return how many files are in @state. */

@@ -68,9 +68,9 @@ static void order_push(struct wal *wal, struct wal_flush *flush)
     wal->order_last = flush;
 }
 
-/* -- Choosing the file and position of a flush -- */
+/* -- Choosing the file and position of a WAL write -- */
 
-/* Return whether an entry of @class may use the active file or, if @is_roll, the next one. */
+/* Return whether an entry of priority @class may go in this WAL file (the next, if @is_roll). */
 static bool class_is_allowed(const struct wal *wal, enum wal_class class, bool is_roll)
 {
     if (!is_roll) {
@@ -135,7 +135,7 @@ static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_
     return err_set(reterr, PYR_ERR_BUSY, "the WAL in '%s' is growing; retry", wal->dir);
 }
 
-/* Find space for a flush of @bytes, in the active file or the next. */
+/* Find space for a WAL write of @bytes, in the active file or the next. */
 static enum pyr_err find_space(struct wal *wal,
                                uint64_t bytes,
                                enum wal_class class,
@@ -145,8 +145,8 @@ static enum pyr_err find_space(struct wal *wal,
     ASSERT(bytes <= wal_file_capacity(&wal->identity));
 
     bool is_roll = bytes > space_left(wal, wal->active, wal->link.position, class);
-    /* If the active file is not yet full size, a data append waits for it to grow. On a full disk
-     * the append moves on to the next file instead, so that a checkpoint can recycle this one. */
+    /* Client data that would fit once the current WAL file is extended waits for that. If the disk
+     * is full, it goes to the next file, so that a checkpoint can recycle the current one. */
     bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
@@ -316,7 +316,7 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        /* pool_release() accepts only flush buffers in this state. */
+        /* Nothing was written, but pool_release() accepts a buffer only in this state. */
         flush->state = WAL_FLUSH_STATE_WRITTEN;
         pool_release(wal, flush);
         return err;

@@ -13,7 +13,7 @@
 enum {
     FILE_CHECKED_BYTES = 48,  /* The file header checksum covers the bytes before it. */
     FLUSH_CHECKED_BYTES = 64, /* The flush header checksum covers the bytes before it. */
-    ENTRY_CHECKED_FROM = 8,   /* An entry checksum covers the bytes after it. */
+    ENTRY_CHECKED_FROM = 8,   /* Offset in a WAL entry where its checksummed bytes start. */
 };
 
 ASSERT_STATIC(FILE_CHECKED_BYTES + 8 == WAL_FILE_HEADER_BYTES, "the checksum comes last");
@@ -184,7 +184,7 @@ uint64_t wal_entry_seed(const struct wal_identity *identity, const struct wal_fl
     return checksum_hash64(seed, (struct bytes){data, sizeof data});
 }
 
-/* Return the checksum of @entry, which is at offset @at of its flush. */
+/* Return the checksum of @entry, which is at byte @at of its WAL write. */
 static uint64_t entry_checksum(uint64_t seed, const uint8_t *entry, uint32_t at, uint32_t checked)
 {
     ASSERT(at >= WAL_FLUSH_HEADER_BYTES || at == 0);

@@ -42,8 +42,8 @@
  * also the position. Misplaced or stale data therefore fails validation.
  *
  * Invariants:
- *   WALF-1  For any input, decoding reads only inside the buffer and returns lengths that fit in
- *           it.
+ *   WALF-1  Whatever bytes the WAL decoder is given, it never reads outside its buffer, and every
+ *           length that it returns fits in that buffer.
  *   WALF-2  The header of a flush (one group-commit write) records its WAL position and is valid
  *           only there. It becomes invalid when its file is recycled and gets a new generation
  *           number.
@@ -80,8 +80,8 @@ enum wal_flush_flag {
      * previous write's truncate, promised-epoch and reset entries. */
     WAL_FLUSH_EMPTY = 1 << 0,
     WAL_FLUSH_CLEAN = 1 << 1, /* The last WAL write of a clean shutdown. */
-    /* This WAL flush is written entry by entry through the page cache, so only the next flush's
-     * header records where its entries end. */
+    /* This group of WAL entries is written one entry at a time, through the page cache. Its header
+     * has no entry count; the next group's header records where the entries end. */
     WAL_FLUSH_OPEN = 1 << 2,
     WAL_FLUSH_CUT = 1 << 3, /* Written by a WAL repair, which discarded everything after it. */
 };
@@ -130,7 +130,7 @@ struct wal_flush_location {
 /* Where the WAL ends. The next WAL flush (one group-commit write) must start here and name the last
  * one as its predecessor (WAL-3). */
 struct wal_link {
-    uint64_t position; /* Where the next flush goes, if it fits in the file. */
+    uint64_t position; /* Where the next WAL write goes, if it fits in the file. */
     uint64_t sequence; /* This and the following fields describe the last flush (one WAL write). */
     uint64_t run;
     uint64_t checksum;
@@ -167,7 +167,7 @@ static inline uint64_t wal_file_capacity(const struct wal_identity *identity)
     return identity->file_bytes - WAL_FILE_DATA_POSITION - BLOCK_BYTES;
 }
 
-/** Return the space for flushes from the WAL position @position to the end of a full-size file. */
+/** Return the bytes usable for WAL writes from @position to the end of a full-size WAL file. */
 static inline uint64_t wal_file_left(const struct wal_identity *identity, uint64_t position)
 {
     ASSERT(identity->file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
@@ -205,7 +205,7 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
                              const uint8_t data[WAL_FLUSH_HEADER_BYTES],
                              struct wal_flush_header *ret_header);
 
-/** Return the checksum seed for the entries of the flush at @place. */
+/** Return the checksum seed for the entries of the WAL write located at @place. */
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
 
@@ -231,9 +231,9 @@ struct wal_entry_view {
     uint32_t bytes; /* Encoded size of the entry, which is the distance to the next one. */
 };
 
-/** Decode the entry at offset @at of @flush with the checksum seed @seed, and return whether it is
- * valid (WALF-1, WALF-3). The entries end at @flush.count. *@ret_view is set only on success, and
- * points into @flush. */
+/** Decode the entry at offset @at of @flush (the bytes of one WAL write), using the checksum seed
+ * @seed. Return whether it is valid (WALF-1, WALF-3). The entries end at @flush.count. *@ret_view
+ * is set only on success, and points into @flush. */
 bool wal_entry_decode(struct bytes flush,
                       uint32_t at,
                       uint64_t seed,

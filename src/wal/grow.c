@@ -42,8 +42,8 @@ static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
     /* WAL positions start at `full` (one file's size), so position - full is the total written so
      * far. */
     uint64_t ahead = smaller(wal->link.position - full, full / 2);
-    /* Preallocate twice the size of the largest waiting entry: an entry that does not fit in this
-     * file skips the rest of it. */
+    /* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
+     * current file, the rest of that file is wasted and the entry needs space in the next. */
     uint64_t needed = 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
     uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
                    (ahead > needed ? ahead : needed);

@@ -296,8 +296,8 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
 
 /* -- Repair -- */
 
-/* Scan every flush header past the end of the valid WAL, so that the repair can choose a run number
- * (count of WAL starts) above them all. */
+/* Each WAL write is stamped with a run number, which counts WAL starts. Find the highest one past
+ * the end of the valid WAL, so that the repair can use a higher one. */
 static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);
@@ -333,7 +333,8 @@ static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr
         }
     }
     int error = io_sync_dir(inspect->io, inspect->dir);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", inspect->dir);
+    return error == 0 ? PYR_OK
+                      : err_set_errno(reterr, error, "cannot sync directory '%s'", inspect->dir);
 }
 
 /* Return the file and position at which a WAL repair writes: after the last valid WAL write, or at
@@ -357,8 +358,8 @@ static const struct wal_file *find_repair_position(const struct wal_inspect *ins
     return file;
 }
 
-/* Lower the checkpoint's durable position to the end of the last valid flush, and move its replay
- * start position if that WAL file is missing. */
+/* Update the checkpoint for a WAL repair: lower its durable position to the end of the last valid
+ * WAL write, and move the start of replay if the file that held it is missing. */
 static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
     ASSERT(inspect->is_ended);

@@ -68,7 +68,7 @@ struct wal_inspect_entry {
 struct wal_inspect_end {
     bool is_corrupt;       /* Startup would fail. */
     uint64_t position;     /* WAL position at which replay would stop. */
-    uint32_t slot;         /* The file that holds the end position. */
+    uint32_t slot;         /* Number of the WAL file in which replay would stop. */
     int64_t in_file;       /* The offset in that file. */
     uint64_t durable_upto; /* Highest position known to have been durable. */
     char reason[PYR_ERROR_MESSAGE_MAX];
@@ -108,14 +108,14 @@ bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *re
 /** Fill @ret_end after wal_inspect_flush() has reached the end. */
 void wal_inspect_end(const struct wal_inspect *inspect, struct wal_inspect_end *ret_end);
 
-/** Return the next WAL flush past the point where replay stops, which a repair would discard, or
+/** Return the next WAL write past the point where replay stops, which a repair would discard, or
  * NULL if there are no more. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
                                               const struct wal_flush_header **ret_header,
                                               struct pyr_error *reterr);
 
-/** Truncate the WAL after the last flush that replay can reach (INSP-2). wal_inspect_flush() must
- * have read that far. Does nothing if startup would accept the WAL. Blocks. */
+/** Truncate the WAL after the last write that replay can reach (INSP-2). First read up to there
+ * with wal_inspect_flush(). Does nothing if startup would accept the WAL. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr);
 
 #endif /* WAL_INSPECT_H */

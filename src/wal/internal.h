@@ -30,7 +30,7 @@ enum wal_flush_state {
     WAL_FLUSH_STATE_GATHERING,
     WAL_FLUSH_STATE_QUEUED,    /* Accepts no more entries, and is ready to be written. */
     WAL_FLUSH_STATE_IN_FLIGHT, /* The buffer is pinned. */
-    WAL_FLUSH_STATE_OPEN,      /* Being filled by small blocking writes; see buffered_append.c. */
+    WAL_FLUSH_STATE_OPEN,      /* Being filled through the page cache; see buffered_append.c. */
     WAL_FLUSH_STATE_WRITTEN, /* The write is complete; earlier WAL writes may still be in flight. */
 };
 
@@ -40,11 +40,11 @@ struct wal_flush {
     uint8_t *data;
     uint32_t capacity;
     struct wal *wal;
-    struct wal_flush *next; /* Link in the list of flushes in WAL order, or in the free list. */
+    struct wal_flush *next; /* Next WAL write in log order, or next in the free list. */
     struct wal_file *file;
     struct wal_flush_header header;
-    uint64_t seed; /* Seed for the checksums of this flush's entries. */
-    /* Bytes of the header, the entries repeated from the previous flush, and the new entries. */
+    uint64_t seed; /* Checksum seed for the entries of this WAL write. */
+    /* Bytes used: the header, entries repeated from the previous WAL write, and new entries. */
     uint32_t used;
     uint32_t entry_count; /* Repeats included. */
     /* Number of truncation, promised-epoch and log reset entries, which the next WAL write repeats
@@ -65,7 +65,7 @@ struct wal_repeat {
     uint8_t payload[WAL_STATE_PAYLOAD_BYTES_MAX];
 };
 
-/* An entry's priority, which determines how many preallocated files it must leave unused. */
+/* A WAL entry's priority, which sets how many spare WAL files must remain after it is written. */
 enum wal_class {
     WAL_CLASS_DATA,  /* Leaves two. */
     WAL_CLASS_STATE, /* Leaves one. */
@@ -78,7 +78,7 @@ enum wal_class {
 struct wal_sync {
     bool is_running;
     struct io_op op;
-    uint64_t upto; /* Everything written below this position is durable once these syncs finish. */
+    uint64_t upto;         /* WAL position that will be durable once the files are synced. */
     struct wal_file *file; /* The file being synced. */
 };
 
@@ -124,8 +124,8 @@ struct wal {
     bool is_prepare_due; /* Another spare WAL file may need to be created or recycled. */
     bool is_disk_full;   /* The last file creation failed for lack of space. */
     bool is_preparing;
-    /* Snapshot, taken when the current WAL file became active, of how many appends had waited for a
-     * spare file. */
+    /* Value of counters.waits_spare (appends that had to wait for an empty WAL file) when the
+     * current file became active. */
     uint64_t waits_spare_before;
     struct io_job prepare_job;
     struct wal_prepare prepare;
@@ -160,8 +160,7 @@ struct wal {
     /* Size of the WAL range reserved for appends that go through the page cache; doubles with each
      * new range. */
     uint32_t extent_bytes;
-    /* The end of the last WAL write that no longer accepts entries, as a position reported to
-     * callers. */
+    /* The WAL position just past the last write that is closed to new entries. */
     uint64_t tail_end;
     uint32_t in_flight;
     /* The most recent WAL flush (one group-commit write) to be closed was empty. */
@@ -227,7 +226,7 @@ MUST_CHECK enum pyr_err wal_flush_append(struct wal *wal,
                                          uint64_t *ret_position,
                                          struct pyr_error *reterr);
 
-/** Close the flush that is accepting entries: write its header and queue it. */
+/** Stop adding entries to the current WAL write: fill in its header and queue it for submission. */
 void wal_flush_close(struct wal *wal);
 
 /** Queue a WAL write with @flags and no new entries. Return false if there is no space or buffer

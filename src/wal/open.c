@@ -249,7 +249,7 @@ static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
     }
     const char *name = !slash ? "." : (slash == parent ? "/" : parent);
     error = io_sync_dir(wal->io, name);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync directory '%s'", name);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "cannot sync directory '%s'", name);
 }
 
 /* Create the WAL. Leaves wal->files closed. */
@@ -368,8 +368,8 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
                               reterr);
     if (err != PYR_OK) {
-        /* A new WAL writes its checkpoint file before the file named `run`, which exists, so a
-         * missing checkpoint is corruption. */
+        /* The `run` file exists, and a new WAL creates it after the checkpoint file, so a missing
+         * checkpoint file is corruption. */
         return err == PYR_ERR_NOT_FOUND
                    ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir)
                    : err;
@@ -467,8 +467,8 @@ enum pyr_err wal_replay_next(struct wal *wal,
     if (err != PYR_OK || !*ret_entry) {
         return err;
     }
-    /* Record this WAL write as a point where replay can start. Such a point needs an upper bound on
-     * the previous write's run number (count of WAL starts); this write's run number is one. */
+    /* Record this WAL write as a point where replay can start. That needs an upper bound on the
+     * previous write's run number (count of WAL starts), so use this write's own. */
     const struct wal_flush_header *header = &wal->replay.header;
     wal_resume_point_add(wal, &(struct wal_link){
                                   .position = header->position,
@@ -517,7 +517,7 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
             return err;
         }
         if (file->state == WAL_FILE_USED && file->generation > generation) {
-            /* Any flushes left in the file are from earlier starts of the WAL, and replay ignores
+            /* Reuse the file. Its contents are from before this WAL startup, so replay will ignore
              * them. */
             file->state = WAL_FILE_READY;
         }

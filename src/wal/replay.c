@@ -8,7 +8,7 @@
 #include "base/mutant.h"
 #include "wal/read_exact.h"
 
-/* What was found at the expected position of the next flush. */
+/* What replay found where it expected the next WAL flush (one group-commit write). */
 enum flush_status {
     FLUSH_GOOD,
     FLUSH_ABSENT, /* No valid WAL write follows the previous one. */
@@ -91,7 +91,7 @@ static bool payload_is_valid(struct wal_replay *replay, const struct wal_entry_v
     return replay->options.verify(replay->options.verify_ctx, &replay->entry);
 }
 
-/* Return whether all entries of the current flush are good, and set where they end. */
+/* Return whether all entries of the current WAL write are valid, and record where they end. */
 static bool entries_are_good(struct wal_replay *replay)
 {
     ASSERT(replay->flush);
@@ -183,11 +183,11 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
     return err;
 }
 
-/* -- Scanning past the last valid flush -- */
+/* -- Scanning past the last valid WAL write -- */
 
 /* Results of scanning the WAL past the point where replay ended. */
 struct scan {
-    uint64_t bad_position; /* Where the next flush should have been. */
+    uint64_t bad_position; /* Where the next WAL write should have been. */
     /* End of the last valid WAL write. Anything durable past it has been lost. */
     uint64_t good_end;
     /* Highest WAL position known to have been durable, from the checkpoint or a scanned header; 0:
@@ -352,7 +352,7 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
     return PYR_OK;
 }
 
-/* Return whether the search for flushes past the last valid one can be skipped: the WAL was last
+/* Return whether replay can skip searching for WAL writes past the last valid one: the WAL was last
  * shut down cleanly, or was never started. */
 static bool nothing_follows(const struct wal_replay *replay)
 {
@@ -408,7 +408,7 @@ static void flush_accept(struct wal_replay *replay)
 {
     const struct wal_flush_header *header = &replay->header;
     ASSERT(header->bytes % BLOCK_BYTES == 0);
-    /* Kept outside the assertion, whose text would put the mutant's name into release binaries. */
+    /* Computed outside ASSERT, which would embed this test-only fault's name in release builds. */
     bool may_follow = header->run >= replay->link.run || MUTANT(recycled_flush_accepted);
     ASSERT(may_follow);
 

@@ -28,8 +28,9 @@
  *
  * Invariants:
  *   REPL-1  Replay returns a prefix of the appended entries, in order and without gaps.
- *   REPL-2  WAL replay never discards data that is known to have been durable, according to the
- *           checkpoint or to the durable_upto field of a valid flush header.
+ *   REPL-2  WAL replay never discards data that is known to have been durable. It knows this from
+ *           the checkpoint, or from the durable_upto field in the valid header of a flush (one
+ *           group-commit write to the WAL).
  *   REPL-3  Replay writes nothing.
  *   REPL-4  Replay reads from the device, bypassing the page cache, when it determines which flush
  *           (group-commit write to the WAL) is the last valid one, and how much of an unfinished
@@ -49,8 +50,8 @@ struct wal_replay_options {
     uint64_t checkpoint_number;
     uint64_t checkpoint_durable_upto;
     bool has_run; /* `run` is known. */
-    /* How many times the WAL has been started; nothing in it carries a higher run number
-     * (WAL-7). */
+    /* How many times the WAL has been started. Each WAL write is stamped with this count, so none
+     * can carry a higher value (WAL-7). */
     uint64_t run;
     wal_verify_fn verify; /* May be NULL. */
     void *verify_ctx;
@@ -58,7 +59,7 @@ struct wal_replay_options {
 
 struct wal_replay {
     struct wal_replay_options options;
-    /* The end and identity of the last valid flush, which the next flush must name as its
+    /* The end and identity of the last valid WAL write, which the next write must name as its
      * predecessor. */
     struct wal_link link;
     /* End of the last valid flush (one WAL write), or of its valid entries if it was still being
@@ -68,7 +69,7 @@ struct wal_replay {
     /* The last valid WAL write has no new entries, at most copies from the write before it. */
     bool is_last_empty;
     struct wal_window window;
-    /* The flush being replayed, whose bytes are in the read buffer `window`. */
+    /* Header of the WAL write being replayed, whose bytes are in the read buffer `window`. */
     struct wal_flush_header header;
     const uint8_t *flush;
     uint64_t seed;
@@ -89,8 +90,8 @@ void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options 
 /** Free the memory. Accepts a zeroed @replay. */
 void wal_replay_deinit(struct wal_replay *replay);
 
-/** Advance to the next good flush and return its header, or NULL at the end of the chain. Errors as
- * for wal_replay_next(). Blocks. */
+/** Advance to the next valid WAL flush (one group-commit write) and return its header, or NULL if
+ * there is none. Errors as for wal_replay_next(). Blocks. */
 MUST_CHECK enum pyr_err wal_replay_flush(struct wal_replay *replay,
                                          const struct wal_flush_header **ret_header,
                                          struct pyr_error *reterr);

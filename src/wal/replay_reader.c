@@ -312,7 +312,7 @@ static enum pyr_err window_fill(struct wal_window *window,
     if (piece.error != 0) {
         char path[PATH_BYTES_MAX];
         wal_files_path(window->files, file->slot, path);
-        return err_set_errno(reterr, piece.error, "read '%s' at position %lld", path,
+        return err_set_errno(reterr, piece.error, "cannot read '%s' at position %lld", path,
                              (long long)position);
     }
     window->bytes_read += piece.span.count;

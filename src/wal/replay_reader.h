@@ -70,7 +70,7 @@ struct wal_window {
     /* Read-ahead: the next piece of the file, in the second buffer. */
     bool has_ahead;
     struct wal_piece ahead;
-    /* The file that `view` has open without O_DIRECT. */
+    /* The WAL file that is also open without O_DIRECT, as `view`. */
     const struct wal_file *view_file;
     struct io_file *view; /* NULL if unavailable. */
     const uint8_t *map;   /* Used only for mincore, never read. */
@@ -97,7 +97,7 @@ MUST_CHECK enum pyr_err wal_window_read(struct wal_window *window,
 /** Discard the buffered data, and bypass the page cache until wal_window_allow_cache(). */
 void wal_window_bypass_cache(struct wal_window *window);
 
-/** Allow reads from the page cache again. */
+/** Undo wal_window_bypass_cache(), so that @window reads through the page cache again. */
 void wal_window_allow_cache(struct wal_window *window);
 
 #endif /* WAL_REPLAY_READER_H */

@@ -97,14 +97,14 @@ enum wal_entry_kind {
     WAL_ENTRY_RESTART = 7, /* Resets a replicated log: it is empty and continues at `offset`. */
 };
 
-/** Return whether @kind is a state entry. These are rare and small, made durable at once, and
- * repeated in the next flush so that a repair can recover them. */
+/** Return whether @kind is a truncation, promised-epoch or log reset entry. These are rare and
+ * small, synced at once, and repeated in the next WAL write so that a repair can recover them. */
 static inline bool wal_kind_is_state(enum wal_entry_kind kind)
 {
     return kind == WAL_ENTRY_TRUNCATE || kind == WAL_ENTRY_PROMISE || kind == WAL_ENTRY_RESTART;
 }
 
-/* The location of an indirect append's batch in a segment file. */
+/* The location of a batch that was written to a segment file instead of into its WAL entry. */
 struct wal_segment_ref {
     int64_t segment_base; /* The segment's first offset, which names its file. */
     int64_t position;     /* Byte position of the batch in the segment file. */
@@ -116,13 +116,13 @@ struct wal_segment_ref {
 struct wal_entry {
     enum wal_entry_kind kind;
     struct log_id log;
-    int64_t offset; /* Append: base offset. Truncate, restart: the log's new end. */
+    int64_t offset; /* An append's base offset, or the log's new end after a truncation or reset. */
     /* For an append, the batch's epoch. For a promise, the promised epoch. For a log reset
      * (RESTART), the epoch of the batch before `offset`. */
     int32_t epoch;
     uint64_t number; /* Per-log entry sequence number. */
-    /* 0 if the log is not replicated, else 1 + (`offset` - high watermark) at append time. See
-     * wal_entry_commit(). */
+    /* How far `offset` was past the high watermark when appended, plus 1; 0 if the log is not
+     * replicated. See wal_entry_commit(). */
     uint32_t commit_lag;
     struct bytes parts[2]; /* The payload's header and body; borrowed. */
     /* For append entries: length of the payload prefix that the entry checksum covers. The rest has
@@ -148,7 +148,7 @@ static inline int64_t wal_entry_commit(const struct wal_entry *entry)
     return is_recorded ? entry->offset + 1 - (int64_t)entry->commit_lag : -1;
 }
 
-/* The durability that an append requires, and by when. Other entries are always synced at once. */
+/* The durability that an append requires, and by when. Non-append entries are synced at once. */
 enum wal_need_kind {
     WAL_NEED_DURABLE_NOW, /* Sync policy `always`. */
     WAL_NEED_DURABLE_BY,  /* Sync policy `batch`: the durable write starts by the deadline. */
@@ -193,10 +193,10 @@ struct wal_options {
     uint32_t files_max;          /* Maximum files, excluding the two reserved; 0: the default. */
     uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */
     uint32_t gather_count;       /* Number of WAL write buffers; 0: the default. */
-    uint32_t flush_bytes_target; /* A flush is submitted at this size; 0: the default. */
+    uint32_t flush_bytes_target; /* Submit a WAL write at this size; 0: the default. */
     uint32_t entry_bytes_max;    /* Largest payload; 0: what fits, at most BATCH_BYTES_MAX. */
-    /* Idle time after which an empty WAL write records that all earlier ones are durable; 0: the
-     * default. */
+    /* After this idle time, write an empty WAL block to record that all earlier writes are durable;
+     * 0: the default. */
     uint64_t idle_ns;
     struct histogram
         *flush_ns;       /* Histogram of WAL write latencies; must outlive the WAL. May be NULL. */
@@ -207,7 +207,7 @@ struct wal_options {
     void *verify_ctx;
 };
 
-/* Why replay ended where it did. */
+/* What WAL replay found after the last valid write. */
 enum wal_cut {
     WAL_CUT_NONE, /* Nothing follows the last valid WAL write. */
     WAL_CUT_TORN, /* A torn flush, not known to be durable, was discarded. */
@@ -221,9 +221,9 @@ struct wal_replay_report {
     uint64_t entries; /* Entries returned. */
     uint64_t bytes_scanned;
     uint64_t bytes_truncated; /* Bytes that replay discarded from the end of the WAL. */
-    uint64_t position;        /* Where the next flush goes. */
-    uint64_t run;             /* The run number (count of WAL starts) of the last good flush. */
-    bool was_clean;           /* The last WAL write records a clean shutdown. */
+    uint64_t position;        /* WAL position of the next write. */
+    uint64_t run;   /* The run number (count of WAL starts) in the last valid WAL write. */
+    bool was_clean; /* The last WAL write records a clean shutdown. */
     enum wal_cut cut;
     char truncate_reason
         /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
@@ -327,8 +327,8 @@ void wal_kick(struct wal *wal);
  * since writing them lets the WAL recycle its files. */
 void wal_set_low_space(struct wal *wal, bool is_low_space);
 
-/** Return whether fewer than `depth` flushes are in flight, so that a new one would be submitted at
- * once. While this is false, callers can keep batching. */
+/** Return whether fewer than `depth` WAL writes are in flight, so that a new one would be submitted
+ * at once. While this is false, callers can keep batching. */
 bool wal_can_flush(const struct wal *wal);
 
 /** Start making everything appended so far durable, and return the position to wait for. */

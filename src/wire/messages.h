@@ -15,7 +15,8 @@
  * 1. Only version 1 exists so far; until the first release, changes go into it.
  *
  * Invariants:
- *   WIR-3  Re-encoding a decoded message in its version yields the same bytes
+ *   WIR-3  Decoding a message and encoding it again with the same protocol version yields the
+ *          original bytes.
  *   WIR-4  Decoding any input yields a message or an error, and uses only the memory provided
  */
 #ifndef WIRE_MESSAGES_H

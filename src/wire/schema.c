@@ -150,7 +150,7 @@ void wire_walk_enter(struct wire_walk *walk,
     }
 }
 
-/* Advance to the next row or up one level. Return false at the end. */
+/* Advance to the next array element, or else to the enclosing struct. Return false at the end. */
 static bool row_next(struct wire_walk *walk)
 {
     struct wire_level *level = &walk->levels[walk->depth];

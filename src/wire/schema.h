@@ -49,7 +49,7 @@ struct wire_field {
     const struct wire_body *body;
     uint32_t limit;    /* Maximum bytes of a TEXT field, or maximum rows of a ROWS field. */
     uint16_t at;       /* Offset in the struct. */
-    uint16_t count_at; /* ROWS: offset of the count in the struct. */
+    uint16_t count_at; /* For an array field: struct offset of its element count. */
     uint8_t type;
     uint8_t bytes; /* Size of the value, or of the count for TEXT and ROWS. */
     uint8_t since; /* Protocol version that introduced the field. */
@@ -142,7 +142,7 @@ void wire_walk_enter(struct wire_walk *walk,
 struct wire_variable {
     struct bytes text;
     const void *rows;
-    size_t count; /* Bytes or rows; 0 for fixed-size fields. */
+    size_t count; /* Length of `text` or `rows`; 0 for fixed-size fields. */
 };
 
 /** Return the contents of a TEXT or ROWS @field, or zeros for other types. */

@@ -67,7 +67,7 @@ TEST(load, appends_verifies_and_reads)
     struct program *program = PROGRAM("pyralog-load", store, SMALL, "--count=3000", "--threads=4",
                                       "--batch=3", "--verify");
     check_contains(program->out, "append: 4 threads, records of 100 B, 3 per append");
-    check_contains(program->out, "  acked      when it is on stable storage\n");
+    check_contains(program->out, "  acked      once the record is on stable storage\n");
     check_contains(program->out, "(3,000 records in ");
     check_contains(program->out, "3,000 acknowledged: none missing, repeated, out of order");
     check_end(program, 0, "");

@@ -62,7 +62,7 @@ class Results(Load):
         kept = json.loads((self.directory / "all.json").read_text())
         self.assertEqual((kept["program"], kept["format"], kept["interrupted"]), ("pyralog-load", 1, False))
         self.assertEqual(kept["options"]["mode"], "mixed")
-        self.assertEqual(kept["acknowledged"], "when it is on stable storage")
+        self.assertEqual(kept["acknowledged"], "once the record is on stable storage")
         self.assertTrue(kept["verify"]["passed"])
         for role in ("append", "read"):
             tally = kept[role]

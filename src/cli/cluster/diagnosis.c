@@ -403,7 +403,7 @@ static void report_under_quorum(const struct view *view,
     put_recovery_advice(view, partition, wanted - serving, &next);
 }
 
-/* Report all partitions that have the same problem as the one at @index. */
+/* Report the partition at @index, and all others with the same problem, as one finding. */
 static void report_group(const struct diagnosis *diagnosis,
                          uint32_t index,
                          struct findings *findings)

@@ -11,7 +11,7 @@
 #include "cli/common/format.h"
 
 /* Thresholds for reporting a problem. */
-#define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is hung. */
+#define HANG_MS       UINT64_C(1000) /* A WAL write this slow is reported as a hung disk. */
 #define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
 #define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
@@ -473,7 +473,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         report_full_cache(node, findings);
         report_clock_skew(view, node, findings);
         report_slow_links(view, node, findings);
-        /* With a hung disk, the cause of the lag is already reported. */
+        /* Report replication lag only if no network or disk problem already explains it. */
         if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < HANG_MS) {
             report_lag(diagnosis, node, findings);
         }

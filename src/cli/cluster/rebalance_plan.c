@@ -89,7 +89,7 @@ static bool move_replica(const struct planner *planner,
     return false;
 }
 
-/* Move one preferred leadership from @full to @empty. Return false if none can move. */
+/* Make node @empty the preferred leader of one of node @full's partitions, if possible. */
 static bool move_leader(const struct planner *planner,
                         struct node_load *full,
                         struct node_load *empty)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Status requests are sent in parallel rounds. The first round queries shard 0 of every node, which
- * reveals the shard count. Later rounds query the other shards and fetch further pages.
+ * Fetches the status of every node, in rounds of parallel requests. The first round asks shard 0 of
+ * each node, which reports the shard count. Later rounds fetch the other shards and pages.
  */
 #include "cli/cluster/snapshot.h"
 
@@ -330,7 +330,7 @@ struct request {
     char subject[WIRE_NAME_BYTES_MAX]; /* Page cursor. */
 };
 
-/* The requests of one round. */
+/* A set of status requests that are sent to the nodes together. */
 struct requests {
     struct request *rows;
     size_t count;

@@ -65,7 +65,7 @@ enum view_role {
     VIEW_ROLE_FOLLOWER,
     VIEW_ROLE_CANDIDATE,
     VIEW_ROLE_LEADER,
-    VIEW_ROLE_STOPPED, /* Failed; needs a node restart. */
+    VIEW_ROLE_STOPPED, /* The replica has failed; its node must be restarted. */
 };
 
 struct view_replica {
@@ -89,7 +89,7 @@ struct view_replica {
     uint64_t since_ms;         /* Time since the leader last changed or was lost. */
     uint32_t failed_elections; /* Failed elections since the last successful one. */
     uint64_t quarantined;      /* Number of quarantined files. */
-    char error[160];           /* Why it failed; empty if healthy. */
+    char error[160];           /* Why the replica failed; empty if it is healthy. */
 };
 
 struct view_partition {
@@ -107,7 +107,7 @@ struct view_partition {
 struct view {
     struct client_call call; /* Owns the memory that @response points to. */
     const struct wire_metadata_response *response;
-    bool hides_internal;     /* Listings leave out internal topics. */
+    bool hides_internal;     /* Omit internal topics from listings. */
     bool has_controller;     /* The metadata came from the controller. */
     uint64_t time_ns;        /* Local time of the snapshot. */
     struct view_node *nodes; /* Has response->node_count entries. */

@@ -198,7 +198,8 @@ static int top_run(const struct args_command *command, int argc, char **argv)
     bool is_live = !options.is_once && !options.reach.is_json && format_is_terminal(stdout) &&
                    isatty(STDIN_FILENO) == 1;
     if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
-        status = args_fail(command, &error); /* Block signals before any thread starts. */
+        /* signals_open, which blocks signals, must run before any thread starts. */
+        status = args_fail(command, &error);
     }
     if (status < 0) {
         status = connect_open(command, &options.reach, &reach);

@@ -11,7 +11,8 @@
  *   pyralog-load: unknown option '--tread', did you mean '--threads'?
  *
  * Invariants:
- *   ARG-1  A command runs only with option values that are within the ranges in its table.
+ *   ARG-1  A command runs only if each option's value is within the range that the command declares
+ *          for that option.
  *
  * Threads: no shared state.
  */

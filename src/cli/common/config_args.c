@@ -5,7 +5,6 @@
 
 #include "base/assert.h"
 
-/* Print all problems of @settings; return the exit status. */
 static int print_problems(const struct args_command *command, const struct settings *settings)
 {
     const struct config_problems *problems = &settings->problems;

@@ -102,7 +102,7 @@ int connect_fail(const struct args_command *command,
                  const struct connect_options *options,
                  struct pyr_error *error)
 {
-    if (error->code == PYR_ERR_BUSY) { /* A node responded, so the address is right. */
+    if (error->code == PYR_ERR_BUSY) { /* A node responded, so do not blame the server address. */
         return args_fail(command, error);
     }
     if (error->code != PYR_ERR_INVALID && strcmp(options->addresses, CONNECT_ADDRESS) == 0) {

@@ -73,7 +73,7 @@ struct cli_session {
     uint32_t timeout_ms;
     bool lists_internal; /* --internal was given. */
     enum client_position
-        end; /* How to find the end of a partition: at the leader, or at any replica. */
+        end; /* Whether to ask the leader or any replica for a partition's end offset. */
 };
 
 /**

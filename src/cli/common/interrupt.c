@@ -48,7 +48,7 @@ void force_exit_disarm(struct force_exit *force_exit)
     }
 }
 
-/* -- The first signal -- */
+/* -- Waiting for the first stop signal -- */
 
 static void *first_wait(void *ctx)
 {

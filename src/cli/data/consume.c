@@ -383,7 +383,8 @@ static int consume_run(const struct args_command *command, int argc, char **argv
     }
     if (status < 0 && consumption.options.group &&
         signals_open(&consumption.signals, &error) != PYR_OK) {
-        status = args_fail(command, &error); /* Block signals before any thread starts. */
+        /* signals_open, which blocks signals, must run before any thread starts. */
+        status = args_fail(command, &error);
     }
     if (status < 0) {
         consumption.topic_name = found.operands[0];

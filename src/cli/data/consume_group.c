@@ -17,13 +17,12 @@
 #define COMMIT_NS UINT64_C(1000000000)
 #define STEP_MS   1000
 
-/* State of this group member. */
 struct group_consumer {
     struct consume_state *consumption;
     struct client_group *group;
     /* Assigned partitions, in the same order as their readers. */
     const struct client_assignment *shares;
-    int64_t *committed; /* Committed offset of each source. */
+    int64_t *committed; /* Committed offset per assigned partition. */
     uint64_t commit_ns; /* Time of the next commit. */
     bool has_assignment;
     bool is_start_committed; /* The start positions have been committed. */
@@ -146,7 +145,6 @@ static enum pyr_err consume_step(struct group_consumer *consumer,
     return reterr->code == PYR_ERR_CONDITION ? PYR_OK : reterr->code;
 }
 
-/* Consume until finished or interrupted. */
 static enum pyr_err consume_loop(struct group_consumer *consumer, struct pyr_error *reterr)
 {
     struct consume_state *consumption = consumer->consumption;

@@ -194,7 +194,6 @@ static enum pyr_err sent_drain(struct produce_state *produce_state, struct pyr_e
     return err;
 }
 
-/* Send the open batch of partition @number, if any. */
 static enum pyr_err send_batch(struct produce_state *produce_state,
                                uint32_t number,
                                struct pyr_error *reterr)
@@ -333,7 +332,6 @@ static enum pyr_err throttle(struct produce_state *produce_state, struct pyr_err
     return err;
 }
 
-/* Add @line to the batch of its partition. */
 static enum pyr_err add_line(struct produce_state *produce_state,
                              struct bytes line,
                              struct pyr_error *reterr)

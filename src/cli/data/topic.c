@@ -286,7 +286,6 @@ static int alter_run(const struct args_command *command, int argc, char **argv)
     return change_show(&change);
 }
 
-/* Delete or restore a topic. */
 static int delete_or_restore(const struct args_command *command,
                              int argc,
                              char **argv,

@@ -122,7 +122,7 @@ static int64_t records_compare(struct side *one, struct side *two)
     struct record_view left = {.offset = -1};
     struct record_view right = {.offset = -1};
     if (!side_walk(one, &walks[0]) || !side_walk(two, &walks[1])) {
-        return -1; /* Damage was already reported; an unknown codec cannot be compared. */
+        return -1; /* Undecodable: damage (already reported) or an unknown codec. */
     }
     bool has_both = record_iter_next(&walks[0], &left) && record_iter_next(&walks[1], &right);
     while (has_both) {
@@ -208,7 +208,7 @@ static bool compare_batches(struct comparison *comparison)
     return true;
 }
 
-/* Read both replicas of a log to their ends. */
+/* Compare the two replicas of a log, batch by batch. */
 static void pairs_compare(struct comparison *comparison)
 {
     struct side *one = &comparison->sides[0];
@@ -262,7 +262,6 @@ static void print_result_json(const struct comparison *comparison, const char *n
     (void)printf("]}");
 }
 
-/* Format the offset range of @side into @text. */
 static void range_print(const struct side *side, char *text, size_t text_bytes)
 {
     if (!side->has_batches) {
@@ -311,7 +310,6 @@ static void summary_print(const struct comparison *comparison)
 
 /* -- Logs -- */
 
-/* Compare two logs with the same name. */
 static enum pyr_err log_compare(struct comparison *comparison,
                                 const struct offline_log *one,
                                 const struct offline_log *two,

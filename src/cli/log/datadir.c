@@ -55,7 +55,6 @@ static struct offline_log *log_add(struct offline *offline, const struct offline
 
 /* -- Log directories -- */
 
-/* Count the segments of @log. */
 static enum pyr_err log_count_segments(struct offline *offline,
                                        struct offline_log *log,
                                        const char *path,
@@ -133,7 +132,7 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
         err = log_count_segments(offline, &log, path, reterr);
     }
     if (err == PYR_OK && !log_add(offline, &log)) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log table");
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the logs");
     }
     if (err != PYR_OK) {
         log_free(&log);
@@ -187,7 +186,7 @@ static enum pyr_err load_checkpoint_row(struct offline *offline,
         log = log_add(offline, &fresh);
     }
     if (!log) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the logs");
     }
     if (strcmp(log->name, state->name) != 0) {
         memcpy(log->name_wanted, state->name, sizeof log->name_wanted);
@@ -243,7 +242,7 @@ enum pyr_err offline_wal_open(const struct offline *offline,
     return wal_inspect_open(offline->io, path, batch_is_intact, NULL, ret_inspect, reterr);
 }
 
-/* Apply the entries of the current flush. */
+/* Apply the entries of the current WAL flush (one group-commit write). */
 static enum pyr_err apply_flush(struct offline *offline,
                                 uint32_t index,
                                 const struct wal_flush_header *header,
@@ -320,7 +319,7 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
     }
     offline->wals = calloc(offline->dir.shards, sizeof *offline->wals);
     if (!offline->wals) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the WAL table");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the WALs");
     }
     offline->wal_count = offline->dir.is_new ? 0 : offline->dir.shards;
     for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {

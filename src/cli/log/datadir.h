@@ -7,7 +7,8 @@
  * log may end in uncommitted batches that a later WAL entry truncates (replay.c).
  *
  * Invariants:
- *   OFF-1  Inspection changes nothing in the directory except the process ID in its lock file.
+ *   OFF-1  Inspecting a data directory offline changes nothing in it, except the process ID in its
+ *          lock file.
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
@@ -34,7 +35,7 @@ struct offline_log {
     uint32_t shard;
     bool has_dir;
     bool is_deleted;   /* Its directory is awaiting removal. */
-    bool has_row;      /* Has saved state in a checkpoint or in a deleted log's directory. */
+    bool has_row;      /* The log's state was found in a checkpoint or a deleted.state file. */
     bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */
     /* The log's name according to the checkpoint, if it differs from `name`. */
     char name_wanted[LOG_NAME_BYTES_MAX];
@@ -49,7 +50,7 @@ struct offline_log {
     uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t wal_records;
     uint64_t wal_bytes;
-    uint64_t entry_number; /* Sequence number of its last WAL entry. */
+    uint64_t entry_number; /* Sequence number of this log's last WAL entry. */
     /* The checkpoint covers this log's WAL entries up to this sequence number. */
     uint64_t entry_checkpointed;
     bool has_gap; /* Some of the log's WAL entries are missing. */
@@ -78,7 +79,7 @@ struct offline_wal {
     char dir[PATH_BYTES_MAX];
     uint64_t flushes;
     uint64_t entries;
-    bool was_clean; /* The last flush marks a clean shutdown. */
+    bool was_clean; /* The last WAL write marks a clean shutdown. */
 };
 
 /* An open data directory. */

@@ -102,7 +102,6 @@ static void report_bad_batch(const struct offline_log *log,
                             : "; this is past the recovery point and may be a torn write");
 }
 
-/* Print the batches of one segment. */
 static enum pyr_err segment_dump(struct dump *dump,
                                  const struct offline_log *log,
                                  const char *name,
@@ -302,7 +301,7 @@ static enum pyr_err dump_checkpoint_batches(struct dump *dump,
     return err;
 }
 
-/* Print the flushes returned by @next, with their entries. Sets *@ret_is_damage if @next hit
+/* Print the WAL writes returned by @next, with their entries. Sets *@ret_is_damage if @next hit
  * corruption. */
 static enum pyr_err flushes_dump(struct dump *dump,
                                  struct wal_inspect *inspect,

@@ -17,7 +17,6 @@ struct dump_options {
     bool is_json;
 };
 
-/* State of a running dump. */
 struct dump {
     const struct dump_options *options;
     struct offline *offline;

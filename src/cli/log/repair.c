@@ -14,7 +14,8 @@
  *
  * Invariants:
  *   FIX-1  Nothing is written without --yes.
- *   FIX-2  A WAL that other nodes depend on is never truncated without --accept-loss.
+ *   FIX-2  `pyralog log repair` never truncates a WAL that other nodes depend on, unless the
+ *          operator passes --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -56,7 +57,7 @@ struct loss {
     uint64_t truncates; /* Number of lost WAL entries that recorded a truncation. */
 };
 
-/* Account for one entry after the corruption. */
+/* Add one WAL entry that follows the corruption to @loss, the tally of what a repair discards. */
 static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
 {
     const struct wal_entry *entry = &view->entry;
@@ -83,7 +84,7 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
     }
 }
 
-/* Scan the flushes after the corruption in @wal. */
+/* Scan the WAL writes that follow the corruption in @wal, and add their contents to @losses. */
 static enum pyr_err losses_read(const struct offline *offline,
                                 const struct offline_wal *wal,
                                 struct loss *losses,

@@ -121,7 +121,7 @@ static void apply_truncate(struct offline_log *log, int64_t offset)
 {
     ASSERT(log->is_replicated);
 
-    /* Never truncate below the high watermark, which may have advanced since. */
+    /* The high watermark may have advanced since this truncation was logged; never cut below it. */
     offset = offset > log->offset_committed ? offset : log->offset_committed;
     if (offset < log->offset_end) {
         while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {

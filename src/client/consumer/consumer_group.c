@@ -90,8 +90,8 @@ static void commit_wait(struct membership *membership)
     }
 }
 
-/* Commit the marked offsets. If @is_blocking, block for up to @timeout_ms (0: the client's
- * timeout). */
+/* Commit the consumer's offsets to its group. If @is_blocking, wait up to @timeout_ms for the
+ * result (0: the client's timeout). */
 static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
                                    bool is_blocking,
                                    uint32_t timeout_ms,

@@ -88,7 +88,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
                                      [CLIENT_LEVEL_LEADER] = WIRE_LEVEL_LEADER,
                                      [CLIENT_LEVEL_QUORUM] = WIRE_LEVEL_QUORUM};
     const struct client_reader_options *options = &reader->options;
-    /* The long poll must end before the deadline. */
+    /* Limit the fetch's long-poll wait to half the client timeout, so that it returns in time. */
     uint32_t half_ms = reader->client->timeout_ms / 2;
     uint32_t wait_ms = half_ms < CLIENT_FETCH_WAIT_MS ? half_ms : CLIENT_FETCH_WAIT_MS;
     struct log_id log = client_partition_log(reader->client, options->partition);
@@ -462,7 +462,7 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
 {
     struct record_view record;
 
-    /* A record past offset_end can be dropped, because no later record is returned either. */
+    /* A record past the requested range is consumed but not returned; reading ends there. */
     if (!record_next(reader, &record) || is_past_end(reader, record.offset)) {
         return false;
     }
@@ -493,7 +493,7 @@ bool client_reader_rewind(struct client_reader *reader)
     int64_t committed = reader->committed;
     bool goes_back = reader->diverged_at < reader->offset;
     client_reader_seek(reader, reader->diverged_at);
-    if (goes_back) { /* Keep the epoch history: the logs may have diverged even earlier. */
+    if (goes_back) { /* Keep the known leader epochs: the logs may diverge even earlier. */
         reader->history = history;
     }
     reader->committed = committed;

@@ -47,7 +47,7 @@ struct client_group {
     char id[MEMBER_ID_BYTES];
     bool is_new;    /* The coordinator has not yet responded to this member ID. */
     bool is_leader; /* This member computes the assignment. */
-    /* The join request. `computed` points to member IDs in its response. */
+    /* The join request. Its response holds the member IDs that the `computed` assignments use. */
     struct client_call join;
     struct group_assignments computed;
     struct client_assignment *assignments; /* Sorted by topic and partition. */

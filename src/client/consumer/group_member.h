@@ -21,7 +21,8 @@
  *
  * Invariants:
  *   CLG-1  the assign and revoke callbacks alternate, with the same partitions
- *   CLG-2  one member's commits reach the log in the order in which they were started
+ *   CLG-2  the offset commits of one consumer group member reach the log in the order in which the
+ *          member started them
  *
  * One thread at a time may use a member. See src/group/README.md for the coordinator.
  */

@@ -101,9 +101,9 @@ MUST_CHECK enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
                                             uint64_t deadline_ns,
                                             struct pyr_error *reterr);
 
-/** Commit the start offset of @source before anything is read from it. PYR_ERR_TIMEOUT: the commit
- * is in flight; call again after the next wakeup. The next group step reports a permanent
- * failure. */
+/** Commit the offset at which the partition @source starts, before reading from it.
+ * PYR_ERR_TIMEOUT: the commit is in flight; call again after the next wakeup. A permanent failure
+ * is returned by the next consumer_group_step(). */
 MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
                                                            struct source *source);
 

@@ -29,7 +29,7 @@ void consumer_notify(void *ctx)
     (void)pthread_mutex_unlock(&consumer->lock);
 }
 
-/* Return the event count, and read and clear the pyr_consumer_wake flag. */
+/* Return the number of consumer_notify calls so far. Read and clear the pyr_consumer_wake flag. */
 static uint64_t events_read(struct pyr_consumer *consumer, bool *ret_is_woken)
 {
     (void)pthread_mutex_lock(&consumer->lock);
@@ -227,8 +227,8 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
     uint32_t first = consumer->next_source;
     ASSERT(first < consumer->source_count || first == 0);
 
-    /* Pausing or unassigning the last partition with unread records leaves the consumer at the end
-     * of all the others. To tell the application, one of them reports its end again. */
+    /* If the last partition with unread records was paused or unassigned, the consumer is now at
+     * the end. Make a partition report its end again, so that the application sees is_end. */
     bool is_end_pending = !consumer->is_end_reported && all_ends_reported(consumer);
     for (uint32_t step = 0; step < consumer->source_count; step++) {
         uint32_t index = (first + step) % consumer->source_count;
@@ -268,7 +268,7 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
     }
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        ASSERT(source->offset_returned >= -1); /* Can move backward after log truncation. */
+        ASSERT(source->offset_returned >= -1); /* This offset can move backward after truncation. */
         source->offset_processed = source->offset_returned;
     }
     return consumer->records ? PYR_OK

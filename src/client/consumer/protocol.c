@@ -137,7 +137,7 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
     return data != NULL;
 }
 
-/* Skip the user data field. */
+/* Skip the opaque user data field of Kafka's consumer protocol. */
 static void take_user_data(struct subscription_walk *walk)
 {
     int32_t count = take_i32(walk, 0);

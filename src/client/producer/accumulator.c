@@ -269,7 +269,7 @@ void accumulator_on_timer(struct client_timer *timer)
 
 /* -- Accumulating -- */
 
-/* Choose the partition for @args, under the lock. */
+/* Choose the partition for the records in @args. The caller holds the producer's lock. */
 static uint32_t choose_partition(struct pyr_producer *producer, const struct append_args *args)
 {
     const struct pyr_record *record = args->records;

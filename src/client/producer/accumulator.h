@@ -90,7 +90,7 @@ struct pyr_producer {
     uint64_t bytes;                  /* Total capacity of all pending batches. */
     struct producer_batch *first;    /* Oldest pending batch. */
     struct producer_batch *last;
-    struct producer_batch *failed; /* Failed before sending; the timer runs their callbacks. */
+    struct producer_batch *failed; /* Unsent batches that await their error callbacks. */
     /* First error since the last flush among records without a callback. */
     struct pyr_error first_error;
     /* Reports failed batches and sends those whose linger has expired. */

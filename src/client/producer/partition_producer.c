@@ -219,7 +219,7 @@ static void append_done(struct client_call *call)
     append->done(append);
 }
 
-/* If a batch has failed, restart the stream with a new epoch. Call under the producer's lock. */
+/* If a batch has failed, resume sending with a new producer epoch. The caller holds the lock. */
 static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
     struct client *client = producer->client;
@@ -237,7 +237,7 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     if (!is_empty) {
         return err_set(reterr, PYR_ERR_BUSY, "batches after a failed batch are still in flight");
     }
-    /* The epoch is exhausted after 32,767 failed batches. */
+    /* Each failed batch increments the 16-bit producer epoch, which has now run out. */
     if (producer->stamp.producer_epoch == INT16_MAX) {
         return producer->owns_id
                    ? producer_id_renew(producer, reterr)

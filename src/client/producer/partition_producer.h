@@ -46,7 +46,7 @@ struct client_producer_options {
     enum client_acks acks;
     /* Disable idempotence: no producer ID or sequence, and no retry after a lost response. */
     bool is_plain;
-    /* Producer ID, copied; NULL: request one. If set, starting an append never blocks. */
+    /* Producer ID (copied), or NULL to request one. If set, starting an append never blocks. */
     const struct client_producer_id *number;
     const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
     uint32_t lane;        /* See client_call.lane. */

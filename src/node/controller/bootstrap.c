@@ -122,7 +122,7 @@ static void cluster_propose(struct bootstrap *bootstrap)
     (void)persist_identity(broker, &identity);
 }
 
-/* Return whether a node's disk was wiped after the proposal was made. */
+/* Return whether a proposed founding voter of the cluster has since had its disk replaced. */
 static bool proposal_is_old(const struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;

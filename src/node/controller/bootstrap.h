@@ -25,8 +25,8 @@
  * that the proposal can never succeed.
  *
  * Invariants:
- *   FRM-1  a cluster is formed only from data directories that were empty, or that had stored an
- *          earlier proposal to form the same cluster
+ *   FRM-1  a new cluster is formed only from nodes whose data directories are empty, or hold
+ *          nothing more than an earlier, unfinished attempt to form this cluster
  *   FRM-2  no node opens the metadata log before all initial voters have persisted the proposal to
  *          form the cluster
  *

@@ -123,7 +123,7 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     for (int32_t index = 0; index < held && others.rules.voter_count < REPLICATION_FACTOR_MAX;
          index++) {
         int32_t left = index - partition->replica_count;
-        /* Count a replica that is being removed as a voter only if no other voter was found. */
+        /* Use a replica that is being removed only if there would otherwise be no voter. */
         bool is_needed = left < 0 || others.rules.voter_count == 0;
         const struct replica_id *one =
             left < 0 ? &partition->replicas[index] : &partition->removed[left];
@@ -304,7 +304,7 @@ static bool start_next_change(struct metadata_manager *manager)
     return change.kind != METADATA_RECORD_PARTITION || notify_if_moved(manager, &change);
 }
 
-/* Handle the next partition or change. Return whether more work may be ready. */
+/* Notify a shard of the next changed partition. Return whether more work may be ready. */
 static bool process_next_change(struct metadata_manager *manager)
 {
     ASSERT(!manager->undelivered);

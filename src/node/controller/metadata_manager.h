@@ -41,7 +41,7 @@ struct known_leader {
 enum manager_walk {
     MANAGER_WALK_NONE,
     MANAGER_WALK_TOPIC, /* Scanning all partitions of a topic that has changed. */
-    /* Scan all partitions assigned to this node, because metadata changes were missed. */
+    /* Scanning all of this node's partitions, after it missed some metadata changes. */
     MANAGER_WALK_HELD,
 };
 
@@ -67,7 +67,7 @@ struct metadata_manager {
 
     /* Controller state. */
     struct request_queue admin_requests; /* Admin requests in arrival order. */
-    bool has_pending_change; /* A change is appended but not yet committed and applied. */
+    bool has_pending_change;             /* A metadata change is appended but not yet applied. */
     /* The request waiting for the pending metadata change, or NULL. */
     struct request *pending_request;
     struct controller_result change;

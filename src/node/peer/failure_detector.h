@@ -13,8 +13,8 @@
  * safety, which depends on votes.
  *
  * Invariants:
- *   SUS-1  A peer whose heartbeats arrive within the minimum timeout is never suspected, regardless
- *          of local pauses
+ *   SUS-1  A node never suspects a peer of having failed if the peer's heartbeats arrive within the
+ *          minimum timeout. This holds even if the node itself was paused
  *   SUS-2  A silent peer is suspected within the maximum timeout plus one poll interval
  *
  * Threads: one owner. The caller passes in the time.

@@ -50,8 +50,8 @@ static bool is_at(const struct replica_id *member, const struct replica_id *node
            storage_id_same_disk(&member->storage, &node->storage);
 }
 
-/* Return the replica id that @node has in @hosted's log. Unlike @node, it includes the assignment
- * epoch. */
+/* Return the replica id under which @node is a member of @hosted's log. Unlike @node, that id also
+ * identifies the reassignment that placed the replica there. */
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
 {

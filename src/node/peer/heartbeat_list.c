@@ -25,7 +25,7 @@ static struct bytes key_of(const struct log_id *log)
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
 
-/* Return the row index of @log, or 0. */
+/* Return the index of @log in the list of logs that this shard leads, or 0 if it is absent. */
 static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
     struct kv_view view;
@@ -94,7 +94,7 @@ static void restart_list(struct heartbeats_out *out)
     out->unled_count = 0;
 }
 
-/* Ensure capacity for one more row. */
+/* Ensure capacity for one more entry in the list of logs that this shard leads. */
 static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
 {
     ASSERT(out->row_count <= out->row_capacity);
@@ -102,8 +102,8 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
         return PYR_OK;
     }
     if (out->row_count > SHARD_PARTITIONS_MAX && out->unled_count > 0) {
-        /* A log that this node no longer leads stays in the list until the peer acknowledges its
-         * removal. The peer is unresponsive, so restart the list to free those rows. */
+        /* Logs no longer led here stay in the heartbeat list until the peer acknowledges their
+         * removal. The peer is not responding, so reset the list to free them. */
         restart_list(out);
         return PYR_OK;
     }
@@ -461,8 +461,8 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     row.led = *led;
     enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
-        /* BEA-2: report a newly listed log as not followed until the local replica accepts the peer
-         * as its leader. */
+        /* BEA-2: the peer now claims to lead this log. Report it as not followed until the local
+         * replica accepts the peer as its leader. */
         err = begin_exception(in, &row, reterr);
     }
     return err == PYR_OK ? put(in, &row, reterr) : err;

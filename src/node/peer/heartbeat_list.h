@@ -27,8 +27,9 @@
  * leader calls heartbeats_out_confirmed_ns at its deadline and before a lease read.
  *
  * Invariants:
- *   BEA-1  After a heartbeat is applied, the receiver's copy of the list of logs that the sender
- *          leads equals the sender's list at the version that the heartbeat names
+ *   BEA-1  Each node keeps a versioned list of the logs that it leads, and its peers keep copies.
+ *          After a peer applies a heartbeat, its copy equals the version of the list that the
+ *          heartbeat names
  *   BEA-2  A node's response to a heartbeat confirms the sender's lease on a log only if the node
  *          was following the sender as that log's leader, in the epoch of the lease
  *   BEA-3  A heartbeat or response that is late, duplicated or from before a restart changes
@@ -90,7 +91,7 @@ struct heartbeats_out_row {
     struct heartbeat_led led;
     /* Version of the list of led logs when this row last changed; rows are linked in this order. */
     uint64_t version;
-    uint64_t since; /* Version of the list of led logs when this log's leader epoch last changed. */
+    uint64_t since; /* Heartbeat list version at this log's last leader epoch change. */
     /* Sequence number of the last heartbeat response in which the peer reported not following this
      * log. */
     uint64_t excepted;
@@ -111,12 +112,12 @@ struct heartbeats_out {
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* Heartbeats carry a versioned list of the logs that this shard leads. The peer knows all epoch
-     * changes up to this version. */
+    /* Heartbeats carry a versioned list of the logs that this shard leads. The peer has received
+     * every leader epoch change in that list up to this version. */
     uint64_t covered;
-    /* Heartbeats carry changes to a versioned list of the logs that this shard leads, and may be
-     * too small for all of them. This is the version sent by the first heartbeat to fit all changes
-     * since the last overflow; UINT64_MAX if none yet. */
+    /* Heartbeats carry changes to a versioned list of the logs that this shard leads. A backlog of
+     * changes can span several heartbeats. This is the list version at which the latest backlog was
+     * fully sent; UINT64_MAX until then. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -227,9 +228,9 @@ void heartbeats_in_follow(struct heartbeats_in *in,
                           bool is_followed,
                           int32_t promise);
 
-/** Return entry @index in the list of logs where the local replica does not accept the peer's claim
- * to lead. The caller passes each claim to the replica again on every heartbeat. Iterate from last
- * to first, because heartbeats_in_follow may remove the current entry. */
+/** Return entry @index of the logs for which the local replica rejects the peer as leader. On every
+ * heartbeat, the caller asks those replicas to reconsider. Iterate from last to first, because
+ * heartbeats_in_follow may remove the current entry. */
 struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. It lists the logs for which this node does not follow the

@@ -298,7 +298,7 @@ static void on_expiry_result(struct groups *groups, enum pyr_err err)
     }
 }
 
-/* Expire one idle group, or refresh its timestamp if it is still in use. */
+/* Delete one consumer group that has been idle too long, or renew its timestamp if it is in use. */
 static void expire_idle_group(struct groups *groups)
 {
     const struct hosted_partition *hosted = groups->hosted;

@@ -22,8 +22,9 @@
  *   ARN-2  two free buddies are always merged
  *   ARN-3  the write cache releases an arena (a region of memory) only if none of its blocks is in
  *          use and the cache has more free memory than it is set to keep
- *   ARN-4  while a memory block's pages are being faulted in ahead of use, the block is marked
- *          neither free nor in use, but its size is included in the count of free bytes
+ *   ARN-4  while a background job touches the pages of a cache block so that the kernel maps them
+ *          before use, the block is marked neither free nor in use. Its size still counts as free
+ *          bytes
  *
  * Threads: the shard's thread; a prefault job touches only its own block. Block descriptors are
  * embedded in the arena, so allocating and freeing a block never calls the heap.
@@ -38,7 +39,7 @@
 #define ARENA_UNIT_BYTES CACHE_CHUNK_BYTES_MAX
 #define ARENA_UNITS_MAX  8
 
-/* Free lists: for blocks of 1, 2, 4 and 8 units, and for unsplittable allocations. */
+/* Number of free lists: one per block size (1, 2, 4, 8 units), one for unsplittable arenas. */
 #define ARENA_LISTS 5
 
 struct arena;
@@ -57,7 +58,7 @@ struct arena {
     uint8_t *data;
     size_t bytes;
     bool is_unsplittable; /* Never split. */
-    uint32_t touched;     /* One bit per unit, set once its memory has been written to. */
+    uint32_t touched;     /* One bit per allocation unit, set once it has been written to. */
     struct arena_block blocks[ARENA_UNITS_MAX]; /* Indexed by the block's first unit. */
 };
 

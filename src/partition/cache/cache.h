@@ -19,14 +19,14 @@
  * large, chunks are evicted until free blocks merge.
  *
  * Invariants:
- *   CCH-1  the write cache stays within its size limit, with two exceptions. It may exceed the
- *          limit by one batch when all its remaining chunks are held only by readers. The limit is
- *          also raised temporarily for uncommitted batches loaded at startup or restore, and for
- *          batches that must be accepted before anything can commit
- *          (partition/shard/backpressure.c)
- *   CCH-2  a chunk of the write cache can be evicted exactly when all its data is flushed to
- *          segments and no space in it is reserved. An empty chunk can be evicted only if it is
- *          also its log's first chunk
+ *   CCH-1  the write cache stays within its size limit, with two exceptions. First, it may exceed
+ *          the limit by one batch if only readers keep its remaining memory from being freed.
+ *          Second, the limit is raised temporarily to fit uncommitted batches that are loaded at
+ *          startup or restore, or that must be accepted before anything can commit
+ *          (partition/shard/backpressure.c).
+ *   CCH-2  a chunk of memory in the write cache can be evicted once all its data has been written
+ *          to segments and no space in it is reserved. An empty chunk must also be the first chunk
+ *          of its log
  *   CCH-3  the filled part of a write cache chunk (below `bytes_used`) never changes while a
  *          reference to the chunk is held
  *   CCH-5  a saved read position (cursor) belongs to one chunk of the write cache. It is never used
@@ -64,7 +64,7 @@ struct cache_chunk {
     atomic_uint references; /* The log's chunk list holds one reference while the chunk is in it. */
     struct cache_chunk *next; /* Next chunk of the log, or next spare descriptor. */
     struct cache_chunk *prev;
-    struct arena_block *block;      /* NULL if the data is on the heap. */
+    struct arena_block *block;      /* The memory that holds `data`; NULL if on the heap. */
     struct cache_chunk *evict_prev; /* Links in the eviction list. */
     struct cache_chunk *evict_next;
     bool is_evictable; /* The chunk is in the eviction list. */

@@ -27,12 +27,12 @@ void partition_purge_below(struct partition *partition, int64_t offset);
  * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
 
-/** Return the tombstone purge counter for a reader that starts at @offset. The reader passes it to
- * partition_purge_check() to detect missed tombstones. */
+/** Return a count of tombstone purges, for a reader that starts at @offset. The reader later passes
+ * it to partition_purge_check() to learn whether it has missed a tombstone. */
 uint64_t partition_purge_round(const struct partition *partition, int64_t offset);
 
 /**
- * Check that a reader that started in @round and continues at @offset has not missed a tombstone.
+ * Check that a reader at @offset has missed no tombstone. @round is from partition_purge_round().
  *
  * Returns PYR_ERR_OUT_OF_RANGE if it may have read keys whose tombstones have since been purged.
  * The reader must then restart from the log start (CMP-1).

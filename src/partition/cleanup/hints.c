@@ -289,8 +289,8 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     }
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The removed file also held the other deleted logs' elapsed grace periods, so rewrite it
-     * soon. */
+    /* The file just removed also recorded how long the other deleted logs have been in the trash,
+     * so write it again soon. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;
     return PYR_OK;

@@ -126,7 +126,7 @@ static void retention_advance_clock(struct partition *partition)
     if (clock_append_record(partition, NULL) == PYR_OK) {
         shard_kick(partition->shard);
         shard_wake_replica(partition);
-    } /* If the append failed, the next retention check retries it. */
+    } /* If appending the timestamp control batch failed, the next retention check retries it. */
 }
 
 /* Return the log start offset that age and size retention call for, capped at @limit. */

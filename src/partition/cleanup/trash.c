@@ -25,7 +25,7 @@ enum {
     /* Length of what follows the log name in a deleted log's directory name. */
     TAIL_BYTES = 1 + ID_DIGITS + SUFFIX_BYTES,
     CRC_BYTES = 4,
-    SHORT_NAME_BYTES = 200, /* Length of a shortened log name. */
+    SHORT_NAME_BYTES = 200, /* Bytes of a long log name kept in a deleted directory's name. */
     KEY_DIGITS = 8,
 };
 

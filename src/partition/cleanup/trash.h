@@ -50,8 +50,8 @@ struct deleted {
     uint64_t since_ns;
     /* Part of the deletion grace period that had elapsed before since_ns, in earlier runs. */
     uint64_t waited_ns;
-    /* The deleted log's directory may be removed only once the shard's checkpoint count reaches
-     * this. */
+    /* Number of checkpoints that the shard must have completed before this deleted log's directory
+     * may be removed. */
     uint64_t checkpoint;
     /* The directory may be removed only once WAL replay would start at or after this position
      * (DEL-2). */

@@ -7,8 +7,8 @@
 enum {
     STATE_VERSION = 4,
     STATE_HEADER_BYTES = 16,
-    ROW_FIXED_BYTES = 96, /* Size of an entry without its epochs, name and tail. */
-    /* Size of the fixed fields that follow the log's last partial block in a checkpoint entry. */
+    ROW_FIXED_BYTES = 96, /* Size of the fixed fields that start a log's checkpoint entry. */
+    /* Size of the second group of fixed-size fields in a log's checkpoint entry. */
     ROW_END_BYTES = 32,
     ROW_FLAG_REPLICATED = 1,
     ROW_FLAG_RELAXED = 2,

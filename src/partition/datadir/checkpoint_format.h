@@ -38,7 +38,8 @@
  * peer acknowledgements and the lost tail.
  *
  * Invariants:
- *   STA-1  decoding returns exactly what was encoded, and a body of a newer version is rejected
+ *   STA-1  decoding a checkpoint body returns exactly what was encoded. A body in a newer format
+ *          version is rejected
  *
  * All functions are pure. See docs/reference/formats/checkpoint.md.
  */

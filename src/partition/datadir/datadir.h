@@ -15,7 +15,8 @@
  * format.
  *
  * Invariants:
- *   FLD-1  nothing is created in a directory that is neither empty nor a store
+ *   FLD-1  opening a store creates no files in a directory unless that directory is empty or
+ *          already holds a store
  *   FLD-2  at most one process holds the lock
  *   FLD-3  an unexpected file is moved to quarantine, never removed
  *   FLD-4  the marker file is durable before anything depends on it

@@ -82,8 +82,8 @@ bool clock_is_due(struct partition *partition);
  * batch. Errors are those of partition_append(). */
 MUST_CHECK enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *reterr);
 
-/** Note that the control batch just appended at @offset holds no user data. An idle log then does
- * not keep appending timestamp records for retention. */
+/** Record that the control batch just appended at @offset holds no user data. This stops an idle
+ * log from endlessly appending the timestamp batches that retention uses. */
 void clock_note_idle(struct partition *partition, int64_t offset);
 
 /** Advance the log's clock to @clock_ms, a time that the leader recorded in the log. */
@@ -98,7 +98,7 @@ void clock_on_truncate(struct partition *partition);
  * dropped (partition/log/lost_tail.c). */
 void clock_rewind(struct partition *partition, int64_t clock_ms);
 
-/** Set the clock of a log that was just reset to @clock_ms. */
+/** Set the log's retention clock to @clock_ms, after the log was reset. */
 void clock_reset(struct partition *partition, int64_t clock_ms);
 
 #endif /* LOG_INTERNAL_H */

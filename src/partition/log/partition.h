@@ -11,7 +11,9 @@
  *                       |-- the WAL covers all since the checkpoint ---|
  *
  * Invariants:
- *   PAR-1  offset_start <= offset_written <= offset_end, and no offset is used twice in an epoch
+ *   PAR-1  a log's start offset (offset_start) is at most the offset written to segments
+ *          (offset_written), which is at most its end offset (offset_end). No offset is used twice
+ *          in an epoch.
  *   PAR-2  a reader sees nothing at or past the commit offset
  *   PAR-3  the commit offset never decreases
  *   PAR-4  under sync policy `always`, an unreplicated log commits only records that are durable in

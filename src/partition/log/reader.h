@@ -18,7 +18,7 @@
 #include "io/loop.h"
 #include "segment/read.h"
 
-/* Zero-initialize, then set the first two fields before reading. */
+/* Reads batches from segments. Zero it, then set the first two fields before reading. */
 struct log_reader {
     size_t buffer_bytes_min;  /* Initial buffer size. The first read allocates the buffer. */
     bool bypasses_page_cache; /* Data that is not in the page cache is read with direct I/O. */

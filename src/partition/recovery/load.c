@@ -11,7 +11,7 @@
 #include "partition/replica/internal.h"
 #include "segment/repair.h"
 
-/* Bytes truncated past the recovery point are not reported, because WAL replay restores them. */
+/* Add one log's recovery counts to @report. Omit truncated bytes, which WAL replay restores. */
 static void report_add(struct shard_report *report, const struct segment_report *found)
 {
     report->segments += found->segments;
@@ -22,8 +22,8 @@ static void report_add(struct shard_report *report, const struct segment_report 
     report->quarantined += found->quarantined;
 }
 
-/* Restore the partial last block from the checkpoint, since a later append may have torn it. If the
- * block was instead repaired after the checkpoint, keep the file's version. */
+/* Restore the segment's partly filled last disk block from the checkpoint's copy, since a later
+ * append may have torn it. If the block was repaired after the checkpoint, leave it as it is. */
 static enum pyr_err partition_tail_restore(struct partition *partition,
                                            const struct log_state *state,
                                            struct pyr_error *reterr)

@@ -82,9 +82,9 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
 }
 
-/* Put the batch of @entry into the cache, flushing others if it is full. If the disk is full too,
- * grow the cache (by at most the WAL's size), because the store must start before it can free disk
- * space. */
+/* Put the batch of @entry into the write cache. If that is full, write cached data to segments. If
+ * the disk is full too, grow the cache (by at most the WAL's size), because the store must start
+ * before it can free disk space. */
 static enum pyr_err recover_cache(struct partition *partition,
                                   const struct wal_entry *entry,
                                   struct pyr_error *reterr)
@@ -176,7 +176,7 @@ static enum pyr_err entry_on_loaded(struct log_loader *loader,
     return log_load_add_to_shard(load, loader->report, reterr);
 }
 
-/* Open the logs of the @count entries in @body. */
+/* Open the @count logs that are listed in the checkpoint body @body. */
 static enum pyr_err open_checkpoint_logs(struct log_loader *loader,
                                          struct bytes body,
                                          uint32_t count,

@@ -42,7 +42,7 @@ struct copy_forward {
     struct io_job job;
     bool is_working;
     bool has_view;
-    int64_t offset; /* Where the job starts reading. */
+    int64_t offset; /* Log offset at which the background job starts reading. */
     struct partition_view view;
     struct log_reader reader;
     enum pyr_err err;
@@ -92,7 +92,7 @@ static void view_release(struct copy_forward *copy)
     }
 }
 
-/* Start a job that runs the current phase on the committed data at @offset. */
+/* Start a background job for the current compaction phase, reading the log from @offset. */
 static void job_begin(struct copy_forward *copy, int64_t offset)
 {
     struct partition *partition = copy->replica->partition;
@@ -111,7 +111,7 @@ static void job_begin(struct copy_forward *copy, int64_t offset)
     io_job_start(partition->shard->loop, &copy->job);
 }
 
-/* -- The phases, on the shard's thread -- */
+/* -- Compaction phases, on the shard's thread -- */
 
 /* Add the keys of the batches not yet scanned to compaction's key-to-offset map. Returns false if
  * some of those batches are not in the write cache. */
@@ -236,8 +236,8 @@ static void append_step(struct copy_forward *copy)
     } /* After PYR_ERR_BUSY, the append is retried at the replica's next commit or poll. */
 }
 
-/* Advance the log start past the records that compaction has copied to the log end, once the voters
- * have replicated far enough. */
+/* After compaction has copied the live records to the end of the log, advance the log start offset
+ * past the originals. Waits until the voters have replicated far enough. */
 static void move_step(struct copy_forward *copy)
 {
     struct replica *replica = copy->replica;
@@ -301,7 +301,7 @@ void copy_forward_step(struct replica *replica)
 
 /* -- Starting and stopping -- */
 
-/* Return the key map size for @records distinct keys. */
+/* Return the bytes that compaction's key-to-offset map needs for @records keys. */
 static uint64_t map_bytes(int64_t records)
 {
     uint64_t bytes = (uint64_t)records * COPY_MAP_ROW_BYTES;

@@ -58,7 +58,6 @@ void replica_send(struct replica *replica,
 
 /* -- One effect -- */
 
-/* Return whether retrying later may succeed. */
 static bool is_retryable(enum pyr_err err)
 {
     ASSERT(err != PYR_OK);

@@ -83,7 +83,7 @@ struct replica {
     bool is_stopping;
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
 
-    /* When consensus actions (effects) were first deferred for lack of space. */
+    /* When the pending consensus actions, such as appends, began waiting for space. */
     uint64_t deferred_ns;
     uint32_t deferred_first;
     uint32_t deferred_count;
@@ -100,7 +100,7 @@ struct replica {
     uint64_t quorum_read_count;        /* Quorum read requests issued so far. */
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
-    int64_t snapshot_offset;           /* Offset of the snapshot on stable storage. */
+    int64_t snapshot_offset;           /* Log offset of the last saved state snapshot. */
     /* The log position of a saved snapshot that is ahead of the log, and cannot be loaded until the
      * log reaches it. Its end is 0 if there is none. */
     struct quorum_position snapshot_awaited;
@@ -115,7 +115,7 @@ struct replica {
     bool is_config_unknown;
     /* The membership configuration is unreadable because the snapshot, not the log, is corrupt. */
     bool lacks_snapshot;
-    /* The peer, presumably the leader, that sends batches while the configuration is unknown. */
+    /* The peer that sent batches while this replica's membership configuration was unreadable. */
     struct replica_id presumed_leader;
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
@@ -304,8 +304,8 @@ MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
                                         uint64_t *ret_records,
                                         struct pyr_error *reterr);
 
-/** Return the offset up to which this leader's appends can be acknowledged: the commit offset or,
- * with relaxed acks or unclean elections, what W voters hold. */
+/** Return the offset up to which this leader may acknowledge appends: the commit offset or, with
+ * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
 /** Record in the next checkpoint whether @replica may acknowledge before fsync, if that has
@@ -319,8 +319,8 @@ bool relaxed_ack_report(struct replica *replica);
 /** Return PYR_OK if this replica accepts appends. */
 MUST_CHECK enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr);
 
-/** Return PYR_OK if this replica accepts appends and still holds the space reserved for its next
- * batch. Otherwise cancel the reservation. */
+/** Return PYR_OK if this replica accepts appends and still holds the cache space that
+ * replica_reserve() set aside for its next batch. Otherwise release that space. */
 MUST_CHECK enum pyr_err propose_reserved(struct replica *replica, struct pyr_error *reterr);
 
 /** Build the control batch for @control in the cache space reserved for the next append, and append

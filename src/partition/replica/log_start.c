@@ -26,7 +26,7 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 
-/* -- On the leader -- */
+/* -- Proposing a new log start, on the leader -- */
 
 bool replica_can_propose(const struct replica *replica)
 {
@@ -106,7 +106,7 @@ enum pyr_err replica_delete_before(struct replica *replica,
     return err;
 }
 
-/* -- On every replica -- */
+/* -- Advancing the log start, on every replica -- */
 
 /* Tell the consensus state machine when the first offset on disk advances. That can lag behind the
  * log start offset, because a segment is removed only after its successor has been written. */

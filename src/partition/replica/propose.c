@@ -40,7 +40,7 @@ enum pyr_err propose_check(const struct replica *replica, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_NOT_LEADER, "log '%s' is not led by this node",
                        replica->partition->name);
     }
-    /* A leader that has started its epoch has no log writes postponed for lack of space. */
+    /* A leader that accepts appends has no log writes waiting for cache or WAL space. */
     ASSERT(!replica_has_deferred(replica));
     return PYR_OK;
 }
@@ -175,8 +175,8 @@ enum replica_commit_status replica_commit_status(const struct replica *replica,
     int64_t committed = replica->partition->offset_committed;
     ASSERT(committed <= replica->partition->offset_end);
 
-    /* A proposed batch that is missing from the log can never commit once its offset, or a batch of
-     * a newer epoch, is committed. */
+    /* A proposed batch that is missing from the log is lost for good once the commit offset passes
+     * its offset or reaches a newer epoch. */
     bool is_overtaken =
         committed > proposal->offset || epochs_before(epochs, committed) > proposal->epoch;
     if (!is_in_log(replica, proposal)) {

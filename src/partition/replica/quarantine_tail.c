@@ -20,7 +20,6 @@
 #include "segment/format.h"
 #include "segment/writer.h"
 
-/* Return the number of data records in @batches. */
 static uint64_t count_data_records(struct bytes batches)
 {
     uint64_t records = 0;

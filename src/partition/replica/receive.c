@@ -93,8 +93,8 @@ enum pyr_err replica_receive(struct replica *replica,
         replica_schedule(replica);
         return PYR_OK; /* The sender will retry. */
     }
-    /* Snapshots and repair data add no membership changes to the log, so they need no space
-     * reserved for any. */
+    /* Reserve memory for any membership configurations among the batches. Snapshots and repair data
+     * add none, so skip them. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
     err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);

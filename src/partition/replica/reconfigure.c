@@ -21,7 +21,6 @@
 
 /* -- Allocation -- */
 
-/* Return the number of voters and learners in @row. */
 static int32_t peer_count_of(const struct membership_row *row)
 {
     struct quorum_set set;
@@ -223,8 +222,8 @@ void config_reset(struct replica *replica, const struct snapshot_info *cursor)
                      cursor->position.end);
 }
 
-/* Polls per election timeout while waiting for a checkpoint to record that a damaged log tail was
- * dropped. */
+/* After dropping a corrupt log tail, a replica waits for a checkpoint to record that. It checks
+ * this many times per election timeout. */
 enum { POLLS_PER_TIMEOUT = 8 };
 
 enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
@@ -293,8 +292,8 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    /* Forget where the log ended before its corrupt tail was dropped, but only if the consensus
-     * state machine has forgotten it too. */
+    /* `previous_log_end` is where the log ended before its corrupt tail was dropped. Clear it if
+     * the consensus state machine has cleared its own copy. */
     if (replica->consensus.previous_log_end.end == 0) {
         partition->previous_log_end = (struct quorum_position){0};
     }

@@ -12,8 +12,9 @@
  * shutdown, unless the replica is still recovering.
  *
  * Invariants:
- *   HST-1  before a replica acknowledges writes that it has not synced, it sets a flag that says so
- *          in every checkpoint that crash recovery could load
+ *   HST-1  before a replica acknowledges any write that it has not synced, every checkpoint that
+ *          crash recovery could load carries a flag. The flag warns that acknowledged writes may
+ *          have been lost.
  *   HST-2  a checkpoint flags each log whose replica may have acknowledged writes that are not yet
  *          synced. If a log is not flagged, all writes that were acknowledged before fsync are
  *          already stored in the log's segments or in the checkpoint itself
@@ -41,8 +42,8 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
         return;
     }
     relaxed_ack->is_wanted = is_wanted;
-    /* HST-1: the setting that allows acknowledging before fsync has changed, and no checkpoint
-     * records that yet. */
+    /* HST-1: the acknowledge-before-fsync setting has changed, so it must be saved in a new
+     * checkpoint. */
     relaxed_ack->is_written = false;
     relaxed_ack->is_saved = false;
     shard_checkpoint_request(partition->shard);
@@ -56,7 +57,7 @@ int64_t replica_relaxed_ack_end(const struct replica *replica)
     if (consensus->role != CONSENSUS_LEADER) {
         return 0;
     }
-    /* The offset that a quorum holds in memory can decrease when a follower fails. */
+    /* Never go backward: the offset that a quorum holds in memory drops if a follower fails. */
     int64_t end = consensus_quorum_buffered_offset(consensus);
     return end > replica->relaxed_ack_max ? end : replica->relaxed_ack_max;
 }

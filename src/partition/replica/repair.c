@@ -48,7 +48,7 @@ struct replica_repair {
     struct io_job job;
     struct replica *replica;
     enum repair_state state;
-    bool is_done;         /* The current job has finished. */
+    bool is_done;         /* The repair's current background job has finished. */
     bool is_written;      /* The segment under repair may still be appended to. */
     int64_t offset;       /* Where the damage was found. */
     int64_t repaired_end; /* End of the last range repaired, or 0. */
@@ -87,14 +87,14 @@ static uint64_t now_of(const struct replica *replica)
  * reset (RPL-10).
  *
  * Invariants:
- *   BLD-1  if damage hides a replica's newest membership configuration, the replica never falls
- *          back to an older one
+ *   BLD-1  if corruption makes a replica's newest membership configuration unreadable, the replica
+ *          never falls back to an older one
  *
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* Send a snapshot if the repair request @msg is from a replica that cannot read its membership
- * configuration, and the requested range is deleted here. Returns whether that was the case. */
+/* Respond to the repair request @msg with a snapshot if its sender cannot read its own membership
+ * configuration and this replica has deleted the requested batches. Returns true if so. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -208,7 +208,7 @@ static void repair_release_buffers(struct replica *replica)
 
     if (repair->scrub.view.segment) {
         enum pyr_err err = segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
-        (void)err; /* The repair is ending, so the scrub's result is not needed. */
+        (void)err; /* The repair is ending, so ignore the result of its corruption scan. */
     }
     segment_scrub_deinit(&repair->scrub, io);
     if (repair->view.segment) {
@@ -323,7 +323,7 @@ static uint32_t requests_max(const struct replica *replica)
            ((uint32_t)replica->consensus.peer_count + replica->is_config_unknown);
 }
 
-/* Request the missing data from the next peer. */
+/* Ask the next peer for good copies of the batches that are damaged in the local log. */
 static void repair_request(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
@@ -454,7 +454,7 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
                    msg->batches.count > 0;
     if (is_ours && consensus_message_has_snapshot(&msg->message) &&
         accept_peer_snapshot(replica, msg->batches)) {
-        /* The peer's snapshot covers the damaged batches, so they need no repair. */
+        /* The peer's snapshot replaces the damaged batches, so the repair is complete. */
         repair_finish(replica);
         return;
     }
@@ -508,8 +508,8 @@ static void repair_send_response(struct replica *replica)
     ASSERT(read->is_done);
     ASSERT(read->message.kind == CONSENSUS_REPAIR);
 
-    /* Respond even to non-members: a requester that cannot read its configuration may not know the
-     * current peers. */
+    /* Send the repair data even to a non-member: a replica whose membership configuration is
+     * damaged may not know who its current peers are. */
     if (read->log.err == PYR_OK && run->data.count > 0) {
         struct consensus_message message = read->message;
         message.kind = CONSENSUS_REPAIR_RESPONSE;

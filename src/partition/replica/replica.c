@@ -19,10 +19,10 @@
 
 enum {
     TIMER_TICKS = 32, /* Timer granularity, in ticks per election timeout. */
-    /* An idle replica extends its timer by this many election timeouts if the node wakes it when a
-     * peer goes silent. */
+    /* An idle replica's timer is extended by this many election timeouts, provided that its node
+     * will wake it as soon as a peer's heartbeats stop. */
     IDLE_TIMEOUTS = 64,
-    /* An idle replica's deadline is rounded to a multiple of this many election timeouts. */
+    /* An idle replica's timer is rounded to a multiple of this many election timeouts. */
     IDLE_TICK_TIMEOUTS = 2,
 };
 
@@ -62,8 +62,8 @@ static uint64_t deadline_of(const struct replica *replica)
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
-    /* While its earlier actions wait for cache or WAL space, the consensus state machine gets no
-     * timer events. Using its deadline would make the timer spin. */
+    /* While log writes wait for cache or WAL space, consensus timeouts are not processed. Waking up
+     * for them would cause a busy loop, so use the deadline of the waiting writes. */
     if (replica_has_deferred(replica)) {
         return effects_deadline_ns(replica);
     }
@@ -103,7 +103,8 @@ static void timer_set(struct replica *replica)
         io_timer_stop(loop, &replica->timer);
         return;
     }
-    /* A later deadline is picked up when the earlier timer fires. */
+    /* Only move the timer earlier. If the deadline is now later, the timer is reset when it
+     * fires. */
     if (!replica->timer.is_started || deadline_ns < replica->timer.deadline_ns) {
         io_timer_start(loop, &replica->timer, deadline_ns);
     }
@@ -263,7 +264,7 @@ void replica_close(struct replica *replica)
     ASSERT(replica_is_idle(replica));
     ASSERT(!replica->quorum_reads); /* Callers must end their quorum reads first. */
     replica_halt(replica);
-    /* Each call frees batches that were read for a follower but not sent. */
+    /* Drain the halted replica's queue of batches for its followers, to free their buffers. */
     while (replicator_send(replica)) {
     }
     replicator_free_orphaned_reads(replica);
@@ -322,7 +323,7 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
     event->now_ns = io_now_mono_ns(replica->partition->shard->io);
     consensus_step(&replica->consensus, event);
     if (event->kind == CONSENSUS_EVENT_CONFIG) {
-        /* A membership change renumbers the peers, and effects_run() needs the new numbers. */
+        /* A membership change alters the peers' indexes; update them before sending anything. */
         replicator_renumber(replica);
     }
     effects_run(replica, batches);

@@ -16,17 +16,19 @@
  * to truncate committed data.
  *
  * Invariants:
- *   MEM-1  the consensus state machine keeps a table of the epochs in the log, and that table ends
- *          at the log's end offset. The two may differ in two cases: while log changes that the
- *          state machine requested are still pending, and while a leader has new appends to report.
- *          The leader reports those before any other event
+ *   MEM-1  the consensus state machine tracks where the log ends, in its table of epochs. That
+ *          offset equals the real log end, with two exceptions. First, a log change that the state
+ *          machine requested may still be pending. Second, a leader may have appends that it has
+ *          not yet reported to the state machine; it reports them before any other event
  *   MEM-2  a replica never reports records as durable if they are about to be truncated from its
  *          log
  *   MEM-3  all batches of a message are validated before the consensus core sees it
- *   MEM-4  a replica with pending work is in the shard's schedule list or has a timer running
+ *   MEM-4  a replica that has pending work will always be run again: it is either on its shard's
+ *          list of replicas to run, or has a timer set
  *   MEM-5  if a node has confirmed a heartbeat from a log's leader, the node's replica of that log
  *          processes the heartbeat before it handles any vote request
- *   MEM-6  the consensus core receives the log's newest configuration before any other event
+ *   MEM-6  the replica passes the newest membership configuration in its log to the consensus state
+ *          machine before it passes any other event
  *   MEM-7  a replica becomes a voter only after it has caught up. A membership change starts only
  *          if enough voters of the new configuration have caught up to commit records and to elect
  *          a leader

@@ -28,7 +28,7 @@ struct snapshot_write {
     char dir[PATH_BYTES_MAX];
     uint8_t *data;
     size_t count;
-    int64_t offset; /* The offset that the snapshot covers. */
+    int64_t offset; /* The snapshot covers the log up to this offset. */
     enum pyr_err err;
     bool is_done;
 };
@@ -91,7 +91,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
                     !log_contains(replica, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
-        /* The local log may differ from its peers' at the snapshot's position, so track membership
+        /* Up to the snapshot's position, the local log may differ from its peers'. Track membership
          * changes only from that position or the local log end, whichever is later. */
         int64_t end = replica->consensus.epochs.offset_end;
         end = position.position.end > end ? position.position.end : end;
@@ -224,8 +224,8 @@ static enum pyr_err apply_log(struct replica *replica)
     return err;
 }
 
-/* Build the state derived from the log: load the snapshot, then replay later batches. If they are
- * damaged, wait for the log to reach a snapshot that is ahead of it (repair.c). */
+/* Build the state derived from the log: load the snapshot, then replay later batches. If those are
+ * corrupt and the saved snapshot is ahead of the log, wait for the log to catch up (repair.c). */
 static enum pyr_err load_state(struct replica *replica)
 {
     ASSERT(!replica->state.is_known);

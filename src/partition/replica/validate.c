@@ -55,8 +55,8 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* An offset past the end of the epoch cache can only belong to a timestamp control batch that
-     * this leader just appended, in the current epoch. */
+    /* The epoch table covers every batch except one that this leader just appended to record the
+     * time. That batch has the current epoch. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -277,7 +277,7 @@ enum pyr_err replica_raise_token(struct replica *replica,
 {
     enum pyr_err err = check_can_validate(replica, reterr);
     if (err == PYR_OK && token < 0) {
-        err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the token must not be negative",
+        err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the fencing token must be >= 0",
                       replica->partition->name);
     }
     if (err == PYR_OK && replica->has_reserved) {

@@ -130,8 +130,8 @@ void uncommitted_shrink_cache(struct shard *shard)
     }
     while (cache->bytes > bytes_max && cache_evict_one(cache)) {
     }
-    /* CCH-1: restore the configured limit only if the cache fits in it. Readers may still hold
-     * chunks; if so, retry after the next flush. */
+    /* CCH-1: lower the cache's limit to the configured size only if its contents fit. Readers may
+     * still hold cache memory; if so, retry after the next flush to segments. */
     if (cache->bytes <= bytes_max) {
         cache->bytes_max = bytes_max;
     }

@@ -219,8 +219,8 @@ static int64_t purge_offset(const struct partition *partition)
     return line > partition->purge_written ? line : partition->purge_written;
 }
 
-/* The recovery point is the end of the synced data. For a replicated log, the retention clock is
- * saved as of that point too, because its later updates are control batches in the log. */
+/* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
+ * also saves its retention time as of that offset, since control batches hold later updates. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

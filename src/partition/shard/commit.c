@@ -131,5 +131,5 @@ void commit_write_entry(struct partition *partition)
     if (wal_append(shard->wal, &entry, need, &position, NULL) == PYR_OK) {
         partition->entry_number++;
         shard->position_end = position;
-    } /* Failure is harmless: the next flush records a later commit offset. */
+    } /* A failed append is harmless: a later WAL write records a newer commit offset. */
 }

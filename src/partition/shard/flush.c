@@ -143,7 +143,7 @@ static size_t batches_within(struct bytes span, size_t bytes_max)
     return bytes;
 }
 
-/* Return the unflushed batches of @chunk that may be flushed. */
+/* Return the batches of @chunk that are ready to be written to a segment. */
 static struct bytes span_of(const struct partition *partition, const struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -191,7 +191,7 @@ static size_t clock_record_position(struct bytes span, bool takes_first)
     return position;
 }
 
-/* Select and reference the batches for one write. There must be at least one. */
+/* Take references to the cached batches for one segment write. There must be at least one. */
 static void parts_acquire(struct partition *partition, struct work_parts *parts)
 {
     size_t bytes = 0;
@@ -263,7 +263,7 @@ int64_t flush_end(const struct partition *partition)
     return partition->is_replicated ? partition->offset_committed : partition->offset_end;
 }
 
-/* Handle a planning error. Running out of memory schedules a retry. */
+/* Handle an error from planning a segment job. Running out of memory schedules a retry. */
 static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
     ASSERT(err != PYR_OK);
@@ -382,8 +382,8 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* Advance the time that retention uses only if data was written. Otherwise that time belongs to
-     * the next segment. */
+    /* Record the segment's retention timestamp only if data was written. Otherwise the timestamp
+     * belongs to the next segment. */
     if (bytes > 0) {
         partition->clock_written_ms = work->parts.clock_ms;
     }
@@ -452,7 +452,7 @@ static void removal_apply(struct partition *partition, struct work *work)
 {
     enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
     if (err != PYR_OK) {
-        /* Removing the segments is retried when the log start advances, or at the next open. */
+        /* The segment removal is retried when the log start advances or the log is reopened. */
         partition->has_removal = false;
         return;
     }
@@ -513,7 +513,7 @@ static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
     }
 }
 
-/* Return whether to postpone a size-triggered flush in favor of WAL writes. */
+/* Return whether to postpone a size-triggered segment write in favor of WAL writes. */
 static bool flush_should_yield(const struct partition *partition, uint64_t now_ns)
 {
     const struct shard *shard = partition->shard;
@@ -638,7 +638,7 @@ void shard_flush_step(struct shard *shard)
         work = shard_work_free(shard);
         partition = flush_next(shard, now_ns);
         if (shard->is_disk_full) {
-            break; /* One write is enough to probe for free space. */
+            break; /* On a full disk, try just one write to see whether space is available. */
         }
     }
     if (shard->cache.bytes_unwritten == 0) {

@@ -28,8 +28,8 @@ struct shard_orphan {
     bool is_known;   /* Already opened or quarantined. */
     bool is_invalid; /* Not a valid log directory. */
     bool has_state;  /* Has a deleted.state file: the log was deleted and then restored. */
-    /* The directory has segments. If it has no deleted.state file, the log can be opened only
-     * during WAL replay. */
+    /* The log directory contains segment files. Unless it also has a deleted.state file, which
+     * saves the log's state, only WAL replay can open the log. */
     bool has_segments;
     char name[LOG_NAME_BYTES_MAX];
 };
@@ -45,7 +45,7 @@ struct shard_scrub {
     struct partition *partition; /* The log being scrubbed, during a pass. */
     bool is_in_pass;
     bool is_running;      /* A background job is scrubbing part of a log. */
-    uint64_t due_ns;      /* When the scrub's next step or pass is due, or IO_TIME_NEVER. */
+    uint64_t due_ns;      /* When the corruption scan next runs, or IO_TIME_NEVER. */
     uint64_t step_ns;     /* When the scrub's last step started. */
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
@@ -64,8 +64,8 @@ struct shard_hints {
     bool may_exist; /* The file may exist. */
     /* The file that saves the scrub position and the deletion timers needs rewriting. */
     bool is_stale;
-    /* The file that saves deleted logs' elapsed grace periods may still list a log that is no
-     * longer deleted. */
+    /* A log was restored or removed, but may still be listed in the file that saves how long each
+     * deleted log has waited for removal. */
     bool may_list_live_logs;
     bool is_running; /* A job is saving the scrub position and deletion timers. */
     /* When to next save the scrub position and deletion timers; 0 if there is nothing to save. */
@@ -103,7 +103,7 @@ struct shard {
     uint64_t progress;
     uint64_t durable_seen; /* The WAL's durable position at the last step. */
 
-    /* The logs with batches to flush to segments (see flush.c), and the background jobs. */
+    /* Head of the list of logs that have batches to write to segments; see flush.c. */
     struct partition *dirty_first;
     struct partition *dirty_last;
     struct work works[SHARD_JOBS_MAX];
@@ -123,7 +123,7 @@ struct shard {
     struct shard_scrub scrub;
     struct shard_hints hints;
 
-    /* Effect buffer shared by all replicas; allocated on first use. */
+    /* Output array of the consensus state machine, shared by all replicas; allocated lazily. */
     struct replica_effect *effects;
     struct list scheduled;    /* Replicas waiting for a step; see partition/replica/scheduler.c. */
     struct throttle throttle; /* Throttles followers that are catching up. */
@@ -158,7 +158,7 @@ struct shard {
     /* When the lagging replica `catch_up_log` last asked to exceed the cache limit; 0 if there is
      * no such replica. */
     uint64_t catch_up_ns;
-    bool is_disk_full; /* Appends are rejected until a flush or checkpoint succeeds. */
+    bool is_disk_full; /* Appends fail until a segment write or checkpoint succeeds. */
     char disk_full_reason[256];
     uint64_t disk_retry_ns;
 
@@ -171,7 +171,7 @@ struct shard {
     char describe[192];
 };
 
-/** Add an entry to the pending queue, which must not be full. */
+/** Add an append to the queue of those that await a WAL sync. The queue must not be full. */
 void shard_pending_push(struct shard *shard,
                         struct partition *partition,
                         uint64_t position,
@@ -195,12 +195,12 @@ void shard_dirty(struct shard *shard, struct partition *partition);
 /** Remove @partition from the shard's list of logs with unflushed data. */
 void dirty_unlink(struct partition *partition);
 
-/** Return the offset up to which @partition may be flushed (PAR-9). */
+/** Return the offset up to which @partition may be written to segment files (PAR-9). */
 int64_t flush_end(const struct partition *partition);
 
-/** Return PYR_ERR_BUSY if @bytes more would exceed the limits on unflushed replicated data. @slack
- * is 1 for a leader and higher for a follower, which must be able to accept everything its leader
- * holds. */
+/** Return PYR_ERR_BUSY if @bytes more would exceed the limits on replicated data not yet in
+ * segments. @slack is 1 for a leader and higher for a follower, which must be able to accept
+ * everything its leader holds. */
 MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           size_t bytes,
                                           uint64_t slack,
@@ -294,7 +294,7 @@ bool flush_plan_sync(struct partition *partition, struct work *work);
 /** Apply the result of the finished background job @work, and free its slot. */
 void flush_apply(struct work *work);
 
-/** Flush @partition synchronously, without running the event loop. */
+/** Write the cached batches of @partition to segments now, without running the event loop. */
 MUST_CHECK enum pyr_err flush_now(struct shard *shard,
                                   struct partition *partition,
                                   struct pyr_error *reterr);
@@ -311,7 +311,7 @@ struct partition *logs_find_by_name(struct shard *shard, const char *name);
 /** Add @partition to the shard, which takes ownership. Its id and name must be unique. */
 void logs_add(struct shard *shard, struct partition *partition);
 
-/** Take @partition out of the shard. */
+/** Remove @partition from the shard's set of logs. */
 void logs_remove(struct shard *shard, struct partition *partition);
 
 /** Record that @partition is durable in the WAL up to @offset_end. */

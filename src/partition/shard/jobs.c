@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "io/full_io.h"
 
-/* Read the synced part of the segment's last, partial block. The checkpoint keeps a copy. */
+/* Read the synced bytes of the segment's last disk block, for the checkpoint to back up. */
 static void work_tail_read(struct work *work)
 {
     ASSERT(work->kind == WORK_SYNC);

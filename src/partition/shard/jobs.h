@@ -34,7 +34,7 @@ enum work_kind {
     WORK_REMOVE,  /* Remove segments below the log start. */
     WORK_COMPACT, /* One step of a compaction. */
     WORK_SCRUB,   /* One step of the scrub. */
-    WORK_CLEAR,   /* Remove a deleted log's directory. Has no partition. */
+    WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
     /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
     WORK_HINTS,
     WORK_KINDS,

@@ -46,8 +46,8 @@ struct partition_options {
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
 };
 
-/* An entry of the pending queue: a batch, truncation or promise that is in the WAL but not yet
- * durable. */
+/* A WAL entry that has been appended but is not durable yet: a batch, a log truncation or a newly
+ * promised epoch. */
 struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */
@@ -61,7 +61,7 @@ struct partition_scrub {
     uint64_t passes; /* Completed scrub passes over the log. */
     uint64_t bytes;
     uint64_t damages; /* Corrupt segments found. Each scrub pass counts the same segment again. */
-    uint64_t errors;  /* Unreadable segments, counted again in each pass. */
+    uint64_t errors;  /* Segments that the scrub could not read, counted on every pass. */
     /* The first segment in which the scrub found corruption or a read error, or -1. */
     int64_t damage_segment;
     int64_t damage_offset;
@@ -73,7 +73,7 @@ struct partition_relaxed_ack {
     /* The replica may acknowledge before fsync, or is recovering from a crash that may have lost
      * such writes. */
     bool is_wanted;
-    /* The value of `is_wanted` (may acknowledge before fsync) when the newest checkpoint
+    /* Whether acknowledging before fsync was allowed (`is_wanted`) when the newest checkpoint
      * started. */
     bool was_wanted;
     /* The newest checkpoint records that writes may be acknowledged before fsync. */
@@ -95,7 +95,7 @@ struct partition_hooks {
 /* One log. */
 struct partition {
     struct shard *shard;
-    struct partition *next;       /* In the shard's list of logs. */
+    struct partition *next;       /* Next in the shard's list of logs. */
     struct partition *next_by_id; /* Hash chains; see partition/shard/shard.c. */
     struct partition *next_by_name;
     struct log_id id;
@@ -152,7 +152,7 @@ struct partition {
     struct segment_compact *compact; /* The compaction in progress, or NULL. */
     int64_t cleaned_to;              /* The log is compacted below this offset. */
     int64_t thinned_to; /* Compactions since startup may have dropped records below this offset. */
-    /* Base offset of the segment that holds the newest checkpoint's recovery point. */
+    /* Base offset of the segment that held the end of the synced data at the newest checkpoint. */
     int64_t recovery_segment_written;
     /* Base offset of the segment that holds the newest durable checkpoint's recovery point. */
     int64_t recovery_segment_durable;
@@ -174,7 +174,7 @@ struct partition {
     int64_t keyless_done; /* The last compaction dropped records without a key below this offset. */
     /* Counts tombstone purges: starts at 1 and increases whenever purge_written advances. */
     uint64_t round;
-    /* Value of `round`, the tombstone purge counter, when purge_durable was set. */
+    /* Value of `round`, which counts tombstone purges, when purge_durable was last set. */
     uint64_t round_durable;
     /* The value of the tombstone purge counter `round` when purged_to was set. */
     uint64_t round_purged;
@@ -195,8 +195,8 @@ struct partition {
     /* Recovery dropped a damaged segment, and no durable checkpoint records the earlier log end
      * yet. */
     bool is_previous_end_unsaved;
-    /* Recovery dropped a damaged segment, and the checkpoint being written records the earlier log
-     * end. */
+    /* The checkpoint being written records where the log ended before recovery dropped a damaged
+     * segment. */
     bool is_previous_end_written;
     struct lost_tail *lost_tail; /* Used only during recovery. */
 
@@ -221,11 +221,11 @@ struct partition {
     uint64_t dirty_since_ns; /* When the oldest unflushed byte arrived. */
     int64_t offset_awaited;  /* While catching up: the leader's commit offset. */
     bool is_dirty;
-    bool is_large; /* Has at least FLUSH_BYTES_TARGET unflushed bytes. */
+    bool is_large; /* At least FLUSH_BYTES_TARGET bytes await a segment write. */
     /* The last segment write took only part of the cached data; write the rest at once. */
     bool flush_continues;
 
-    /* Targets of the checkpoint in progress. */
+    /* What the checkpoint in progress must cover for this log. */
     int64_t checkpoint_target;  /* The checkpoint needs the log synced up to this offset. */
     uint64_t checkpoint_number; /* The log's WAL entry number when the checkpoint started. */
 

@@ -24,8 +24,8 @@ enum {
     DEBT_PIECES = 16,
 };
 
-/* Each commit adjusts the throttle on lagging followers. When commits are rare, it adjusts as if
- * one happened at this interval. */
+/* The delay between sends to lagging followers is adjusted on each commit. When commits are rare,
+ * it is adjusted once per this interval instead. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
 /* Minimum delay between sends to a lagging follower. The delay grows multiplicatively, so from a

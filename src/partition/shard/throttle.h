@@ -17,8 +17,9 @@
  * throttle_debt).
  *
  * Invariants:
- *   PAC-1  no catch-up message to a follower is delayed longer than THROTTLE_WAIT_NS_MAX, and none
- *          is delayed while nothing is appended
+ *   PAC-1  the leader delays a message to a follower that is catching up by at most
+ *          THROTTLE_WAIT_NS_MAX. While no records are being appended, it does not delay such
+ *          messages at all
  *   PAC-2  a throttled follower still gains on its leader
  *
  * Threads: only the thread that owns the shard.
@@ -34,7 +35,7 @@
 struct throttle {
     uint64_t baseline_ns;  /* Baseline p99 commit latency; 0 if unknown. */
     uint64_t pause_ns;     /* Delay after each THROTTLE_CHUNK_BYTES sent to lagging followers. */
-    uint64_t commit_ns;    /* Time of the last latency sample, or 0. */
+    uint64_t commit_ns;    /* When commit latency was last sampled, or 0. */
     uint64_t scheduled_ns; /* Send time of the last scheduled message. */
 };
 

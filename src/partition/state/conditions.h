@@ -18,7 +18,8 @@
  *   CND-1  a duplicate is detected before the fencing token and the expected end offset are checked
  *   CND-2  if an idempotent producer's append is refused because a condition fails, the batch's
  *          sequence numbers still count as used
- *   CND-3  after a truncation, the fencing token and the end offsets are those of the remaining log
+ *   CND-3  after a log is truncated, the fencing token and the end offsets that conditional appends
+ *          are checked against reflect only the batches that remain
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
@@ -104,7 +105,7 @@ struct condition_response conditions_validate(const struct conditions *condition
 struct condition_batch {
     bool is_control;
     int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
-    int64_t start; /* The log start that a control batch sets, or CONDITION_NONE. */
+    int64_t start; /* Log start offset set by the batch, or CONDITION_NONE. */
     int64_t offset_end;
 };
 

@@ -164,8 +164,8 @@ void membership_truncate(struct membership *membership, int64_t offset)
     ASSERT(membership->count <= membership->count_max);
     ASSERT(offset >= 0);
 
-    /* Never truncate below the commit offset. That is requested only while a reset or damaged log
-     * is still behind its snapshot. */
+    /* Keep committed configurations. A lower @offset occurs only while a log that was reset or
+     * damaged is still catching up to its snapshot. */
     offset = offset > membership->committed ? offset : membership->committed;
     if (offset >= membership->offset_end) {
         return;

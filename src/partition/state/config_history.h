@@ -70,8 +70,8 @@ MUST_CHECK enum pyr_err membership_start(struct membership *membership,
                                          int64_t offset,
                                          int64_t committed);
 
-/** Replace the history after a log reset with @row (or NULL), the configuration committed at
- * @offset. Space must have been reserved. Batches below @offset that arrive later are ignored. */
+/** After a log reset, replace all stored membership configurations with @row (or NULL), the one
+ * committed at @offset. Reserve space first. Later batches below @offset are ignored. */
 void membership_reset(struct membership *membership,
                       const struct membership_row *row,
                       int64_t offset);

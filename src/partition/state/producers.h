@@ -20,8 +20,10 @@
  * higher epoch at sequence 0, or with a new id.
  *
  * Invariants:
- *   PRD-1  a duplicate of a remembered batch gets its original offsets and is never appended again
- *   PRD-2  a producer's remembered batches have consecutive sequence numbers and increasing offsets
+ *   PRD-1  if a producer resends one of the recent batches that the log remembers for it, the
+ *          producer gets the original offsets and the batch is not appended again
+ *   PRD-2  the recent batches that a replica remembers for each producer, in order to detect
+ *          duplicates, have consecutive sequence numbers and increasing offsets
  *   PRD-3  after a truncation, the producer state equals the result of applying the remaining log
  *   PRD-4  if the response to a producer depends on batches in the log, the response is held back
  *          until those batches are committed. It carries the offset that it must wait for
@@ -78,7 +80,7 @@ struct producer_row {
     int16_t epoch; /* Producer epoch of its last batch. */
     /* Number of recent batches in `entries`, all from the producer's latest epoch. */
     uint8_t count;
-    uint8_t next_slot; /* Ring index for the next entry. */
+    uint8_t next_slot; /* Index in the `entries` ring for the producer's next batch. */
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
 };
 
@@ -95,7 +97,7 @@ struct producer_clock {
     int64_t offset_end; /* End offset of the newest control batch that stores the log's time. */
 };
 
-/* Undo record: the state before one batch. */
+/* The producer state before one batch, kept to undo that batch if the log is truncated. */
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     int64_t before;     /* End offset of the previously applied batch. */

@@ -217,8 +217,8 @@ void partition_state_append(struct partition_state *state,
     ASSERT(header->bytes <= batch.count);
 
     if (state->membership && membership_append(state->membership, batch, header) != PYR_OK) {
-        /* Memory can run out only while the configuration history is being rebuilt. After that,
-         * config_admit() reserves space in advance. */
+        /* Allocation can fail only while the list of membership configurations is being rebuilt. At
+         * other times, config_admit() has reserved the memory in advance. */
         ASSERT(!state->membership->is_known);
         partition_state_clear(state);
     }

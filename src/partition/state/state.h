@@ -34,7 +34,8 @@
  *          known, equals the result of applying all batches of the log in order
  *   FOL-2  a snapshot of a replica's derived state is loaded only if it matches the log: the epoch
  *          that the log has at the snapshot's offset must equal the epoch stored in the snapshot
- *   FOL-3  a snapshot holds only data that was committed when it was made
+ *   FOL-3  a snapshot of a replica's state reflects only batches that were already committed when
+ *          the snapshot was taken
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and
  * docs/reference/formats/snapshot.md.

@@ -105,12 +105,12 @@ TEST(config_validate, refuses_policies_that_exclude_each_other)
 {
     parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\":\ntrue}}}");
     config_case_check(&one, "c.json:2:1: topics.defaults.write_through: found true; allowed: "
-                            "false, unless topics.defaults.sync is \"os\"");
+                            "false; true requires topics.defaults.sync = \"os\"");
     parse_and_validate("{\"topics\": {\"defaults\": {\"write_through\": true, \"sync\": \"os\"}}}");
     config_case_check(&one, NULL);
     parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}}}");
     config_case_check(&one, "c.json:1:50: storage.segment_config.sync_on_write: found true; "
-                            "allowed: false, unless storage.cache_config.enabled is false");
+                            "allowed: false; true requires storage.cache_config.enabled = false");
     parse_and_validate("{\"storage\": {\"segment_config\": {\"sync_on_write\": true}, "
                        "\"cache_config\": {\"enabled\": false}}}");
     config_case_check(&one, NULL);

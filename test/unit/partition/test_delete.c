@@ -219,7 +219,8 @@ TEST(partition_delete, fails_the_shard_if_the_directory_sync_fails)
         open_store(&life, disk);
         enum pyr_err err = PYR_OK;
 
-        is_own = delete_fails(&life, SIM_SYNC_DIR, nth, "'orders-0': sync directory '/data'", &err);
+        is_own = delete_fails(&life, SIM_SYNC_DIR, nth, "'orders-0': cannot sync directory '/data'",
+                              &err);
 
         CHECK(!is_own || shard_health(life.shard, &life.error) == PYR_ERR_FAILED);
         shard_case_end(&life);
