@@ -192,8 +192,11 @@ TEST(transport, reports_refused_connection)
 
 TEST(transport, drains_send_queue_before_closing)
 {
-    struct endpoint *node = endpoint_create(&defaults);
-    struct endpoint *client = endpoint_create(&defaults);
+    /* No heartbeats: one that reaches the closed socket causes a TCP reset, which can discard the
+     * last frames before a slow client has read them. */
+    const struct transport_limits limits = {.idle_ms = 600000};
+    struct endpoint *node = endpoint_create(&limits);
+    struct endpoint *client = endpoint_create(&limits);
     struct connection_id id = endpoint_connect(client, endpoint_listen(node, TRANSPORT_CLIENT));
     endpoint_wait(node, ENDPOINT_OPENED, 1);
 
