@@ -11,7 +11,7 @@
 #include "cli/common/format.h"
 
 /* Thresholds for reporting a problem. */
-#define HANG_MS       UINT64_C(1000) /* A WAL write this slow is reported as a hung disk. */
+#define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is reported as a hung disk. */
 #define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
 #define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
