@@ -145,6 +145,23 @@ enum pyr_sync {
 /* Retention value for a new topic: unlimited, regardless of the cluster's default. */
 #define PYR_FOREVER UINT64_MAX
 
+/* How a topic discards old records; Kafka's cleanup.policy. */
+enum pyr_cleanup {
+    PYR_CLEANUP_DEFAULT = 0,        /* The cluster's default; when altering a topic, no change. */
+    PYR_CLEANUP_DELETE = 1,         /* Delete the oldest records beyond the retention limits. */
+    PYR_CLEANUP_COMPACT = 2,        /* Keep the latest record of each key. */
+    PYR_CLEANUP_COMPACT_DELETE = 3, /* Compact, and also apply the retention limits. */
+};
+
+/* When a compacted log is cleaned. In each field, 0 selects the default. */
+struct pyr_compaction {
+    uint64_t min_lag_ms; /* Leave younger records uncompacted. Default: no minimum. */
+    uint64_t max_lag_ms; /* Compact once a record is this old. Default: no maximum. */
+    /* Keep a tombstone this long after it was compacted, or PYR_FOREVER. Default: one day. */
+    uint64_t tombstone_retention_ms;
+    uint32_t dirty_percent; /* Compact once this share of the log is new. Default: 50. */
+};
+
 /* Compression codec for the batches that a handle writes. */
 enum pyr_compression {
     PYR_COMPRESSION_NONE = 0,

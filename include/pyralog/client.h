@@ -109,7 +109,8 @@ struct pyr_topic_options {
     uint64_t retention_ms;  /* Delete older records; 0: unlimited (on create: the default). */
     /* Delete the oldest records above this size; 0: unlimited (on create: the default). */
     uint64_t retention_bytes;
-    bool is_compacted; /* Keep only the newest record of each key. */
+    enum pyr_cleanup cleanup_policy; /* PYR_CLEANUP_COMPACT allows no retention limits. */
+    struct pyr_compaction compaction;
     /* Set by pyr_cluster_read. pyr_topic_alter fails if the topic has changed since. */
     uint64_t version;
 };

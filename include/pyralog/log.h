@@ -74,6 +74,7 @@ struct pyr_log_options {
     uint64_t segment_max_age_ms; /* Roll the active segment at this age, even if idle; 0: never. */
     uint64_t retention_ms;       /* Delete segments this long after their last append; 0: never. */
     uint64_t retention_bytes;    /* Delete the oldest segments above this total size; 0: never. */
+    struct pyr_compaction compaction;      /* Applies if is_compacted is set. */
     const struct pyr_store_options *store; /* Store options for pyr_log_open, or NULL. */
 };
 

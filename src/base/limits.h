@@ -355,6 +355,10 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define COMPACT_MAP_BYTES     ((uint64_t)(32 * MIB))
 #define COMPACT_STEP_BYTES    ((uint64_t)(8 * MIB))
 
+/* Kafka's defaults for delete.retention.ms and min.cleanable.dirty.ratio. */
+#define TOMBSTONE_RETENTION_MS_DEFAULT 86400000
+#define DIRTY_PERCENT_DEFAULT          50
+
 /* How long a deleted log can be restored in an embedded store, and the retry intervals for a purge
  * that awaits a checkpoint and for one that failed. */
 #define DELETE_GRACE_MS_DEFAULT UINT64_C(3600000)

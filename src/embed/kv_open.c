@@ -106,6 +106,8 @@ static enum pyr_err open_log(struct pyr_store *store,
     log_options.segment_max_size = options->segment_max_size;
     log_options.compression = options->compression;
     log_options.is_compacted = true;
+    /* A table's tombstones are purged once a snapshot covers them, never by age. */
+    log_options.compaction.tombstone_retention_ms = PYR_FOREVER;
     return pyr_store_log(store, name, 0, &log_options, ret_log, reterr);
 }
 

@@ -107,6 +107,9 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
             reterr, PYR_ERR_INVALID,
             "sync_interval_ms: must not be 0 with PYR_SYNC_BATCH; use PYR_SYNC_ALWAYS instead");
     }
+    if (compaction_settings_check(&options->compaction, reterr) != PYR_OK) {
+        return PYR_ERR_INVALID;
+    }
     if (options->write_through && options->sync != PYR_SYNC_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "write_through: requires PYR_SYNC_OS");
     }
@@ -377,6 +380,7 @@ static struct partition_options partition_options_of(const struct pyr_store *sto
         .is_cached = store->is_cached,
         .use_mmap = options->use_mmap,
         .is_compacted = options->is_compacted,
+        .compaction = options->compaction,
         .segment_bytes = options->segment_max_size,
         .segment_age_ms = options->segment_max_age_ms,
         .retention_ms = options->retention_ms,

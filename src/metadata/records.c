@@ -168,11 +168,15 @@ static void put_settings(struct writer *writer, const struct cluster_settings *s
     put_8(writer, (uint8_t)settings->policy);
     put_32(writer, settings->interval_ms);
     put_8(writer, settings->write_through);
-    put_8(writer, settings->is_compacted);
+    put_8(writer, (uint8_t)settings->cleanup);
     put_64(writer, settings->segment_bytes);
     put_64(writer, settings->segment_age_ms);
     put_64(writer, settings->retention_ms);
     put_64(writer, settings->retention_bytes);
+    put_64(writer, settings->compaction.min_lag_ms);
+    put_64(writer, settings->compaction.max_lag_ms);
+    put_64(writer, settings->compaction.tombstone_retention_ms);
+    put_32(writer, settings->compaction.dirty_percent);
 }
 
 static bool take_settings(struct reader *reader, struct cluster_settings *ret_settings)
@@ -181,12 +185,16 @@ static bool take_settings(struct reader *reader, struct cluster_settings *ret_se
     ret_settings->policy = (enum partition_policy)policy;
     ret_settings->interval_ms = take_32(reader);
     ret_settings->write_through = take_8(reader) != 0;
-    ret_settings->is_compacted = take_8(reader) != 0;
+    ret_settings->cleanup = (enum pyr_cleanup)take_8(reader);
     ret_settings->segment_bytes = take_64(reader);
     ret_settings->segment_age_ms = take_64(reader);
     ret_settings->retention_ms = take_64(reader);
     ret_settings->retention_bytes = take_64(reader);
-    return policy <= PARTITION_POLICY_OS;
+    ret_settings->compaction.min_lag_ms = take_64(reader);
+    ret_settings->compaction.max_lag_ms = take_64(reader);
+    ret_settings->compaction.tombstone_retention_ms = take_64(reader);
+    ret_settings->compaction.dirty_percent = take_32(reader);
+    return policy <= PARTITION_POLICY_OS && ret_settings->cleanup <= PYR_CLEANUP_COMPACT_DELETE;
 }
 
 static void put_rules(struct writer *writer, const struct quorum_rules *rules)

@@ -100,11 +100,12 @@ struct cluster_settings {
     enum partition_policy policy;
     uint32_t interval_ms; /* The sync interval of the `batch` and `os` policies. */
     bool write_through;
-    bool is_compacted;
+    enum pyr_cleanup cleanup;
     uint64_t segment_bytes;
     uint64_t segment_age_ms;
     uint64_t retention_ms;
     uint64_t retention_bytes;
+    struct pyr_compaction compaction;
 };
 
 struct cluster_topic {

@@ -128,7 +128,31 @@ static enum pyr_err check_settings(const struct cluster_settings *settings,
     if (settings->policy > PARTITION_POLICY_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown sync policy %d", (int)settings->policy);
     }
-    return PYR_OK;
+    if (settings->cleanup > PYR_CLEANUP_COMPACT_DELETE) {
+        return err_set(reterr, PYR_ERR_INVALID, "unknown cleanup policy %d",
+                       (int)settings->cleanup);
+    }
+    if (settings->cleanup == PYR_CLEANUP_COMPACT &&
+        (settings->retention_ms > 0 || settings->retention_bytes > 0)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cleanup policy 'compact' allows no retention limit; remove the limit or "
+                       "use 'compact,delete'");
+    }
+    return compaction_settings_check(&settings->compaction, reterr);
+}
+
+/* Replace zeros in @settings with the defaults. @cleanup is the default cleanup policy. */
+static void cleanup_defaults(struct cluster_settings *settings, enum pyr_cleanup cleanup)
+{
+    if (settings->cleanup == PYR_CLEANUP_DEFAULT) {
+        settings->cleanup = cleanup;
+    }
+    if (settings->compaction.tombstone_retention_ms == 0) {
+        settings->compaction.tombstone_retention_ms = TOMBSTONE_RETENTION_MS_DEFAULT;
+    }
+    if (settings->compaction.dirty_percent == 0) {
+        settings->compaction.dirty_percent = DIRTY_PERCENT_DEFAULT;
+    }
 }
 
 /* Return the topic described by @creation, with the defaults for a cluster of @node_count nodes
@@ -141,6 +165,7 @@ static struct cluster_topic topic_with_defaults(const struct cluster_create_requ
                                   .settings = creation->settings,
                                   .state = CLUSTER_TOPIC_ACTIVE};
     struct quorum_rules *rules = &topic.rules;
+    cleanup_defaults(&topic.settings, PYR_CLEANUP_DELETE);
     if (topic.partition_count == 0) {
         topic.partition_count = 1;
     }
@@ -347,6 +372,7 @@ static enum pyr_err alter_settings(struct cluster_topic *topic,
     *settings = *wanted;
     settings->segment_age_ms = before.segment_age_ms;
     settings->write_through = before.write_through;
+    cleanup_defaults(settings, before.cleanup);
     if (settings->interval_ms == 0) {
         settings->interval_ms = before.interval_ms;
     }

@@ -304,6 +304,7 @@ void partition_update_options(struct partition *partition, const struct partitio
         partition->options.interval_ns = options->interval_ns;
     }
     partition->options.is_compacted = options->is_compacted;
+    partition->options.compaction = options->compaction;
     partition->options.segment_bytes = options->segment_bytes;
     partition->options.segment_age_ms = options->segment_age_ms;
     partition->options.retention_ms = options->retention_ms;

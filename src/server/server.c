@@ -273,7 +273,12 @@ static void node_fill(struct server *server)
                         .unclean_election = topic->unclean_election},
         .topic_settings = {.policy = (enum partition_policy)topic->sync,
                            .interval_ms = (uint32_t)topic->sync_interval_ms,
-                           .is_compacted = topic->is_compacted,
+                           .cleanup =
+                               (enum pyr_cleanup)(PYR_CLEANUP_DELETE + topic->cleanup_policy),
+                           .compaction = {(uint64_t)topic->min_compaction_lag_ms,
+                                          (uint64_t)topic->max_compaction_lag_ms,
+                                          (uint64_t)topic->tombstone_retention_ms,
+                                          (uint32_t)topic->dirty_percent},
                            .segment_bytes = (uint64_t)topic->segment_max_size,
                            .segment_age_ms = (uint64_t)topic->segment_max_age_ms,
                            .retention_ms = (uint64_t)topic->retention_ms,

@@ -46,7 +46,7 @@ FORCE_AFTER_SECONDS = 8  # Wait this long for a partition before running `pyralo
 # Topics that may lose records: (producer class, topic settings, properties for the checker).
 LOSSY_TOPICS = {
     "news": (clients.Producer, {"retention_ms": KEEP_MS, "segment_bytes": 32 << 10}, {"keep_ms": KEEP_MS}),
-    "states": (clients.KeyedProducer, {"is_compacted": True, "segment_bytes": 32 << 10}, {"is_compacted": True}),
+    "states": (clients.KeyedProducer, {"cleanup_policy": 2, "segment_bytes": 32 << 10}, {"is_compacted": True}),
     reassigner.RELAXED_TOPIC: (clients.RelaxedProducer, {"sync": 1, "sync_interval_ms": 20, "segment_bytes": 32 << 10}, {}),
 }
 

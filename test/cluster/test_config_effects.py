@@ -272,12 +272,24 @@ def delays_sync(cluster):
     return is_late
 
 
-@key("topics.defaults.is_compacted", True, beside=SEGMENTS)
+@key("topics.defaults.cleanup_policy", "compact", beside=SEGMENTS)
 @key("topics.defaults.retention_ms", 100, beside=SEGMENTS)
 @key("topics.defaults.retention_bytes", 32 * KIB, beside=SEGMENTS)
 def deletes_old_records(cluster):
     begin(cluster, 10, 8)
     return lambda: append(cluster, 10) and partition(cluster)["start"] > 0
+
+
+def reaches_topic(setting, value):
+    """Register a probe for a compaction setting. test/unit/partition/test_compaction.c tests what it does to a log."""
+    @key(f"topics.defaults.{setting}", value)
+    def probe(cluster):
+        begin(cluster)
+        return lambda: typed(cluster, "topic", "describe", "t")[setting] == value
+
+
+for each in ("min_compaction_lag_ms", "max_compaction_lag_ms", "tombstone_retention_ms", "dirty_percent"):
+    reaches_topic(each, 77)
 
 
 @key("topics.defaults.segment_max_age_ms", 100)

@@ -9,6 +9,8 @@
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
 
+const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
+                                                              "compact,delete"};
 const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
 
 const char *topic_sync(const struct wire_topic *topic)
@@ -46,11 +48,29 @@ static void put_span(uint64_t span_ms)
     (void)printf("%" PRIu64 " %s", span_ms / units[index].span_ms, units[index].unit);
 }
 
+static void put_compaction(const struct wire_settings *settings)
+{
+    (void)printf("  compaction    when %" PRIu32 "%% of a partition is new",
+                 settings->dirty_percent);
+    if (settings->max_compaction_lag_ms > 0) {
+        (void)printf(" or after ");
+        put_span(settings->max_compaction_lag_ms);
+    }
+    if (settings->min_compaction_lag_ms > 0) {
+        (void)printf(", but not before ");
+        put_span(settings->min_compaction_lag_ms);
+    }
+    (void)printf("\n  tombstones    kept for ");
+    put_span(settings->tombstone_retention_ms);
+    (void)printf("\n");
+}
+
 static void put_retention(const struct wire_settings *settings)
 {
+    bool is_compacted = settings->cleanup_policy >= PYR_CLEANUP_COMPACT;
     if (settings->retention_ms == 0 && settings->retention_bytes == 0) {
         (void)printf("  retention     %s\n",
-                     settings->is_compacted ? "compacted (latest record per key)" : "unlimited");
+                     is_compacted ? "compacted (latest record per key)" : "unlimited");
         return;
     }
     (void)printf("  retention    ");
@@ -62,7 +82,7 @@ static void put_retention(const struct wire_settings *settings)
         (void)printf("%s %s per partition", settings->retention_ms > 0 ? " or" : "",
                      format_bytes(settings->retention_bytes).text);
     }
-    (void)printf("%s\n", settings->is_compacted ? ", compacted" : "");
+    (void)printf("%s\n", is_compacted ? ", compacted" : "");
 }
 
 void topic_put_text(const struct wire_topic *topic)
@@ -78,6 +98,9 @@ void topic_put_text(const struct wire_topic *topic)
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
             .text);
     put_retention(settings);
+    if (settings->cleanup_policy >= PYR_CLEANUP_COMPACT) {
+        put_compaction(settings);
+    }
 }
 
 void topic_put_json(const struct wire_topic *topic)
@@ -89,16 +112,20 @@ void topic_put_json(const struct wire_topic *topic)
     json_string(topic->name);
     json_field(true, "id", id);
     json_field(true, "sync", topic_sync(topic));
-    (void)printf(",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32
-                 ",\"replication_factor\":%" PRIu32 ",\"write_quorum\":%" PRIu32
-                 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32
-                 ",\"segment_bytes\":%" PRIu64 ",\"retention_ms\":%" PRIu64
-                 ",\"retention_bytes\":%" PRIu64 ",\"is_compacted\":%s",
-                 topic->version, topic->partition_count, settings->replication_factor,
-                 settings->write_quorum, settings->read_quorum, settings->sync_interval_ms,
-                 settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
-                 settings->retention_ms, settings->retention_bytes,
-                 settings->is_compacted ? "true" : "false");
+    (void)printf(
+        ",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32 ",\"replication_factor\":%" PRIu32
+        ",\"write_quorum\":%" PRIu32 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32
+        ",\"segment_bytes\":%" PRIu64 ",\"retention_ms\":%" PRIu64 ",\"retention_bytes\":%" PRIu64
+        ",\"min_compaction_lag_ms\":%" PRIu64 ",\"max_compaction_lag_ms\":%" PRIu64
+        ",\"tombstone_retention_ms\":%" PRIu64 ",\"dirty_percent\":%" PRIu32,
+        topic->version, topic->partition_count, settings->replication_factor,
+        settings->write_quorum, settings->read_quorum, settings->sync_interval_ms,
+        settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
+        settings->retention_ms, settings->retention_bytes, settings->min_compaction_lag_ms,
+        settings->max_compaction_lag_ms, settings->tombstone_retention_ms, settings->dirty_percent);
+    uint8_t policy = (uint8_t)(settings->cleanup_policy - PYR_CLEANUP_DELETE);
+    json_field(true, "cleanup_policy",
+               policy < TOPIC_CLEANUP_COUNT ? topic_cleanup_names[policy] : "unknown");
 }
 
 bool topic_is_internal(const struct wire_topic *topic)

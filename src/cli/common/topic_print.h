@@ -11,6 +11,10 @@
 #define TOPIC_SYNC_COUNT 3
 extern const char *const topic_sync_names[TOPIC_SYNC_COUNT];
 
+/* Cleanup policy names, starting with that of PYR_CLEANUP_DELETE. */
+#define TOPIC_CLEANUP_COUNT 3
+extern const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT];
+
 /** Print the settings of @topic as text. */
 void topic_put_text(const struct wire_topic *topic);
 

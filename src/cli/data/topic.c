@@ -34,6 +34,12 @@ struct topic_options {
     int64_t segment_bytes;
     int64_t retention_ns;
     int64_t retention_bytes;
+    int64_t
+        cleanup; /* An index into topic_cleanup_names. This and both lags are -1 if not given. */
+    int64_t min_lag_ns;
+    int64_t max_lag_ns;
+    int64_t tombstone_retention_ns;
+    int64_t dirty_percent;
     bool keeps_all;
     bool is_compacted;
     bool is_unclean;
@@ -57,7 +63,8 @@ static int change_begin(const struct args_command *command,
                         struct change *ret_change)
 {
     struct args_found found;
-    *ret_change = (struct change){.options.sync = PYR_SYNC_DEFAULT};
+    *ret_change = (struct change){
+        .options = {.sync = PYR_SYNC_DEFAULT, .cleanup = -1, .min_lag_ns = -1, .max_lag_ns = -1}};
     int status = args_parse_or_help(command, argc, argv, &ret_change->options, &found);
     if (status >= 0) {
         return status;
@@ -148,6 +155,32 @@ static struct bytes change_name(const struct change *change)
                                               : (struct bytes){name.data, TOPIC_NAME_BYTES_MAX + 1};
 }
 
+/* Apply the cleanup policy and the compaction options to @settings, whose retention is final. */
+static void cleanup_apply(const struct topic_options *options, struct wire_settings *settings)
+{
+    if (options->cleanup >= 0) {
+        settings->cleanup_policy = (uint8_t)(PYR_CLEANUP_DELETE + options->cleanup);
+    } else if (options->is_compacted) {
+        bool has_limit =
+            settings->retention_ms % PYR_FOREVER > 0 || settings->retention_bytes % PYR_FOREVER > 0;
+        settings->cleanup_policy = has_limit ? PYR_CLEANUP_COMPACT_DELETE : PYR_CLEANUP_COMPACT;
+    } else if (options->keeps_all) {
+        settings->cleanup_policy = PYR_CLEANUP_DELETE;
+    }
+    if (options->min_lag_ns >= 0) {
+        settings->min_compaction_lag_ms = (uint64_t)(options->min_lag_ns / NS_PER_MS);
+    }
+    if (options->max_lag_ns >= 0) {
+        settings->max_compaction_lag_ms = (uint64_t)(options->max_lag_ns / NS_PER_MS);
+    }
+    if (options->tombstone_retention_ns > 0) {
+        settings->tombstone_retention_ms = (uint64_t)(options->tombstone_retention_ns / NS_PER_MS);
+    }
+    if (options->dirty_percent > 0) {
+        settings->dirty_percent = (uint32_t)options->dirty_percent;
+    }
+}
+
 /* -- Commands -- */
 
 static int create_run(const struct args_command *command, int argc, char **argv)
@@ -178,9 +211,9 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                                              : (uint64_t)(options->retention_ns / NS_PER_MS),
                          .retention_bytes = options->keeps_all && options->retention_bytes == 0
                                                 ? PYR_FOREVER
-                                                : (uint64_t)options->retention_bytes,
-                         .is_compacted = options->is_compacted},
+                                                : (uint64_t)options->retention_bytes},
             .timeout_ms = change.reach.timeout_ms}};
+    cleanup_apply(options, &change.message.as.topic_create.settings);
     enum pyr_err err = send_request(&change, &error);
     if (err != PYR_OK && !(err == PYR_ERR_EXISTS && options->if_not_exists)) {
         return change_end(&change, err, &error, "");
@@ -192,12 +225,10 @@ static int create_run(const struct args_command *command, int argc, char **argv)
 /* Apply @options to the existing @settings. */
 static void settings_alter(const struct topic_options *options, struct wire_settings *settings)
 {
-    if (options->keeps_all) {
+    if (options->keeps_all || PYR_CLEANUP_DELETE + options->cleanup == PYR_CLEANUP_COMPACT) {
         settings->retention_ms = 0;
         settings->retention_bytes = 0;
-        settings->is_compacted = false;
     }
-    settings->is_compacted = settings->is_compacted || options->is_compacted;
     if (options->segment_bytes > 0) {
         settings->segment_bytes = (uint64_t)options->segment_bytes;
     }
@@ -224,6 +255,7 @@ static void settings_alter(const struct topic_options *options, struct wire_sett
     if (options->retention_bytes > 0) {
         settings->retention_bytes = (uint64_t)options->retention_bytes;
     }
+    cleanup_apply(options, settings);
 }
 
 static bool has_change(const struct topic_options *options)
@@ -231,7 +263,9 @@ static bool has_change(const struct topic_options *options)
     return options->keeps_all || options->is_compacted || options->replicas > 0 ||
            options->sync != PYR_SYNC_DEFAULT || options->sync_interval_ns > 0 ||
            options->partitions > 0 || options->segment_bytes > 0 || options->write_quorum > 0 ||
-           options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0;
+           options->read_quorum > 0 || options->retention_ns > 0 || options->retention_bytes > 0 ||
+           options->cleanup >= 0 || options->min_lag_ns >= 0 || options->max_lag_ns >= 0 ||
+           options->tombstone_retention_ns > 0 || options->dirty_percent > 0;
 }
 
 /* Read the current settings and request the change, conditional on their version. */
@@ -322,6 +356,26 @@ static int restore_run(const struct args_command *command, int argc, char **argv
 
 #define FIELD(name) .field = offsetof(struct topic_options, name)
 
+/* The options that `create` and `alter` have in common. */
+/* clang-format off */
+#define CLEANUP_ROWS                                                                              \
+    {.name = "cleanup-policy", .value = "POLICY", .kind = ARGS_CHOICE, FIELD(cleanup),            \
+     .names = topic_cleanup_names, .name_count = TOPIC_CLEANUP_COUNT,                             \
+     .help = "delete (apply the retention limits), compact (keep only the latest record for "     \
+             "each key), or compact,delete (both)"},                                              \
+    {.name = "compact", .kind = ARGS_FLAG, FIELD(is_compacted),                                   \
+     .help = "short for --cleanup-policy=compact, or compact,delete with a retention limit"},     \
+    {.name = "min-compaction-lag", .value = "TIME", .kind = ARGS_DURATION, FIELD(min_lag_ns),     \
+     .range = {0, INT64_MAX}, .help = "do not compact records younger than this"},                \
+    {.name = "max-compaction-lag", .value = "TIME", .kind = ARGS_DURATION, FIELD(max_lag_ns),     \
+     .range = {0, INT64_MAX}, .help = "compact a partition once a new record is this old"},       \
+    {.name = "tombstone-retention", .value = "TIME", .kind = ARGS_DURATION,                       \
+     FIELD(tombstone_retention_ns), .range = {NS_PER_MS, INT64_MAX},                              \
+     .help = "keep a tombstone this long after it was first compacted"},                          \
+    {.name = "dirty-percent", .value = "N", .kind = ARGS_NUMBER, FIELD(dirty_percent),            \
+     .range = {1, 100}, .help = "compact a partition once this percentage of its bytes is new"}
+/* clang-format on */
+
 static const struct args_option create_table[] = {
     {.name = "partitions",
      .short_name = 'p',
@@ -389,10 +443,7 @@ static const struct args_option create_table[] = {
      FIELD(retention_bytes),
      .range = {1, INT64_MAX},
      .help = "delete the oldest segments when a partition exceeds this size"},
-    {.name = "compact",
-     .kind = ARGS_FLAG,
-     FIELD(is_compacted),
-     .help = "keep only the latest record for each key"},
+    CLEANUP_ROWS,
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),
@@ -487,10 +538,7 @@ static const struct args_option alter_table[] = {
      FIELD(retention_bytes),
      .range = {1, INT64_MAX},
      .help = "delete the oldest segments when a partition exceeds this size (default: unchanged)"},
-    {.name = "compact",
-     .kind = ARGS_FLAG,
-     FIELD(is_compacted),
-     .help = "keep only the latest record for each key"},
+    CLEANUP_ROWS,
     {.name = "keep-all",
      .kind = ARGS_FLAG,
      FIELD(keeps_all),

@@ -41,18 +41,21 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
 
-    return (struct pyr_topic_options){.partitions = topic->partition_count,
-                                      .replicas = settings->replication_factor,
-                                      .write_quorum = settings->write_quorum,
-                                      .read_quorum = settings->read_quorum,
-                                      .unclean_election = settings->unclean_election,
-                                      .sync = (enum pyr_sync)settings->sync,
-                                      .sync_interval_ms = settings->sync_interval_ms,
-                                      .segment_bytes = settings->segment_bytes,
-                                      .retention_ms = settings->retention_ms,
-                                      .retention_bytes = settings->retention_bytes,
-                                      .is_compacted = settings->is_compacted,
-                                      .version = topic->version};
+    return (struct pyr_topic_options){
+        .partitions = topic->partition_count,
+        .replicas = settings->replication_factor,
+        .write_quorum = settings->write_quorum,
+        .read_quorum = settings->read_quorum,
+        .unclean_election = settings->unclean_election,
+        .sync = (enum pyr_sync)settings->sync,
+        .sync_interval_ms = settings->sync_interval_ms,
+        .segment_bytes = settings->segment_bytes,
+        .retention_ms = settings->retention_ms,
+        .retention_bytes = settings->retention_bytes,
+        .cleanup_policy = (enum pyr_cleanup)settings->cleanup_policy,
+        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
+                       settings->tombstone_retention_ms, settings->dirty_percent},
+        .version = topic->version};
 }
 
 /* Copy the partitions of @topic into @arena. Their node IDs go to *@replicas, which is
@@ -194,7 +197,12 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                                   .segment_bytes = options->segment_bytes,
                                   .retention_ms = options->retention_ms,
                                   .retention_bytes = options->retention_bytes,
-                                  .is_compacted = options->is_compacted};
+                                  .cleanup_policy = (uint8_t)options->cleanup_policy,
+                                  .min_compaction_lag_ms = options->compaction.min_lag_ms,
+                                  .max_compaction_lag_ms = options->compaction.max_lag_ms,
+                                  .tombstone_retention_ms =
+                                      options->compaction.tombstone_retention_ms,
+                                  .dirty_percent = options->compaction.dirty_percent};
 }
 
 static struct wire_uuid random_request_id(const struct pyr_client *client)

@@ -75,12 +75,15 @@ static struct request_id request_id_of(const struct wire_uuid *uuid)
 
 static struct cluster_settings settings_of(const struct wire_settings *settings)
 {
-    return (struct cluster_settings){.policy = (enum partition_policy)settings->sync,
-                                     .interval_ms = settings->sync_interval_ms,
-                                     .is_compacted = settings->is_compacted,
-                                     .segment_bytes = settings->segment_bytes,
-                                     .retention_ms = settings->retention_ms,
-                                     .retention_bytes = settings->retention_bytes};
+    return (struct cluster_settings){
+        .policy = (enum partition_policy)settings->sync,
+        .interval_ms = settings->sync_interval_ms,
+        .cleanup = (enum pyr_cleanup)settings->cleanup_policy,
+        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
+                       settings->tombstone_retention_ms, settings->dirty_percent},
+        .segment_bytes = settings->segment_bytes,
+        .retention_ms = settings->retention_ms,
+        .retention_bytes = settings->retention_bytes};
 }
 
 static struct quorum_rules rules_of(const struct wire_settings *settings)
@@ -89,6 +92,11 @@ static struct quorum_rules rules_of(const struct wire_settings *settings)
                                  .write_quorum = (int32_t)settings->write_quorum,
                                  .read_quorum = (int32_t)settings->read_quorum,
                                  .unclean_election = settings->unclean_election};
+}
+
+static uint64_t or_default(uint64_t value, uint64_t fallback)
+{
+    return value > 0 ? value : fallback;
 }
 
 /* Fill unset topic settings from this node's defaults. Quorum sizes depend on each other, so their
@@ -110,15 +118,20 @@ static void apply_topic_defaults(const struct broker_node *node,
     if (settings->policy != PARTITION_POLICY_ALWAYS && args->sync_interval_ms == 0) {
         settings->interval_ms = defaults->interval_ms;
     }
-    settings->segment_bytes =
-        args->segment_bytes > 0 ? args->segment_bytes : defaults->segment_bytes;
+    settings->segment_bytes = or_default(args->segment_bytes, defaults->segment_bytes);
     settings->segment_age_ms = defaults->segment_age_ms;
-    settings->retention_ms = args->retention_ms > 0 ? args->retention_ms : defaults->retention_ms;
-    settings->retention_bytes =
-        args->retention_bytes > 0 ? args->retention_bytes : defaults->retention_bytes;
+    settings->cleanup = (enum pyr_cleanup)or_default(args->cleanup_policy, defaults->cleanup);
+    if (settings->cleanup != PYR_CLEANUP_COMPACT) {
+        settings->retention_ms = or_default(args->retention_ms, defaults->retention_ms);
+        settings->retention_bytes = or_default(args->retention_bytes, defaults->retention_bytes);
+    }
     settings->retention_ms *= settings->retention_ms != PYR_FOREVER;
     settings->retention_bytes *= settings->retention_bytes != PYR_FOREVER;
-    settings->is_compacted |= defaults->is_compacted;
+    settings->compaction = (struct pyr_compaction){
+        or_default(args->min_compaction_lag_ms, defaults->compaction.min_lag_ms),
+        or_default(args->max_compaction_lag_ms, defaults->compaction.max_lag_ms),
+        or_default(args->tombstone_retention_ms, defaults->compaction.tombstone_retention_ms),
+        (uint32_t)or_default(args->dirty_percent, defaults->compaction.dirty_percent)};
 }
 
 /* Build a topic selector from an id or a name. The name is copied to @text. */
@@ -158,7 +171,8 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
             creation = (struct cluster_create_request){.request = creation.request,
                                                        .name = name,
                                                        .is_internal = true,
-                                                       .partition_count = OFFSETS_PARTITIONS};
+                                                       .partition_count = OFFSETS_PARTITIONS,
+                                                       .settings.cleanup = PYR_CLEANUP_COMPACT};
         }
         return cluster_topic_create(&ctx, &creation, decision, reterr);
     }

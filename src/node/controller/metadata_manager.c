@@ -153,7 +153,9 @@ static void fill_start_msg(const struct metadata_manager *manager,
         .interval_ns = (uint64_t)settings->interval_ms * 1000000,
         .is_cached = true,
         .is_replicated = true,
-        .is_compacted = settings->is_compacted || strcmp(topic->name, OFFSETS_TOPIC) == 0,
+        .is_compacted =
+            settings->cleanup >= PYR_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
+        .compaction = settings->compaction,
         .id = partition->log,
         .segment_bytes =
             settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,

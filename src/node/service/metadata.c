@@ -51,6 +51,7 @@ static size_t rows_layout(struct rows *rows, uint8_t *memory)
 
 static struct wire_settings settings_out(const struct cluster_topic *topic)
 {
+    const struct pyr_compaction *compaction = &topic->settings.compaction;
     return (struct wire_settings){.replication_factor = (uint32_t)topic->rules.voter_count,
                                   .write_quorum = (uint32_t)topic->rules.write_quorum,
                                   .read_quorum = (uint32_t)topic->rules.read_quorum,
@@ -60,7 +61,11 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .segment_bytes = topic->settings.segment_bytes,
                                   .retention_ms = topic->settings.retention_ms,
                                   .retention_bytes = topic->settings.retention_bytes,
-                                  .is_compacted = topic->settings.is_compacted};
+                                  .cleanup_policy = (uint8_t)topic->settings.cleanup,
+                                  .min_compaction_lag_ms = compaction->min_lag_ms,
+                                  .max_compaction_lag_ms = compaction->max_lag_ms,
+                                  .tombstone_retention_ms = compaction->tombstone_retention_ms,
+                                  .dirty_percent = compaction->dirty_percent};
 }
 
 /* Add the replicas that are being removed from @partition. */

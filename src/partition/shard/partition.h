@@ -44,7 +44,12 @@ struct partition_options {
     uint64_t segment_age_ms;  /* Roll at this age; 0: never. */
     uint64_t retention_ms;    /* Delete data older than this by the log's clock; 0: never. */
     uint64_t retention_bytes; /* Delete the oldest data above this size; 0: never. */
+    struct pyr_compaction compaction;
 };
+
+/** Return PYR_ERR_INVALID if @settings are out of range or contradict each other. */
+MUST_CHECK enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
+                                                  struct pyr_error *reterr);
 
 /* A WAL entry that has been appended but is not durable yet: a batch, a log truncation or a newly
  * promised epoch. */

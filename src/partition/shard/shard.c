@@ -5,6 +5,7 @@
  */
 #include "partition/shard/shard.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -304,4 +305,21 @@ void shard_wake_replica(const struct partition *partition)
     if (partition->replica) {
         partition->hooks->wake(partition->replica);
     }
+}
+
+enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
+                                       struct pyr_error *reterr)
+{
+    if (settings->dirty_percent > 100) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the dirty percentage for compaction is %" PRIu32 ", but cannot exceed 100",
+                       settings->dirty_percent);
+    }
+    if (settings->max_lag_ms > 0 && settings->max_lag_ms < settings->min_lag_ms) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the maximum compaction lag (%" PRIu64
+                       " ms) must not be less than the minimum (%" PRIu64 " ms)",
+                       settings->max_lag_ms, settings->min_lag_ms);
+    }
+    return PYR_OK;
 }

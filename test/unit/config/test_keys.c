@@ -86,7 +86,15 @@ static const struct expected_key expected_keys[] = {
     {"topics.defaults.sync_interval_ms", AT(topic.sync_interval_ms), "\"5ms\"", "1", "4294967295",
      4294967295, "0", "4294967296"},
     {"topics.defaults.write_through", AT(topic.write_through), FLAG("false", "true", 1)},
-    {"topics.defaults.is_compacted", AT(topic.is_compacted), FLAG("false", "true", 1)},
+    {"topics.defaults.cleanup_policy", AT(topic.cleanup_policy), "\"delete\"", "compact",
+     "compact,delete", 2, "none", "delete,"},
+    {"topics.defaults.min_compaction_lag_ms", AT(topic.min_compaction_lag_ms), "\"0ms\"", "0",
+     "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
+    {"topics.defaults.max_compaction_lag_ms", AT(topic.max_compaction_lag_ms), "\"0ms\"", "0",
+     "9223372036854775807", INT64_MAX, "-1", "9223372036854775808"},
+    {"topics.defaults.tombstone_retention_ms", AT(topic.tombstone_retention_ms), "\"24h\"", "1",
+     "9223372036854775807", INT64_MAX, "0", "9223372036854775808"},
+    {"topics.defaults.dirty_percent", AT(topic.dirty_percent), "50", "1", "100", 100, "0", "101"},
     {"topics.defaults.compression", AT(topic.compression), "\"none\"", "none", "lz4",
      PYR_COMPRESSION_LZ4, "gzip", "LZ4"},
     {"topics.defaults.segment_max_age_ms", AT(topic.segment_max_age_ms), "\"0ms\"", "0",
@@ -170,7 +178,7 @@ TEST(config_keys, have_the_defaults_of_the_embedded_log)
     CHECK_INT(config->topic.sync, log.sync);
     CHECK_INT(config->topic.sync_interval_ms, log.sync_interval_ms);
     CHECK_INT(config->topic.write_through, log.write_through);
-    CHECK_INT(config->topic.is_compacted, log.is_compacted);
+    CHECK_INT(config->topic.cleanup_policy > 0, log.is_compacted);
     CHECK_INT(config->topic.compression, log.compression);
     CHECK_INT(config->topic.segment_max_age_ms, log.segment_max_age_ms);
     CHECK_INT(config->topic.retention_ms, log.retention_ms);

@@ -43,20 +43,22 @@ static struct metadata_record sample(enum metadata_record_kind kind)
                                                 .client_address = "b:2",
                                                 .rack = "r"};
     } else if (kind == METADATA_RECORD_TOPIC) {
-        decoded.as.topic = (struct cluster_topic){.id = topic,
-                                                  .name = "orders",
-                                                  .partition_count = 3,
-                                                  .rules = {3, 2, 2, true},
-                                                  .settings = {.policy = PARTITION_POLICY_BATCH,
-                                                               .interval_ms = 5,
-                                                               .write_through = true,
-                                                               .is_compacted = true,
-                                                               .segment_bytes = 6,
-                                                               .segment_age_ms = 7,
-                                                               .retention_ms = 8,
-                                                               .retention_bytes = 9},
-                                                  .state = CLUSTER_TOPIC_DELETED,
-                                                  .since_ms = 10};
+        decoded.as.topic =
+            (struct cluster_topic){.id = topic,
+                                   .name = "orders",
+                                   .partition_count = 3,
+                                   .rules = {3, 2, 2, true},
+                                   .settings = {.policy = PARTITION_POLICY_BATCH,
+                                                .interval_ms = 5,
+                                                .write_through = true,
+                                                .cleanup = PYR_CLEANUP_COMPACT_DELETE,
+                                                .compaction = {11, 12, 13, 14},
+                                                .segment_bytes = 6,
+                                                .segment_age_ms = 7,
+                                                .retention_ms = 8,
+                                                .retention_bytes = 9},
+                                   .state = CLUSTER_TOPIC_DELETED,
+                                   .since_ms = 10};
     } else if (kind == METADATA_RECORD_PARTITION) {
         decoded.as.partition = (struct cluster_partition){.topic = topic,
                                                           .number = 5,
@@ -101,11 +103,15 @@ TEST(metadata_records, match_the_documented_format)
          "03020201"
          "01"
          "05000000"
-         "0101"
+         "0103"
          "0600000000000000"
          "0700000000000000"
          "0800000000000000"
          "0900000000000000"
+         "0b00000000000000"
+         "0c00000000000000"
+         "0d00000000000000"
+         "0e000000"
          "02"
          "0a00000000000000"},
         {METADATA_RECORD_PARTITION,

@@ -157,7 +157,7 @@ TEST(cluster_topic_alter, applies_supported_changes)
                                          .settings.segment_bytes = 8192,
                                          .settings.retention_ms = 1000,
                                          .settings.retention_bytes = 65536,
-                                         .settings.is_compacted = true};
+                                         .settings.cleanup = PYR_CLEANUP_COMPACT_DELETE};
     struct cluster_alter_request refused[4] = {good, good, good, good};
     refused[0].partition_count = 1;
     refused[1].rules.unclean_election = true;
